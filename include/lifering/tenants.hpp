@@ -133,7 +133,7 @@ struct LIFERING_API tenants_options {
   /// 2 KiB, even if it was only read and has no state. The sum is checked four times a second.
   std::size_t memory_max = 128 << 20;
   /// How many threads may run your functions at once, 1 to 10,000. A function that hangs keeps its
-  /// thread, and after 30 s the log and `lifering status` name its tenant.
+  /// thread, and after 30 s the log and status() name its tenant.
   unsigned threads_max = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
@@ -246,8 +246,7 @@ class LIFERING_API tenants {
   /// A change that removes the tenant's state and the content of its stored answers, so that it is
   /// like a new one. That works even if the state can't be decoded. The tenant's key stays in the
   /// store for a minute, and with each idempotency key until that expires. They prevent a former
-  /// holder, or a repeat of an earlier change, from bringing the state back. It takes linear time
-  /// in the number of stored answers, and has to fit into `store_timeout`.
+  /// holder, or a repeat of an earlier change, from bringing the state back.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);

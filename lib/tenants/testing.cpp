@@ -132,6 +132,10 @@ struct checked_client {
     const state_record found = load(key);
     return found.version == version && found.state == state;
   }
+  void remove_expired() const {
+    for (int calls = 0; calls < 1000 && store->remove_expired(timeout).or_throw(); ++calls) {
+    }
+  }
   store_time in(std::chrono::milliseconds delay) const { return load("-").time + delay; }
   bool save(const state_write& write) const {
     return store->save(group, {&write, 1}, timeout).or_throw().at(0);
@@ -223,8 +227,9 @@ void check_answers(const auto& check) {
   using namespace std::chrono_literals;
   using answers = std::vector<stored_answer>;
   check("answers must be stored if and only if their write is made", [](client a, client b) {
-    const answers first{{"a", "1", a.in(1min)}, {std::string("a\0\xff", 3), {"\0", 1}, a.in(2min)}};
-    const answers second{{"b", "2", a.in(1min)}};
+    const answers first{{"a", "1", a.in(10min)},
+                        {std::string("a\0\xff", 3), {"\0", 1}, a.in(11min)}};
+    const answers second{{"b", "2", a.in(10min)}};
     const checked_client other{b.store, b.group + 'k'};
     return a.save({"k", 0, 1, "s", first}) && !a.save({"k", 0, 2, "s", second}) &&
            b.load("k", {"a", "b", first[1].name}).answers == first &&
@@ -232,8 +237,8 @@ void check_answers(const auto& check) {
            other.load("k", {"a"}).answers.empty();
   });
   check("a write must be refused if one of its answers exists", [](client a, client b) {
-    const answers first{{"a", "1", a.in(1min)}},
-        both{{"b", "2", a.in(1min)}, {"a", "3", a.in(1min)}};
+    const answers first{{"a", "1", a.in(10min)}},
+        both{{"b", "2", a.in(10min)}, {"a", "3", a.in(10min)}};
     return a.save({"k", 0, 1, "s", first}) && !b.save({"k", 1, 2, "t", both}) &&
            a.has("k", 1, "s") && a.load("k", {"a", "b"}).answers == first &&
            b.save({"l", 0, 1, "t", both});
@@ -245,19 +250,34 @@ void check_answers(const auto& check) {
   });
   check("a write must blank only the earlier answers of its tenant, and only if it is made",
         [](client a, client b) {
-          const answers first{{"a", "1", a.in(1min)}}, second{{"b", "2", a.in(1min)}};
+          const answers first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
           return a.save({"k", 0, 1, "s", first}) && a.save({"l", 0, 1, "s", first}) &&
                  !a.save({"l", 7, 8, "", second, true}) && a.save({"k", 1, 2, "", second, true}) &&
                  b.load("k", {"a", "b"}).answers ==
                      answers{{"a", "", first[0].expires}, second[0]} &&
                  b.load("l", {"a"}).answers == first;
         });
+  check("thousands of answers must be blanked too, and none that comes later",
+        [](client a, client b) {
+          answers many(4500, {"", "1", a.in(10min)});
+          for (std::size_t i = 0; i < many.size(); ++i)
+            many[i].name = std::to_string(1000 + i);
+          const answers later{{"later", "2", a.in(10min)}};
+          const answers expected{{many.back().name, "", many.back().expires}, later[0]};
+          const auto is_blanked = [&] {
+            return b.load("k", {expected[0].name, "later"}).answers == expected;
+          };
+          if (!a.save({"k", 0, 1, "s", many}) || !a.save({"k", 1, 2, "", {}, true}) ||
+              !a.save({"k", 2, 3, "t", later}) || !is_blanked())
+            return false;
+          b.remove_expired();
+          return is_blanked();
+        });
   check("what has expired must be removed, and nothing else", [](client a, client b) {
     const answers both{{"a", "1", a.in(0s)}, {"b", "2", a.in(10min)}};
     const store_time kept_until = a.in(state_store::empty_record_time);
     if (!a.save({"k", 0, 1, "s", both}) || !a.save({"empty", 0, 1, ""})) return false;
-    for (int calls = 0; calls < 1000 && b.store->remove_expired(b.timeout).or_throw(); ++calls) {
-    }
+    b.remove_expired();
     return a.load("k", {"a", "b"}).answers == answers{both[1]} && a.has("k", 1, "s") &&
            (a.has("empty", 1, "") || a.in(0s) >= kept_until);
   });

@@ -39,6 +39,8 @@ with contextlib.ExitStack() as cleanup:
     addresses = list(filter(None, [server.address, server.start_pgbouncer()]))
     for address in addresses:
         assert (faults := ask(address)) == "", faults
+    # The erasure of many answers has really emptied them, and has left no marker.
+    assert server.query("SELECT count(*) FROM lifering_tenants_answers WHERE name = '' OR length(name) = 4 AND answer <> ''") == "0"
 
     # The documented permissions are enough, and a save is durable although the server's default is not.
     server.query("""GRANT SELECT, INSERT, UPDATE, DELETE ON lifering_tenants, lifering_tenants_answers TO guest;

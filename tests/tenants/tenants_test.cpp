@@ -652,7 +652,7 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   }
   store->on_save = nullptr;
   store->memory.stop();
-  CHECK(faults() == 12);  // Every rule is tried.
+  CHECK(faults() == 13);  // Every rule is tried.
 
 #if defined(LIFERING_SQLITE)
   const scratch_folder folder;

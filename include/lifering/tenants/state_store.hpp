@@ -69,7 +69,8 @@ struct state_write {
   /// The new state. If it is empty, the record expires after state_store::empty_record_time.
   std::string_view state;
   std::span<const stored_answer> answers{};  ///< The answers to add, with different names.
-  /// Whether to make the `bytes` of all the tenant's earlier answers empty.
+  /// Whether to make the `bytes` of all the tenant's earlier answers empty. If they are many, it is
+  /// enough that load() shows them so, and that remove_expired() empties them soon.
   bool blanks_answers = false;
   store_time deadline = store_time::max();  ///< From then on, the write must be refused.
 };

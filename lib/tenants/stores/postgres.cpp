@@ -21,7 +21,7 @@ CREATE TABLE IF NOT EXISTS @ (
   PRIMARY KEY (tenant_group, key));
 CREATE TABLE IF NOT EXISTS @_answers (
   tenant_group text, key bytea, name bytea, answer bytea NOT NULL, expires_at timestamptz NOT NULL,
-  PRIMARY KEY (key, tenant_group, name));
+  version bigint NOT NULL, PRIMARY KEY (key, tenant_group, name));
 CREATE TABLE IF NOT EXISTS @_groups (
   tenant_group text PRIMARY KEY, cluster text NOT NULL, id bigint NOT NULL, edition bigint NOT NULL);
 CREATE INDEX IF NOT EXISTS #_expiry ON @ (expires_at) WHERE expires_at IS NOT NULL;
@@ -41,6 +41,11 @@ constexpr std::string_view add_group_sql = R"(
 INSERT INTO @_groups (tenant_group, cluster, id, edition)
 SELECT $2::text, $3::text, $4::int8, $5::int8 FROM setup ON CONFLICT DO NOTHING)";
 
+/// A tenant may have millions of answers, so an erasure blanks only the first 2000. If there may be
+/// more, it leaves a *marker*: a row with an empty name that never expires. Answers with a lower
+/// version count as blank, and remove_expired() works through them. The marker's `answer` is the
+/// name up to which it has come.
+///
 /// The first column is 0 for the time, the place of a query for its record, and the negated place
 /// of a name for its answer. LIMIT makes the planner look each row up in the index.
 constexpr std::string_view load_sql = R"(
@@ -50,9 +55,11 @@ SELECT q.place, t.version, CASE WHEN t.version <> q.known THEN t.state END, NULL
 FROM unnest($2::bytea[], $3::int8[]) WITH ORDINALITY AS q (key, known, place),
   LATERAL (SELECT version, state FROM @ WHERE tenant_group = $1::text AND key = q.key LIMIT 1) AS t
 UNION ALL
-SELECT -q.place, 0, a.answer, a.expires_at
+SELECT -q.place, 0, CASE WHEN a.version < (SELECT version FROM @_answers
+    WHERE tenant_group = $1::text AND key = q.key AND name = '') THEN '' ELSE a.answer END,
+  a.expires_at
 FROM unnest($4::bytea[], $5::bytea[]) WITH ORDINALITY AS q (key, name, place),
-  LATERAL (SELECT answer, expires_at FROM @_answers
+  LATERAL (SELECT answer, expires_at, version FROM @_answers
            WHERE tenant_group = $1::text AND key = q.key AND name = q.name LIMIT 1) AS a)";
 
 /// `held` locks the rows that have the expected old version. It skips rows that another transaction
@@ -61,8 +68,8 @@ FROM unnest($4::bytea[], $5::bytea[]) WITH ORDINALITY AS q (key, name, place),
 /// version, so its tenant's write is refused too.
 constexpr std::string_view save_sql = R"(,
 answers AS MATERIALIZED (
-  SELECT * FROM unnest($8::bytea[], $9::bytea[], $10::bytea[], $11::timestamptz[])
-    AS a (key, name, answer, expires_at)),
+  SELECT * FROM unnest($8::bytea[], $9::bytea[], $10::bytea[], $11::timestamptz[], $12::int8[])
+    AS a (key, name, answer, expires_at, version)),
 writes AS MATERIALIZED (
   SELECT w.* FROM setup,
     unnest($3::bytea[], $4::int8[], $5::int8[], $6::bytea[], $7::timestamptz[])
@@ -83,14 +90,21 @@ made AS (
   SET version = excluded.version, state = excluded.state, expires_at = excluded.expires_at
   WHERE t.key IN (SELECT key FROM held) RETURNING key),
 added AS (
-  INSERT INTO @_answers (tenant_group, key, name, answer, expires_at)
+  INSERT INTO @_answers (tenant_group, key, name, answer, expires_at, version)
   SELECT $2::text, * FROM answers WHERE key = ANY (ARRAY(TABLE made))))";
 static_assert(state_store::empty_record_time == std::chrono::seconds(60));
 /// Like every part of a statement, this doesn't see the rows that another part adds.
 constexpr std::string_view blank_sql = R"(,
+earlier AS MATERIALIZED (
+  SELECT w.key, w.after, a.ctid AS id FROM writes AS w, LATERAL (SELECT ctid FROM @_answers
+    WHERE tenant_group = $2::text AND key = w.key AND name > '' LIMIT 2000) AS a
+  WHERE w.key = ANY ($13::bytea[]) AND w.key = ANY (ARRAY(TABLE made))),
 blanked AS (
-  UPDATE @_answers SET answer = '' WHERE tenant_group = $2::text AND answer <> ''
-  AND key = ANY (ARRAY(SELECT key FROM made WHERE key = ANY ($12::bytea[])))))";
+  UPDATE @_answers SET answer = '' WHERE ctid = ANY (ARRAY(SELECT id FROM earlier)) AND answer <> ''),
+marked AS (
+  INSERT INTO @_answers (tenant_group, key, name, answer, expires_at, version)
+  SELECT $2::text, key, '', '', 'infinity', after FROM earlier GROUP BY key, after HAVING count(*) = 2000
+  ON CONFLICT (key, tenant_group, name) DO UPDATE SET answer = '', version = excluded.version))";
 
 constexpr std::string_view remove_sql = R"(,
 records AS (
@@ -100,8 +114,25 @@ records AS (
 answers AS (
   DELETE FROM @_answers WHERE ctid = ANY (ARRAY(
     SELECT a.ctid FROM setup, @_answers AS a WHERE expires_at <= now()
-    LIMIT 2000 FOR UPDATE OF a SKIP LOCKED)) RETURNING 1)
-SELECT WHERE (SELECT count(*) FROM records) = 2000 OR (SELECT count(*) FROM answers) = 2000)";
+    LIMIT 2000 FOR UPDATE OF a SKIP LOCKED)) RETURNING 1),
+marker AS MATERIALIZED (
+  SELECT a.ctid AS id, a.* FROM setup, @_answers AS a WHERE expires_at = 'infinity' AND name = ''
+  LIMIT 1 FOR UPDATE OF a SKIP LOCKED),
+chunk AS MATERIALIZED (
+  SELECT a.ctid AS id, a.name, a.version < m.version AS is_erased FROM marker AS m,
+    LATERAL (SELECT ctid, name, version FROM @_answers
+      WHERE tenant_group = m.tenant_group AND key = m.key AND name > m.answer
+      ORDER BY name LIMIT 2000) AS a),
+blanked AS (
+  UPDATE @_answers SET answer = '' WHERE ctid = ANY (ARRAY(SELECT id FROM chunk WHERE is_erased))
+  AND answer <> ''),
+advanced AS (
+  UPDATE @_answers SET answer = (SELECT name FROM chunk ORDER BY name DESC LIMIT 1)
+  WHERE ctid = (SELECT id FROM marker) AND EXISTS (TABLE chunk)),
+ended AS (
+  DELETE FROM @_answers WHERE ctid = (SELECT id FROM marker) AND NOT EXISTS (TABLE chunk))
+SELECT WHERE (SELECT count(*) FROM records) = 2000 OR (SELECT count(*) FROM answers) = 2000
+  OR EXISTS (TABLE marker))";
 
 /// PostgreSQL counts microseconds from the year 2000.
 constexpr store_time postgres_epoch{std::chrono::seconds(946'684'800)};
@@ -232,7 +263,7 @@ class postgres_states final : public state_store {
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  milliseconds timeout) override {
     array_of<std::string_view> keys, states, answer_keys, names, answers, blanked;
-    array_of<std::int64_t> old_versions, new_versions;
+    array_of<std::int64_t> old_versions, new_versions, answer_versions;
     array_of<store_time> deadlines, expiries;
     for (const state_write& each : writes) {
       keys.add(each.key);
@@ -246,12 +277,13 @@ class postgres_states final : public state_store {
         names.add(added.name);
         answers.add(added.bytes);
         expiries.add(added.expires);
+        answer_versions.add(each.new_version);
       }
     }
     std::vector<std::string_view> parameters{
         own_lock(),           group,           keys.bytes(),      old_versions.bytes(),
         new_versions.bytes(), states.bytes(),  deadlines.bytes(), answer_keys.bytes(),
-        names.bytes(),        answers.bytes(), expiries.bytes()};
+        names.bytes(),        answers.bytes(), expiries.bytes(),  answer_versions.bytes()};
     if (!blanked.empty()) parameters.push_back(blanked.bytes());
     return stores::as_result([&] {
       const stores::postgres_answer got =
