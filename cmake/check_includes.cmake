@@ -73,6 +73,7 @@ set(rules
   "lib/tenants/shell.hpp         : std impure public base tenants"
   "lib/tenants/store_queue.hpp   : std impure public base tenants"
   "lib/tenants/store_watch.hpp   : std impure public base tenants"
+  "lib/tenants/workers.hpp       : std impure base"
   "lib/tenants/testing.cpp       : std impure public base tenants"
   "lib/tenants                   : std public base tenants"
   "lib/testing                   : std impure public base"

@@ -130,7 +130,7 @@ struct LIFERING_API tenants_options {
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
   /// Beyond this many bytes, the tenants that were used least recently are unloaded; at least 1
   /// KiB, with no upper limit. A tenant counts as twice its encoded state, four times its key, and
-  /// 2 KiB, even if it was only read and has no state. The sum is checked four times a second.
+  /// 3 KiB, even if it was only read and has no state. The sum is checked four times a second.
   std::size_t memory_max = 128 << 20;
   /// How many threads may run your functions at once, 1 to 10,000. A function that hangs keeps its
   /// thread, and after 30 s the log and status() name its tenant.

@@ -53,7 +53,7 @@ class residents {
     friend residents;
 
     /// We keep the encoded state beside the application's object, which is taken to be as large.
-    std::size_t size_with(std::size_t state) const { return 2 * state + 4 * key_.size() + 2048; }
+    std::size_t size_with(std::size_t state) const { return 2 * state + 4 * key_.size() + 3072; }
     /// The caller must hold the mutex.
     void count_as(std::size_t bytes) { all_->bytes_ += bytes - std::exchange(bytes_, bytes); }
 

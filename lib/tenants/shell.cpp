@@ -105,7 +105,7 @@ void shell::stop() {
       cluster_.update({.services = {{port_service_, ""}}});
     }));
   }
-  workers_.finish(0, std::chrono::years{1});
+  workers_.finish();
   callbacks_->flush();
 }
 

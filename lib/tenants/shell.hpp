@@ -19,7 +19,6 @@
 #include "base/limited_log.hpp"
 #include "base/system/fork.hpp"
 #include "base/threads/mutex.hpp"
-#include "base/threads/thread_pool.hpp"
 #include "tenants/caller.hpp"
 #include "tenants/envelope.hpp"
 #include "tenants/holder.hpp"
@@ -27,6 +26,7 @@
 #include "tenants/residents.hpp"
 #include "tenants/store_queue.hpp"
 #include "tenants/store_watch.hpp"
+#include "tenants/workers.hpp"
 
 namespace lifering::tenants_detail {
 
@@ -193,7 +193,7 @@ class shell final : public std::enable_shared_from_this<shell>,
   std::optional<links> links_;     ///< Empty if we have no port.
   store_queue store_;
   store_watch watch_;
-  base::thread_pool workers_{"lifering-change", options_.threads_max};
+  workers workers_{options_.threads_max};
   std::jthread timer_thread_;
   /// Whether the cluster has a report of ours, which report() must withdraw once the trouble is
   /// over. After start(), only the timer thread uses this flag.

@@ -59,7 +59,7 @@ class store_queue {
     base::unique_lock lock(mutex_);
     lane& to = lanes_[(added.is_suspect ? 2U : 0U) + (added.write.new_version != 0 ? 1U : 0U)];
     to.jobs.push_back(std::move(added));
-    const bool must_wake = to.jobs.size() == 1 || to.jobs.size() == jobs_to_gather;
+    const bool must_wake = to.jobs.size() == 1 || to.jobs.size() == to.enough();
     lock.unlock();
     if (must_wake) has_job_.notify_one();
   }
@@ -72,7 +72,8 @@ class store_queue {
   /// cheaper than many small ones. That call starts early once this many jobs are queued, or once
   /// the first has waited for `gather_time`.
   static constexpr std::size_t jobs_to_gather = 16;
-  static constexpr std::chrono::milliseconds gather_time{2};
+  static constexpr std::chrono::milliseconds gather_time{10};
+  static constexpr std::chrono::milliseconds expectation_time_max{1};
 
   /// The jobs that may share a call.
   struct lane {
@@ -82,25 +83,28 @@ class store_queue {
     /// For suspects it is halved by each failed call and doubled by each other. So a tenant that
     /// the store rejects is soon alone, and the many suspects of an outage soon share calls again.
     std::size_t jobs_per_call = jobs_per_call_max;
+    /// The clients of a call that has just ended often come again at once. So the next call waits
+    /// until this many jobs are queued, but not beyond `expected_until`.
+    std::size_t expected = 0;
+    base::time_point expected_until{};
+
+    /// With this many jobs, a call need not wait.
+    std::size_t enough() const {
+      return running_calls == 0 ? std::min(expected, jobs_to_gather) : jobs_to_gather;
+    }
   };
 
-  /// Whether a thread may start a store call for the jobs in that lane now.
-  bool may_begin(const lane& from) const LIFERING_REQUIRES(mutex_) {
-    if (from.jobs.empty()) return false;
-    if (from.has_suspects)
-      return (lanes_[2].running_calls + lanes_[3].running_calls) * 2 < options_.store_threads;
-    return from.running_calls == 0 || from.jobs.size() >= jobs_to_gather ||
-           base::boot_time() >= from.jobs.front().queued + gather_time;
-  }
-
-  /// The lane whose first job has waited longest, or null.
-  lane* next_lane() LIFERING_REQUIRES(mutex_) {
-    lane* best = nullptr;
-    for (lane& each : lanes_) {
-      if (!may_begin(each)) continue;
-      if (best == nullptr || each.jobs.front().queued < best->jobs.front().queued) best = &each;
+  /// When a thread may start a store call for the jobs in that lane.
+  base::time_point ready_at(const lane& from) const LIFERING_REQUIRES(mutex_) {
+    if (from.jobs.empty()) return base::never;
+    const base::time_point queued = from.jobs.front().queued;
+    if (from.has_suspects) {
+      const unsigned running = lanes_[2].running_calls + lanes_[3].running_calls;
+      return running * 2 < options_.store_threads ? queued : base::never;
     }
-    return best;
+    if (from.jobs.size() >= from.enough() || is_stopped_) return queued;
+    const base::time_point latest = queued + gather_time;
+    return from.running_calls == 0 ? std::clamp(from.expected_until, queued, latest) : latest;
   }
 
   static std::size_t size_of(const state_write& write) {
@@ -114,11 +118,13 @@ class store_queue {
   void work() {
     const auto has_jobs = [](const lane& each) { return !each.jobs.empty(); };
     for (base::unique_lock lock(mutex_);;) {
-      lane* const from = next_lane();
-      if (from == nullptr && is_stopped_) return;
-      if (from == nullptr) {
-        const bool is_gathering = has_jobs(lanes_[0]) || has_jobs(lanes_[1]);
-        is_gathering ? void(has_job_.wait_for(lock, gather_time)) : has_job_.wait(lock);
+      lane* const from = &*std::ranges::min_element(
+          lanes_, {},
+          [this](const lane& each) LIFERING_REQUIRES(mutex_) { return ready_at(each); });
+      const base::time_point ready = ready_at(*from);
+      if (ready == base::never && is_stopped_) return;
+      if (const base::time_point now = base::boot_time(); now < ready) {
+        ready == base::never ? has_job_.wait(lock) : void(has_job_.wait_for(lock, ready - now));
         continue;
       }
       std::vector<job> jobs;
@@ -130,9 +136,13 @@ class store_queue {
       if (std::ranges::any_of(lanes_, has_jobs)) has_job_.notify_one();
       lock.unlock();
       const std::size_t count = jobs.size();
+      const base::time_point began = base::boot_time();
       const bool has_worked = perform(std::move(jobs));
       lock.lock();
       --from->running_calls;
+      const base::time_point now = base::boot_time();
+      from->expected = count + from->jobs.size();
+      from->expected_until = now + std::min<base::duration>(now - began, expectation_time_max);
       if (from->has_suspects) {
         from->jobs_per_call = std::clamp<std::size_t>(
             has_worked ? 2 * from->jobs_per_call : count / 2, 1, jobs_per_call_max);

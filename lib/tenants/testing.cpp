@@ -251,11 +251,10 @@ void check_answers(const auto& check) {
   check("a write must blank only the earlier answers of its tenant, and only if it is made",
         [](client a, client b) {
           const answers first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
+          const answers blanked{{"a", "", first[0].expires}, second[0]};
           return a.save({"k", 0, 1, "s", first}) && a.save({"l", 0, 1, "s", first}) &&
                  !a.save({"l", 7, 8, "", second, true}) && a.save({"k", 1, 2, "", second, true}) &&
-                 b.load("k", {"a", "b"}).answers ==
-                     answers{{"a", "", first[0].expires}, second[0]} &&
-                 b.load("l", {"a"}).answers == first;
+                 b.load("k", {"a", "b"}).answers == blanked && b.load("l", {"a"}).answers == first;
         });
   check("thousands of answers must be blanked too, and none that comes later",
         [](client a, client b) {

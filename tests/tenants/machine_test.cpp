@@ -385,7 +385,7 @@ TEST_CASE("The tenants that were used least recently are unloaded, and one that 
   const auto all = std::make_shared<residents>();
   std::list<residents::entry> entries;
   for (const char* key : {"a", "b", "c", "d", "e"})
-    entries.emplace_back(all, key, entries.size()).set_state_size(974);  // So it counts as 4000.
+    entries.emplace_back(all, key, entries.size()).set_state_size(462);  // So it counts as 4000.
   entries.front().begin_use(10);
   entries.front().end_use();
   std::next(entries.begin())->begin_use(1);

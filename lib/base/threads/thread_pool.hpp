@@ -4,7 +4,6 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstddef>
-#include <cstdint>
 #include <deque>
 #include <functional>
 #include <list>
@@ -20,14 +19,13 @@
 namespace lifering::base {
 
 /// Runs each task at once, on an idle thread or on a new one, so a task that hangs never delays
-/// another. Only beyond `threads_max` do tasks wait, in order. Idle threads
+/// another. The pool has no size limit; the caller must limit how many tasks it posts. Idle threads
 /// end after a while, but one always remains. The threads have the signal mask of the thread that
 /// constructed the pool. Thread-safe.
 class thread_pool {
  public:
   /// Starts the first thread, and throws std::system_error if that fails.
-  explicit thread_pool(std::string name, std::size_t threads_max = SIZE_MAX)
-      : state_(std::make_shared<state>(std::move(name), threads_max)) {
+  explicit thread_pool(std::string name) : state_(std::make_shared<state>(std::move(name))) {
     const unique_lock lock(state_->mutex_);
     state_->add_thread();
   }
@@ -62,8 +60,7 @@ class thread_pool {
  private:
   /// The threads share the ownership of this state, because a hung task may outlive the pool.
   struct state : std::enable_shared_from_this<state> {
-    state(std::string name, std::size_t threads_max)
-        : name_(std::move(name)), threads_max_(threads_max) {}
+    explicit state(std::string name) : name_(std::move(name)) {}
 
     /// An idle thread ends after this time, unless it is the last one.
     static constexpr std::chrono::seconds idle_time_max{10};
@@ -77,7 +74,6 @@ class thread_pool {
     // the same if it finds more tasks waiting, so a burst of quick tasks needs few threads.
     void wake_or_add_thread() LIFERING_REQUIRES(mutex_) {
       if (idle_threads_ > 0) return has_task_.notify_one();
-      if (threads_.size() >= threads_max_) return;
       try {
         add_thread();
       } catch (const std::system_error&) {
@@ -118,7 +114,6 @@ class thread_pool {
     }
 
     const std::string name_;
-    const std::size_t threads_max_;
     const signal_mask mask_ = signal_mask::of_this_thread();
     mutex mutex_;
     std::condition_variable has_task_;
