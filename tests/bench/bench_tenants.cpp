@@ -1,30 +1,54 @@
-// Changes and reads a second of lifering::tenants, with 32 callers at the holder. bench_tenants.py
-// compares them with PostgreSQL alone.
+// One of three members with lifering::tenants and 32 callers. bench_tenants.py compares their rates
+// with PostgreSQL alone.
 //
-//     bench_tenants CONNECTION       reads lines "change|read TENANTS SECONDS", and prints each
-//     rate
+//     bench_tenants CONNECTION IP SEED
+//
+// For each line "change|keyed|read TENANTS SECONDS" it prints the requests a second. A keyed change
+// has an idempotency key of 36 bytes, and an answer of 300. For "holds" it prints whether this
+// member holds the first tenant.
 #include <atomic>
 #include <iostream>
 #include <latch>
 #include <lifering/ownership/postgres.hpp>
-#include <lifering/ring/hash.hpp>
 #include <lifering/tenants.hpp>
 #include <lifering/tenants/postgres.hpp>
+#include <random>
+#include <thread>
 
 namespace {
 
+std::string own_name;
+
+std::mt19937_64& chance() {
+  thread_local std::mt19937_64 generator(std::random_device{}());
+  return generator;
+}
+
+std::string random_digits(std::size_t count) {
+  std::string text;
+  while (text.size() < count)
+    text += std::to_string(chance()());
+  return text.substr(0, count);
+}
+
 struct counter final : lifering::tenant {
   explicit counter(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
-  std::string change(std::string_view) override { return std::to_string(++count); }
-  std::string read(std::string_view) const override { return encode(); }
+  std::string change(std::string_view kind) override {
+    ++count;
+    return kind == "keyed" ? random_digits(300) : encode();
+  }
+  std::string read(std::string_view what) const override {
+    return what == "holder" ? own_name : encode();
+  }
   std::string encode() const override { return std::to_string(count); }
   long count;
 };
 
-double rate_of(lifering::tenants& counters, bool is_change, unsigned keys, unsigned seconds) {
+double rate_of(lifering::tenants& counters, const std::string& kind, unsigned keys,
+               unsigned seconds) {
   constexpr int callers = 32;
   const auto began = std::chrono::steady_clock::now();
-  std::atomic<unsigned> answered = 0, next = 0;
+  std::atomic<unsigned> answered = 0;
   const auto ended = std::make_shared<std::latch>(callers);
   std::function<void()> ask = [&] {
     if (std::chrono::steady_clock::now() > began + std::chrono::seconds(seconds))
@@ -33,8 +57,9 @@ double rate_of(lifering::tenants& counters, bool is_change, unsigned keys, unsig
       answer ? void(++answered) : void(std::cerr << answer.message << '\n');
       ask();
     };
-    const std::string key = 't' + std::to_string(lifering::mix32(next++) % keys);
-    is_change ? counters.change(key, "", done) : counters.read(key, "", done);
+    const std::string key = 't' + std::to_string(chance()() % keys);
+    kind == "read" ? counters.read(key, "", done)
+                   : counters.change(key, kind, {kind == "keyed" ? random_digits(36) : ""}, done);
   };
   for (int i = 0; i < callers; ++i)
     ask();
@@ -45,14 +70,26 @@ double rate_of(lifering::tenants& counters, bool is_change, unsigned keys, unsig
 }  // namespace
 
 int main(int argc, char** argv) {
-  const std::string connection = argc == 2 ? argv[1] : "";
-  lifering::cluster member({.name = "bench", .cluster = "bench", .bind = "127.0.0.1:0"});
-  lifering::tenants counters(member.start(), lifering::postgres_lease_store(connection),
-                             lifering::postgres_state_store(connection),
-                             lifering::make_tenant<counter>, {.send = [](auto&&...) {}});
-  for (int key = 0; key < 1000; ++key)
-    counters.change('t' + std::to_string(key), "").or_throw();
-  std::string kind;
-  for (unsigned keys = 0, seconds = 0; std::cin >> kind >> keys >> seconds;)
-    std::cout << rate_of(counters, kind == "change", keys, seconds) << std::endl;
+  if (argc != 4) return 2;
+  own_name = argv[2];
+  lifering::cluster member({.name = own_name,
+                            .cluster = "bench",
+                            .bind = own_name + ":7946",
+                            .seeds = {argv[3]},
+                            .level = lifering::log_level::error});
+  lifering::tenants counters(member.start(), lifering::postgres_lease_store(argv[1]),
+                             lifering::postgres_state_store(argv[1]),
+                             lifering::make_tenant<counter>);
+  const auto is_settled = [](const lifering::ownership_status& now) {
+    return now.balanced && now.members == 3 && now.shards > 0 && now.shards < 450;
+  };
+  while (!is_settled(counters.status().ownership))
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  unsigned keys = 0, seconds = 0;
+  for (std::string kind; std::cin >> kind;) {
+    if (kind == "holds")
+      std::cout << (counters.read("t0", "holder").or_throw() == own_name) << std::endl;
+    else if (std::cin >> keys >> seconds)
+      std::cout << rate_of(counters, kind, keys, seconds) << std::endl;
+  }
 }
