@@ -12,6 +12,7 @@
 #include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
+#include <set>
 #include <shared_mutex>
 
 #include "notebook.hpp"
@@ -34,9 +35,17 @@ const request_options patient{.timeout = 120s};
 
 /// A store in memory that passes each save to `on_save` first, which may change, delay or fail it.
 struct hooked_store final : state_store {
-  result<state_record> load(const std::string& group, std::string_view key,
-                            std::chrono::milliseconds timeout) override {
-    return memory.load(group, key, timeout);
+  result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                 std::chrono::milliseconds timeout) override {
+    return memory.open_group(group, if_new, timeout);
+  }
+  result<std::vector<state_record>> load(const std::string& group,
+                                         std::span<const state_query> queries,
+                                         std::chrono::milliseconds timeout) override {
+    return memory.load(group, queries, timeout);
+  }
+  result<bool> remove_expired(std::chrono::milliseconds timeout) override {
+    return memory.remove_expired(timeout);
   }
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  std::chrono::milliseconds timeout) override {
@@ -73,12 +82,13 @@ struct group {
     made.member.start();
     given.lease = 500ms;
     given.shard_bits = 4;
-    given.send = [this](const std::string& to, const std::string& message, const auto& on_reply) {
-      if (intercept && intercept(message, on_reply)) return;
-      const std::shared_lock lock(mutex);
-      if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
-    };
-    made.books.emplace(made.member, leases, states, make_tenant<notebook>, given);
+    if (has_send)
+      given.send = [this](const std::string& to, const std::string& message, const auto& on_reply) {
+        if (intercept && intercept(message, on_reply)) return;
+        const std::shared_lock lock(mutex);
+        if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
+      };
+    made.books.emplace(made.member, leases, own_states ? own_states : states, make, given);
     const std::unique_lock lock(mutex);
     reachable[name] = &*made.books;
     return made;
@@ -94,11 +104,14 @@ struct group {
     return *each.books;
   }
 
+  tenant_factory make = make_tenant<notebook>;
   bool has_addresses = true;
+  bool has_send = false;  ///< New members send through `intercept` and receive().
   log_memory log;
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
   std::shared_ptr<hooked_store> states = std::make_shared<hooked_store>();
+  std::shared_ptr<state_store> own_states;  ///< If set, new members get it instead of `states`.
   std::function<bool(const std::string&, const tenants_options::reply_handler&)> intercept;
   std::shared_mutex mutex;
   std::map<std::string, tenants*> reachable;
@@ -113,6 +126,7 @@ bool is_degraded(const cluster& member) {
 TEST_CASE("Any member takes any request, in each form, and a successor has every change") {
   std::atomic<int> counted = 0;
   group all;
+  all.has_send = GENERATE(false, true);
   auto& a = all.add("a", {.on_request = [&](const std::string&) { ++counted; }});
   CHECK(a.books->change("acme", "1", patient).or_throw() == "1");
   CHECK(counted >= 1);
@@ -145,10 +159,11 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK(books.change("k", std::string(65537, 'x')).message ==
         "the request has 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
-  CHECK(tenants_options{}.validate().value().text.starts_with("tenants_options::send is empty"));
+  CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
+  CHECK(tenants_options{.advertise = "0.0.0.0:1"}.validate());
   CHECK(
       books.change(std::string(1024, 'k'), std::string(65536, 'x'), {std::string(255, 'k'), 120s}));
-  const tenants_options good{.send = [](auto&&...) {}, .name = "other"};
+  const tenants_options good{.name = "other"};
   cluster& member = all.members.front().member;
   CHECK_THROWS(tenants(member, all.leases, nullptr, make_tenant<notebook>, good));
   CHECK_THROWS(tenants(member, all.leases, all.states, nullptr, good));
@@ -158,20 +173,20 @@ TEST_CASE("Bad options and requests get an error that names the value") {
 TEST_CASE("The options have the ranges that the header names") {
   const auto has_range = [](auto option, auto least, auto most) {
     const auto is_valid = [&](auto value) {
-      tenants_options given{.send = [](auto&&...) {}};
+      tenants_options given;
       given.*option = value;
       return !given.validate();
     };
     return is_valid(least) && is_valid(most) && !is_valid(--least) && !is_valid(++most);
   };
   using given = tenants_options;
-  for (const auto size :
-       {&given::request_max, &given::state_max, &given::queue_max, &given::answers_max})
+  for (const auto size : {&given::request_max, &given::state_max, &given::queue_max})
     CHECK(has_range(size, 1U << 10, 256U << 20));
   CHECK(has_range(&given::lease, 100ms, 60'000ms));
   CHECK(has_range(&given::idle_timeout, 2000ms, 31'556'952'000ms));
   CHECK(has_range(&given::idempotency_time, 1000ms, 2'592'000'000ms));
   CHECK(has_range(&given::store_timeout, 10ms, 60'000ms));
+  CHECK(has_range(&given::threads_max, 1U, 10'000U));
   CHECK(has_range(&given::store_threads, 1U, 256U));
 }
 
@@ -202,13 +217,18 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   CHECK(eventually([&] { return is_degraded(a.member); }));
   all.states->memory.start();
   CHECK(books.change("acme", "1", patient));
-  CHECK(books.status().trouble == "");
   CHECK(eventually([&] { return !is_degraded(a.member); }));
 
-  const state_write junk{"junk", 0, 1, "junk"};
+  const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
   CHECK(books.read("junk", "", patient).error == std::errc::bad_message);
-  CHECK(is_logged("error tenants: the state store has a record that can't be decoded"));
+  CHECK(books.status().trouble.starts_with("the state store has a record that can't be decoded"));
+  CHECK(is_logged("warning tenants: the state store has a record that can't be decoded"));
+  CHECK(eventually([&] {
+    return extension(a.member).component_reports()["tenants store"].summary.ends_with(
+        "unknown version");
+  }));
+  CHECK_FALSE(is_degraded(a.member));  // So a rollout can bring the version that reads it.
   CHECK(eventually([&] {
     const tenants_status is = books.status();
     std::map<std::string, std::uint64_t> metrics;
@@ -235,6 +255,7 @@ TEST_CASE("A request that can't reach its holder says why") {
   std::latch gate(1);
   std::atomic<bool> is_saving = false, send_throws = false;
   group all;
+  all.has_send = true;
   all.has_addresses = GENERATE(true, false);
   all.states->on_save = [&](const auto&) {
     is_saving = true;
@@ -259,6 +280,20 @@ TEST_CASE("A request that can't reach its holder says why") {
   CHECK(comes_to_fail(b, "its queue at the holder has reached queue_max"));
   gate.count_down();
   CHECK(b.read("acme", "", patient).or_throw() == "1");
+}
+
+TEST_CASE("A rollout can go from `send` to the members' own connections") {
+  group all;
+  all.has_send = true;
+  const bool has_port = GENERATE(true, false);
+  tenants& a = *all.add("a", {.bind = has_port ? "0.0.0.0:0" : ""}).books;
+  CHECK(a.change("acme", "1", patient));
+  all.has_send = false;
+  tenants& b = group::outsider(all.add("b"));
+  if (has_port)
+    CHECK(b.change("acme", "2", patient).or_throw() == "2");
+  else
+    CHECK(comes_to_fail(b, "its holder \"a\" has no address; set tenants_options::bind there"));
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
@@ -306,6 +341,48 @@ TEST_CASE("Open requests have a limit, and end when they are canceled or the obj
   CHECK(endings[2].get_future().get() == errc::stopped);
 }
 
+TEST_CASE("Memory and threads keep their limits, and an unloaded tenant comes back") {
+  std::atomic<int> running = 0;
+  std::atomic<bool> is_crowded = false;
+  std::atomic<std::size_t> answered = 0;
+  group all;
+  all.make = [&](const std::string& key, std::string_view stored) {
+    if (++running > 3) is_crowded = true;
+    std::this_thread::sleep_for(1ms);
+    --running;
+    return make_tenant<notebook>(key, stored);
+  };
+  tenants& books = *all.add("a", {.memory_max = 100'000, .threads_max = 3}).books;
+  for (int key = 0; key < 200; ++key) {
+    books.change(std::to_string(key), std::string(4000, 'x'), patient,
+                 [&](const auto& got) { answered += got ? 1 : 0; });
+  }
+  CHECK(eventually([&] { return answered == 200 && books.status().ownership.active_keys <= 10; }));
+  CHECK_FALSE(is_crowded);
+  for (int key = 0; key < 20; ++key)
+    CHECK(books.read(std::to_string(key), "", patient).or_throw().size() == 4000);
+}
+
+TEST_CASE("A tenant that hangs is reported, and its member stays healthy", "[long]") {
+  std::latch gate(1);
+  group all;
+  all.make = [&](const std::string& key, std::string_view stored) {
+    if (key == "hung") gate.wait();
+    return make_tenant<notebook>(key, stored);
+  };
+  auto& a = all.add("a");
+  a.books->read("hung", "", patient, [](const auto&) {});
+  const auto is_reported = [&] {
+    return all.log.says("a function of the tenant \"hung\" has not returned");
+  };
+  CHECK((eventually(is_reported) || eventually(is_reported) || eventually(is_reported)));
+  CHECK(eventually(
+      [&] { return !extension(a.member).component_reports()["tenants store"].summary.empty(); }));
+  CHECK_FALSE(is_degraded(a.member));
+  CHECK(a.books->change("acme", "1", patient));
+  gate.count_down();
+}
+
 TEST_CASE("A tenant that the store rejects doesn't fail those that share its save") {
   std::latch gate(1);
   std::atomic<std::size_t> answered = 0, failed = 0;
@@ -332,13 +409,15 @@ TEST_CASE("The repeats of a request that waits at its holder add no work there")
   std::latch gate(1);
   std::promise<std::string> captured;
   std::atomic<bool> is_captured = false, is_saving = false;
-  std::atomic<int> replies = 0;
+  std::atomic<int> sent = 0, replies = 0;
   group all;
   all.states->on_save = [&](const auto&) {
     is_saving = true;
     gate.wait();
   };
+  all.has_send = true;
   all.intercept = [&](const std::string& message, const auto&) {
+    if (++sent == 1) return false;  // The first attempt only fetches a ticket.
     if (!is_captured.exchange(true)) captured.set_value(message);
     return true;
   };
@@ -372,6 +451,137 @@ TEST_CASE("A store that goes back is reported without a request, and costs only 
       [&] { return all.log.says("error tenants: the state store has lost acknowledged"); }));
 }
 
+TEST_CASE(
+    "A member that has only read notices a restore, and an edit that the operator announces") {
+  group all;
+  const auto edit = [&](const std::string& key, std::int64_t version, const std::string& state,
+                        int editions) {
+    auto contents = all.states->memory.backup();
+    contents.tenants[{"tenants", key}] = {version, state};
+    for (auto& [name, each] : contents.groups)
+      each.edition += editions;
+    all.states->memory.restore(contents);
+  };
+  edit("acme", 20, "new", 0);
+  edit("other", 10, "broken", 0);
+  tenants& books = *all.add("a").books;
+  const auto comes_to_read = [&](const char* key, const char* state) {
+    return eventually([&] { return books.read(key, "", patient).value == state; });
+  };
+  CHECK(comes_to_read("acme", "new"));
+  CHECK(comes_to_read("other", "broken"));
+  edit("other", 11, "repaired", 1);
+  CHECK(comes_to_read("other", "repaired"));
+  CHECK(comes_to_read("acme", "new"));
+  CHECK(books.status().rollbacks == 0);
+  edit("acme", 15, "old", 0);
+  CHECK(comes_to_read("acme", "old"));
+  CHECK(eventually([&] { return books.status().rollbacks == 1; }));
+}
+
+TEST_CASE("What has expired is removed without a request, and the tenant can begin again") {
+  group all;
+  tenants& books = *all.add("a").books;
+  CHECK(books.change("kept", "1", {"k", 120s}));
+  CHECK(books.change("rejected", "throw", patient).error == std::errc::invalid_argument);
+  CHECK(books.change("erased", "1", patient));
+  CHECK(books.erase("erased", patient));
+  all.states->memory.advance_clock(23h);
+  CHECK(eventually([&] { return all.states->memory.backup().tenants.size() == 1; }));
+  CHECK(books.change("kept", "1", {"k", 120s}).or_throw() == "1");
+  CHECK(books.change("erased", "2", patient).or_throw() == "1");
+  all.states->memory.advance_clock(1h);
+  CHECK(eventually([&] {
+    return all.states->memory.backup().tenants.at({"tenants", "kept"}).answers.empty();
+  }));
+  CHECK(books.status().rollbacks == 0);
+}
+
+TEST_CASE("A member with the wrong state store takes no tenants, until the operator overrules it") {
+  group all;
+  auto& a = all.add("a");
+  CHECK(a.books->change("acme", "1", patient));
+  const state_group right = all.states->memory.backup().groups.at("tenants");
+  const auto wrong = std::make_shared<testing::memory_state_store>();
+  const bool is_of_other_cluster = GENERATE(true, false);
+  if (is_of_other_cluster) CHECK(wrong->open_group("tenants", {"other", right.id}, 1s));
+  all.own_states = wrong;
+  auto& b = all.add("b");
+  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
+  CHECK(eventually([&] { return all.log.says("error tenants: this member takes no tenants"); }));
+  CHECK_FALSE(extension(b.member).component_reports().at("tenants store").available);
+  static_cast<void>(a.member.leave(1s));
+  CHECK(comes_to_fail(*b.books, is_of_other_cluster ? "the cluster in the store's table of groups"
+                                                    : "the id in its table of groups"));
+  CHECK(b.books->status().ownership.shards == 0);
+  CHECK(wrong->backup().tenants.empty());
+
+  wrong->restore(all.states->memory.backup());
+  CHECK(b.books->change("acme", "2", patient).or_throw() == "2");
+}
+
+TEST_CASE("A member that alone has lost the state store hands its tenants over", "[long]") {
+  struct own_link final : state_store {
+    explicit own_link(state_store& to) : shared(to) {}
+    state_store& store() { return is_cut ? throw std::runtime_error("no route") : shared; }
+    result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                   std::chrono::milliseconds timeout) override {
+      return store().open_group(group, if_new, timeout);
+    }
+    result<std::vector<state_record>> load(const std::string& group,
+                                           std::span<const state_query> queries,
+                                           std::chrono::milliseconds timeout) override {
+      return store().load(group, queries, timeout);
+    }
+    result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
+                                   std::chrono::milliseconds timeout) override {
+      return store().save(group, writes, timeout);
+    }
+    result<bool> remove_expired(std::chrono::milliseconds timeout) override {
+      return store().remove_expired(timeout);
+    }
+    state_store& shared;
+    std::atomic<bool> is_cut = false;
+  };
+  group all;
+  all.add("a");
+  const auto link = std::make_shared<own_link>(*all.states);
+  all.own_states = link;
+  tenants& b = *all.add("b").books;
+  CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
+  link->is_cut = true;
+  CHECK(eventually([&] { return b.status().ownership.shards == 0; }));
+  CHECK(b.status().trouble.starts_with("this member leaves its tenants to the others"));
+  for (int key = 0; key < 20; ++key)
+    CHECK(b.change(std::to_string(key), "1", patient));
+  link->is_cut = false;
+  CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
+}
+
+TEST_CASE("After a failed save, tenants soon share their saves again") {
+  constexpr std::size_t count = 400;
+  std::atomic<std::size_t> calls = 0, answered = 0;
+  std::set<std::string, std::less<>> failed;
+  group all;
+  all.states->on_save = [&](const std::vector<state_write>& writes) {
+    std::this_thread::sleep_for(5ms);
+    const std::size_t before = failed.size();
+    for (const state_write& each : writes)
+      failed.emplace(each.key);
+    if (failed.size() != before) throw std::runtime_error("a restart");
+    ++calls;
+  };
+  tenants& books = *all.add("a", {.store_threads = 1, .store_timeout = 60s}).books;
+  CHECK(books.read("acme", "", patient));
+  // On a busy machine the requests may come back one by one, so it may need another round.
+  CHECK(eventually([&, round = 0]() mutable {
+    calls = answered = 0;
+    for (std::size_t key = 0; key < count; ++key)
+      books.change(std::to_string(++round), "x", patient, [&](const auto&) { ++answered; });
+    return eventually([&] { return answered == count; }) && calls < count / 4;
+  }));
+}
+
 TEST_CASE("With a cluster key, messages are secret and can't be forged, also during a rotation") {
   const std::string old_key(64, '1'), new_key(64, '2');
   const std::array rings{std::make_shared<keyring>(), std::make_shared<keyring>()};
@@ -382,6 +592,7 @@ TEST_CASE("With a cluster key, messages are secret and can't be forged, also dur
   std::atomic<int> sent = 0;
 
   group strangers;
+  strangers.has_send = true;
   strangers.intercept = [&](const std::string& message, const auto&) {
     if (!is_captured.exchange(true)) unkeyed.set_value(message);
     return false;
@@ -393,6 +604,7 @@ TEST_CASE("With a cluster key, messages are secret and can't be forged, also dur
   CHECK_FALSE(stranger.receive(forged).starts_with("this is no message"));
 
   group all;
+  all.has_send = true;
   all.intercept = [&](const std::string& message, const auto& on_reply) {
     if (message.find("secret") != message.npos) has_leaked = true;
     if (++sent % 3 == 0) return false;
@@ -422,11 +634,14 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   const auto faults = [&] { return testing::check_state_store([&] { return store; }).size(); };
   CHECK(faults() == 0);
   const std::function<void(std::vector<state_write>&)> mistakes[] = {
-      [](auto& writes) { writes[0].bytes = writes[0].bytes.substr(0, 1 << 20); },
+      [](auto& writes) { writes[0].state = writes[0].state.substr(0, 1 << 20); },
+      [](auto& writes) { writes[0].answers = {}; },
+      [](auto& writes) { writes[0].blanks_answers = false; },
+      [](auto& writes) { writes[0].deadline = store_time::max(); },
       [](auto& writes) { writes[0].new_version &= 0xffff'ffff; },
       [](auto& writes) { std::reverse(writes.begin(), writes.end()); },
       [&](auto& writes) {
-        for (const auto& [name, record] : store->memory.backup()) {
+        for (const auto& [name, record] : store->memory.backup().tenants) {
           if (name.second == writes[0].key) writes[0].old_version = record.version;
         }
       }};
@@ -437,14 +652,14 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   }
   store->on_save = nullptr;
   store->memory.stop();
-  CHECK(faults() == 6);  // Every rule is tried.
+  CHECK(faults() == 13);  // Every rule is tried.
 
 #if defined(LIFERING_SQLITE)
   const scratch_folder folder;
   CHECK(testing::check_state_store([&] { return sqlite_state_store(folder / "db"); }) ==
         std::vector<std::string>{});
   const auto opened = sqlite_state_store(folder / "db");
-  CHECK(opened->load("g", "k", 30s));
+  CHECK(opened->open_group("g", {}, 30s));
   CHECK(std::filesystem::exists(folder / "db-wal"));  // So loads don't wait for saves.
   const auto save_often = [&](const char* key) {      // Each save waits for the other's lock.
     const auto own = sqlite_state_store(folder / "db");
@@ -459,7 +674,7 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   for (const char* path : {"", ":memory:"})
     CHECK_THROWS(sqlite_state_store(path));
   CHECK(sqlite_state_store(folder / "none/db")
-            ->load("g", "k", 1s)
+            ->open_group("g", {}, 1s)
             .message.ends_with("unable to open database file"));
 #endif
 }
