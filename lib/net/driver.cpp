@@ -488,7 +488,8 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       apply(swim::stream_ended{from.id(), {}});
       break;
     case step::refuse:
-      rejections_.add_key_mismatch(from.peer(), !swim::is_accepted(from.id()));
+      // On a stream that we have accepted, this may be only the replay of a recording.
+      if (!swim::is_accepted(from.id())) rejections_.add_key_mismatch(from.peer(), true);
       apply(swim::stream_ended{from.id(), errc::wrong_key,
                                "it lacks our key, or requires encryption that we don't apply; " +
                                    codec_.describe_keys()});

@@ -82,9 +82,12 @@ TEST_CASE("members stop trying a dead member's address when somebody else answer
     return to == successor ? difference : std::error_code();
   };
   cluster.run_for(12s);  // The longest pause between reconnects at this size.
-  CHECK(tries == size - 1);
+  // Each member connects once. An attempt that was still timing out ends with one datagram.
+  CHECK(tries >= size - 1);
+  CHECK(tries <= 2 * (size - 1));
+  tries = 0;
   cluster.run_for(60s);
-  CHECK(tries == size - 1);
+  CHECK(tries == 0);
   CHECK(cluster.state(0, cluster.name(size - 1)) == member_state::failed);
 }
 
