@@ -51,7 +51,8 @@ def dead_links_in_sources(root):
 
 
 def headers_of(root):
-    return sorted((root / "include/lifering").rglob("*.hpp"))
+    return sorted(header for header in (root / "include/lifering").rglob("*.hpp")
+                  if not header.read_text().startswith("// Internal, and not installed."))
 
 
 def page_of_header(root, header):

@@ -74,10 +74,12 @@ def _core():
         textual_hdrs = native.glob(["lib/**/*.hpp", "lib/**/*.cpp"], ["lib/programs/**"]) + ["generated/private_asio.hpp"],
         includes = ["generated", "lib"],
     )
-    layers = ["base", "ring", "swim", "wire", "net", "cluster", "client", "testing"]
+    life = ["lib/cluster/life/*.cpp"]
+    layers = [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "client", "testing"]]
+    layers += [_layer("life", life), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = life)]
     _library(
         "lifering",
-        [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in layers] + [_messages("wire", ["lifering", "record"])],
+        layers + [_messages("wire", ["lifering", "record"])],
         uses = [_ASIO, "@c-ares//:ares", "@libsodium", "@protobuf//:protobuf_lite", "@spdlog"],
         hdrs = native.glob(["include/**/*.hpp"]),
         includes = ["include"],
