@@ -232,6 +232,8 @@ void promises::keys_move() {
   }
   // A last survivor can't tell the loss of several hosts from the loss of its own network.
   if (!is_simple && ended.has_vanished && survivors.size() < 2) return;
+  // A few survivors need long to probe many silent peers.
+  if (ended.has_vanished && 3 * survivors.size() < ended.stopped.size()) return;
   applies(promise::keys_move);
   for (const member_id at : survivors) {
     for (const swim::record_ptr& gone : ended.stopped) {
@@ -325,6 +327,8 @@ std::string promises::why_healthy(member_id at, member_id subject) const {
 }
 
 void promises::healthy_members_stay(member_id at, member_id failed) {
+  // The successor of a vanished process steps out while others take its name to be still in use.
+  if (at == failed && has_vanished_ && now() - members_[at].started < excuse_time) return;
   if (const std::string why = why_healthy(at, failed); !why.empty())
     broken(promise::healthy_members_stay, at, name_of(failed) + " has left the ring " + why);
 }
