@@ -68,7 +68,7 @@ TEST_CASE("The port is the gossip port plus 2000, and an error names the option"
   CHECK(all.port() == own_host() + ":9946");
   cluster& member = all.members.front();
   CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.name = "second"}),
-                    Catch::Contains("tenants_options::bind"));
+                    Catch::Matchers::ContainsSubstring("tenants_options::bind"));
   const tenants second(member, all.leases, all.states, all.make,
                        {.bind = own_host() + ":0", .name = "second"});
   all.books.clear();
