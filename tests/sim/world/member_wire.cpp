@@ -75,7 +75,8 @@ void member_wire::on_datagram(const endpoint& from, bytes_view bytes) {
 // Streams.
 
 void member_wire::open(const swim::open_stream& what) {
-  auto& state = streams_.emplace(what.stream, wire::stream_handshake(true)).first->second;
+  auto& state =
+      streams_.emplace(what.stream, stream_state{wire::stream_handshake(true)}).first->second;
   cluster_.hosts.emit(id_, [&around = cluster_, id = id_, what] {
     around.streams.open(id, what.stream, what.to, what.deadline);
   });
@@ -117,7 +118,7 @@ void member_wire::send_frame(swim::stream_id stream, const swim::packet& content
 }
 
 void member_wire::on_accepted(swim::stream_id stream, const endpoint& from) {
-  streams_.emplace(stream, wire::stream_handshake(false));
+  streams_.emplace(stream, stream_state{wire::stream_handshake(false)});
   cluster_.at(id_).handle(swim::stream_accepted{stream, from});
 }
 
