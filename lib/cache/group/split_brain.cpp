@@ -44,12 +44,10 @@ bool split_brain::yields_to(node_id from, const report& peer_report, bool has_en
   if (peer_report.current.group_id == view_.current().group_id)
     return yields_to_other_part(from, peer_report);
   // The ages of the two groups are measured by different clocks at different moments. So if the
-  // ages are close, both groups compare their group ids instead. They also do so if one node speaks
-  // protocol version 5, which reports no age.
+  // ages are close, both groups compare their group ids instead.
   const duration age = view_.group_age();
   const duration margin = std::chrono::seconds{1} + std::max(age, peer_report.group_age) / 16;
-  const bool ages_differ =
-      peer_report.group_age != duration{} && std::chrono::abs(age - peer_report.group_age) > margin;
+  const bool ages_differ = std::chrono::abs(age - peer_report.group_age) > margin;
   const auto rank = [ages_differ](bool is_filled, const view& compared, duration compared_age) {
     return std::tuple(is_filled, compared.members.size() > 1,
                       ages_differ ? compared_age : duration{}, ~compared.group_id);

@@ -246,8 +246,7 @@ void network::exchange_receipts(link& from) {
   // Note whether the peer has shown that this connection works. Normally only a receipt (the peer's
   // confirmation of our messages) shows that. But on a connection that the peer has dialed, the
   // receipt may be queued behind much data, so there any received byte counts.
-  const bool any_byte_counts = !from.dialed || !from.frames.peer_sends_receipts();
-  if (from.frames.take_receipt() || any_byte_counts) from.answers.on_answer();
+  if (from.frames.take_receipt() || !from.dialed) from.answers.on_answer();
   from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
 
   // maintain() normally sends our receipts, at intervals. In two cases we send one at once:

@@ -203,10 +203,7 @@ std::string node_shell::own_address() const {
 }
 
 void node_shell::start_machine(rejoin_state carried_over) {
-  // The id is random, with the highest bit set for the sake of nodes of protocol version 5. Those
-  // take the node with the smallest id for the oldest, and their own ids lack that bit. With the
-  // bit, they rank this new node as younger than themselves, just as we do.
-  identity_.id = random_number() | node_id{1} << 63;
+  identity_.id = std::max<node_id>(random_number(), 1);  // 0 stands for no node.
   identity_.secret = random_number();
   identity_.has_group = false;
   node_record self;

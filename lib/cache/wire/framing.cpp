@@ -88,12 +88,12 @@ void framing::on_greeting(std::string_view peer_greeting) {
     encryption_key_id_ = peer_greeting.substr(greeting_size);
     send_greeting();
   }
-  peer_version_ = static_cast<std::uint8_t>(peer_greeting[protocol_name.size()]);
+  const auto peer_version = static_cast<std::uint8_t>(peer_greeting[protocol_name.size()]);
   const auto peer_oldest_reader =
       static_cast<std::uint8_t>(peer_greeting[protocol_name.size() + 1]);
-  if (peer_version_ < oldest_version || peer_oldest_reader > protocol_version) {
+  if (peer_version < oldest_version || peer_oldest_reader > protocol_version) {
     met_incompatible_group_ = true;
-    return fail("it speaks version " + std::to_string(peer_version_) +
+    return fail("it speaks version " + std::to_string(peer_version) +
                 " of the nodes' protocol, and we speak version " +
                 std::to_string(protocol_version) + "; upgrade through each release in between");
   }

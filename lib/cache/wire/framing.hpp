@@ -34,9 +34,9 @@ std::uint64_t random_number();
 /// The version of the protocol that this build speaks. lib/protocols.md has the rules for versions.
 inline constexpr std::uint8_t protocol_version = 6;
 /// The oldest version of a peer that this build can read.
-inline constexpr std::uint8_t oldest_version = 5;
+inline constexpr std::uint8_t oldest_version = 6;
 /// The oldest version of a peer that can read this build's messages.
-inline constexpr std::uint8_t oldest_reader = 5;
+inline constexpr std::uint8_t oldest_reader = 6;
 
 /// The hash by which others can recognize a node's secret without knowing it.
 std::uint64_t commitment_to(std::uint64_t secret);
@@ -67,8 +67,6 @@ class framing {
   void send_receipt() { send_frame({}); }
   /// Whether the peer has confirmed any of our messages with a receipt since the last call.
   bool take_receipt() { return std::exchange(has_receipt_, false); }
-  /// Peers of protocol version 5 send no receipts.
-  bool peer_sends_receipts() const { return peer_version_ >= 6; }
   /// The bytes to write. The caller erases what it has written.
   std::string& output();
   /// Frees the output buffers if they are empty.
@@ -128,7 +126,6 @@ class framing {
   /// Our first handshake frame, which is kept because the encryption keys are derived from it.
   std::string greeting_;
   bool greeted_ = false;  ///< The peer's greeting, its first frame, has arrived.
-  std::uint8_t peer_version_ = 0;
   bool encrypted_ = false;
   direction sending_;    ///< The encryption state of the frames that we send.
   direction receiving_;  ///< The encryption state of the frames that we receive.
