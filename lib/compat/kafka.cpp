@@ -48,6 +48,7 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
   }
 
   void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
+    warn_of_ignored_weights(name, nodes, warnings);
     const auto all = with_positive_weight(servers_of(nodes, {}, {}, 1));
     if (all.size() > options().partitions) {
       warnings.push_back("kafka: " + std::to_string(all.size()) + " nodes share " +

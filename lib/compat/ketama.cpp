@@ -119,9 +119,13 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   }
 
   void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
-    if (!options().weighted || is_modula()) {
+    if (is_modula()) {
+      if (!is_twemproxy())
+        warn_of_ignored_weights("ketama with libmemcached's modula", nodes, warnings);
       return;
     }
+    if (!options().weighted)
+      return warn_of_ignored_weights("ketama with weighted=off", nodes, warnings);
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (label_count(each.weight, total_weight(all), all.size(), is_twemproxy()) == 0) {

@@ -37,6 +37,7 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
   }
 
   void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
+    warn_of_ignored_weights(name, nodes, warnings);
     const auto owners = slot_owners(nodes);
     const auto unowned = std::ranges::count(owners, ring_detail::no_node);
     if (unowned != 0) {

@@ -95,6 +95,20 @@ void warn_of_keyless_servers(std::string_view system, const std::vector<server>&
   }
 }
 
+void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span nodes,
+                             std::vector<std::string>& warnings) {
+  const ring_node* first = nullptr;
+  for (const ring_node* node : nodes) {
+    if (node->weight.owns_nothing()) continue;
+    if (first == nullptr) first = node;
+    if (node->weight == first->weight) continue;
+    return warnings.push_back(
+        std::string{placement} + " ignores weights, but " + base::quoted(first->name) + " has " +
+        to_string(first->weight) + " and " + base::quoted(node->name) + " has " +
+        to_string(node->weight) + "; make them equal, or choose another placement");
+  }
+}
+
 std::optional<problem> validate_point_count(std::string_view system, std::uint64_t points) {
   if (points <= ring_detail::points_max) {
     return std::nullopt;

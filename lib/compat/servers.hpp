@@ -51,6 +51,10 @@ std::optional<problem> validate_distinct(std::string_view system,
 void warn_of_keyless_servers(std::string_view system, const std::vector<server>& keyless,
                              std::string_view reason, std::vector<std::string>& warnings);
 
+/// For a placement that treats all positive weights alike. Appends a warning if those differ.
+void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span nodes,
+                             std::vector<std::string>& warnings);
+
 /// Returns a problem if `points` is more than a ring may have.
 std::optional<problem> validate_point_count(std::string_view system, std::uint64_t points);
 

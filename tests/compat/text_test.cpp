@@ -171,6 +171,30 @@ TEST_CASE("every placement takes a list of servers, and is as valid with it as w
         "ketama: weighted=off, spy and order are libmemcached's; twemproxy has none of them");
 }
 
+TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[compat]") {
+  for (const char* text : {"nginx", "nginx:method=modulo", "haproxy", "ketama",
+                           "ketama:weighted=off", "ketama:distribution=modula",
+                           "ketama:client=twemproxy", "ketama:client=twemproxy,distribution=modula",
+                           "envoy_ring", "maglev", "redis_slots", "kafka:partitions=12"}) {
+    CAPTURE(text);
+    const placement_options placement = compat::parse(text);
+    const std::vector<ring_node> equal{{"a:1", 2}, {"b:1", 2}, {"c:1", 0}},
+        unequal{{"a:1"}, {"b:1", 10}};
+    hash_ring ring(placement);
+    ring.assign(unequal);
+    int light_keys = 0;
+    for (int key = 0; key < 1000; ++key)
+      light_keys += ring.owner("user:" + std::to_string(key * 7919)) == "a:1";
+    CHECK(placement.warnings(unequal).size() == (light_keys > 250 ? 1 : 0));
+    CHECK(placement.warnings(equal).empty());
+  }
+  CHECK(
+      compat::parse("kafka:partitions=2")
+          .warnings(std::vector<ring_node>{{"a"}, {"b", 10}})
+          .at(0) ==
+      R"(kafka ignores weights, but "a" has 1 and "b" has 10; make them equal, or choose another placement)");
+}
+
 TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[compat]") {
   const std::string hostile_name = "\"\n\\\x1b[2J\xff" + std::string(250, 'x');
   const auto is_printable = [](const std::string& text) {
@@ -230,7 +254,7 @@ TEST_CASE("every limit of a foreign placement lies exactly where its system has 
       {"ketama:client=twemproxy", {{std::string(78, 'x')}}, fine},
       {"ketama:client=twemproxy", {{std::string(79, 'x')}}, refused},
       {"ketama:client=twemproxy,distribution=modula,hash=crc", {{"a"}, {"b", 1000}}, fine},
-      {"ketama:weighted=off", {{std::string(79, 'x')}, {"b", 1000}}, fine},
+      {"ketama:weighted=off", {{std::string(79, 'x')}, {"b"}}, fine},
       {"ketama:ids=a@/run/socket;b@/run/socket:0", {{"a"}, {"b"}}, fine},
       {"ketama:ids=a@[::1]:5;b@::1:5", {{"a"}, {"b"}}, refused},
       {"nginx:ids=a@UNIX:/t;b@unix:/t", {{"a"}, {"b"}}, refused},
