@@ -575,7 +575,15 @@ void key_machine::invalidate_guards(key_state& key) {
 void key_machine::mark_stuck(key_state& key, time_point now) {
   if (!stuck_keys_.insert(*key.name).second) return;
   request_stop(*key.tenure);
-  log(notice::kind::handler_is_stuck, describe_stuck(key, now) + '.');
+  std::string text = describe_stuck(key, now) + '.';
+  const lane& calls = lanes_[key.tenure->lane];
+  if (const std::size_t count = calls.running.size() + calls.hung_count; count > 1) {
+    text +=
+        ' ' + std::to_string(count) +
+        " such calls are running at once. If that floods your database, lower threads_max from " +
+        std::to_string(settings_.calls_max) + '.';
+  }
+  log(notice::kind::handler_is_stuck, std::move(text));
 }
 
 std::string key_machine::describe_stuck(const key_state& key, time_point now) const {
