@@ -101,6 +101,9 @@ consumer_test(fetch_content
 lifering_add_test(package.parents_libraries_are_taken LABELS long
   COMMAND bash ${here}/parents_libraries.sh ${PROJECT_SOURCE_DIR} ${scratch}/parents_libraries)
 
+lifering_add_test(package.cross_build_runs_the_named_protoc LABELS long
+  COMMAND bash ${here}/cross_protoc.sh ${PROJECT_SOURCE_DIR} ${scratch}/cross_protoc)
+
 lifering_add_test(package.from_cpp17 LABELS long
   COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${PROJECT_SOURCE_DIR}/examples/basics/from_cpp17 ${scratch}/from_cpp17
     --build-generator ${CMAKE_GENERATOR} --build-options -D CMAKE_PREFIX_PATH=${scratch}/static/prefix --test-command service
