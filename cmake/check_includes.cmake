@@ -40,6 +40,7 @@ set(rules
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
   "lib/balancer/counter.hpp      : std impure value base balancer"
+  "lib/balancer/messages.cpp     : std balancer protobuf"
   "lib/balancer                  : std value base balancer"
   "lib/base                      : std impure system value base spdlog"
   "lib/cache/store/key_hash.cpp  : std base cache_store sodium"
@@ -52,6 +53,7 @@ set(rules
   "lib/client                    : std impure system public base ring net client"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
+  "lib/control/survey_answer.cpp : std control protobuf"
   "lib/control                   : std impure system public base control local sodium"
   "lib/ownership/ownership.cpp   : std public base ownership"
   "lib/ownership/shell.cpp       : std impure system public base ownership"
@@ -81,6 +83,7 @@ set(rules
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net/dns/queries.cpp       : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
+  "lib/cluster/monitor/condition.cpp : std system base cluster protobuf"
   "lib/cluster/life              : std public base ring swim cluster_life"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "lib/programs/cache            : std impure system public base net cache asio local programs"
@@ -120,6 +123,7 @@ set(rules
   "tests/bench/bench_cache_group.cpp : std impure system cache_shards"
   "tests/bench/bench_cluster.cpp : std impure system public cluster asio"
   "tests/bench/bench_holders.cpp : std impure ownership"
+  "tests/bench/bench_member.cpp : std impure system public base swim wire control support"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
 set(value_headers balancer callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)

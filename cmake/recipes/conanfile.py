@@ -13,7 +13,7 @@ from conan.tools.files import copy, rmdir
 PARTS = {
     "cache": ["libsodium::libsodium"],
     "compat": [],
-    "control": ["libmicrohttpd::libmicrohttpd", "libsodium::libsodium"],
+    "control": ["libmicrohttpd::libmicrohttpd", "libsodium::libsodium", "protobuf::libprotobuf"],
     "ownership": [],
     "etcd": ["ownership", "libcurl::libcurl"],
     "kubernetes": ["ownership", "libcurl::libcurl"],
@@ -112,7 +112,7 @@ class Lifering(ConanFile):
         core.system_libs = ["pthread"]
         core.requires = ["c-ares::c-ares", "libsodium::libsodium", "protobuf::libprotobuf", "spdlog::spdlog"]
 
-        for part, links in {"balancer": [], **self._chosen_parts()}.items():
+        for part, links in {"balancer": ["protobuf::libprotobuf"], **self._chosen_parts()}.items():
             component = self.cpp_info.components[part]
             component.libs = [f"lifering-{part}"]
             component.defines = [f"LIFERING_{part.upper()}"]

@@ -47,6 +47,21 @@ def _messages(folder, names):
     )
     return ":%s_messages" % folder
 
+def _build_version():
+    """Returns the source file that cmake/build_version.cmake would write."""
+    native.filegroup(name = "versioned_sources", srcs = native.glob(["include/**/*.hpp", "lib/**/*.cpp", "lib/**/*.hpp", "lib/**/*.proto"]))
+    native.genrule(
+        name = "build_version",
+        srcs = [":versioned_sources", "include/lifering/detail/config.hpp"],
+        outs = ["generated/build_version.cpp"],
+        cmd = """
+            release=$$(sed -n 's/^#define LIFERING_VERSION_[A-Z]* //p' $(execpath include/lifering/detail/config.hpp) | paste -s -d .)
+            checksum=$$(printf '%s\\n' $(execpaths :versioned_sources) | LC_ALL=C sort | xargs sha256sum | cut -c -64 | sha256sum | cut -c -8)
+            printf '#include <lifering/detail/config.hpp>\\nconst char* lifering::detail::build_version() noexcept { return "%s"; }\\n' \\
+              $$release+$$checksum >$@""",
+    )
+    return ":build_version"
+
 def _library(name, srcs, uses = [], **arguments):
     """A library that users link. `uses` names those from outside, whose headers and definitions stay inside."""
     cc_library(
@@ -79,7 +94,7 @@ def _core():
     layers += [_layer("life", life), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = life)]
     _library(
         "lifering",
-        layers + [_messages("wire", ["lifering", "record"])],
+        layers + [_messages("wire", ["lifering", "record"]), _messages("cluster", ["condition"]), _build_version()],
         uses = [_ASIO, "@c-ares//:ares", "@libsodium", "@protobuf//:protobuf_lite", "@spdlog"],
         hdrs = native.glob(["include/**/*.hpp"]),
         includes = ["include"],
@@ -105,8 +120,8 @@ def _control():
     )
     _part(
         "control",
-        [_layer("control", ["lib/control/**/*.cpp"]), ":page"],
-        uses = ["@libmicrohttpd", "@libsodium", "@nlohmann_json//:json"],
+        [_layer("control", ["lib/control/**/*.cpp"]), ":page", _messages("control", ["survey"])],
+        uses = ["@libmicrohttpd", "@libsodium", "@nlohmann_json//:json", "@protobuf//:protobuf_lite"],
     )
 
 def _cache():
@@ -139,5 +154,6 @@ def lifering_targets():
     _ownership()
     _tenants()
     shell = ["lib/balancer/balancer.cpp"]
-    _part("balancer", [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = shell), _layer("balancer", shell)])
+    layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = shell), _layer("balancer", shell)]
+    _part("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
     _part("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])

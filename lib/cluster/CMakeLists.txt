@@ -5,6 +5,7 @@ lifering_layer(life
   SOURCES life/life_cycle.cpp life/own_role.cpp life/present_members.cpp
   USES base swim ring)
 
+lifering_messages(messages cluster condition)
 lifering_layer(cluster
   SOURCES
     cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
@@ -13,5 +14,6 @@ lifering_layer(cluster
     routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp
     events/publisher.cpp
+    ${messages}
   USES base swim ring wire net life
-  LINKS Threads::Threads)
+  LINKS lifering::protobuf Threads::Threads)

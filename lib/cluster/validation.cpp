@@ -53,11 +53,6 @@ std::optional<problem> check_own_claims(const options& config, const swim::recor
 
 }  // namespace
 
-std::string library_version() {
-  return std::to_string(LIFERING_VERSION_MAJOR) + '.' + std::to_string(LIFERING_VERSION_MINOR) +
-         '.' + std::to_string(LIFERING_VERSION_PATCH);
-}
-
 swim::record_fields initial_record(const options& config) {
   swim::record_fields record;
   record.name = config.name;
@@ -68,7 +63,7 @@ swim::record_fields initial_record(const options& config) {
   record.service = config.service;
   record.services = config.services;
   record.metadata = config.metadata;
-  record.version = library_version();
+  record.version = detail::build_version();
   for (const pinned_key& pin : config.pins)
     record.claims[pin.ring].pins[pin.key] = 0;
   if (config.dedicated) record.claims[""].dedicated = true;

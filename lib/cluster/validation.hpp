@@ -12,9 +12,6 @@
 
 namespace lifering::cluster_detail {
 
-/// The version of this build, such as "0.1.0".
-std::string library_version();
-
 /// The data that this member gossips about itself at its start (its record), taken from the
 /// options.
 swim::record_fields initial_record(const options& config);

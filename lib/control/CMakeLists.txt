@@ -8,15 +8,16 @@ endforeach()
 string(CONFIGURE "${page.html}" page @ONLY)
 configure_file(page.cpp.in page.cpp @ONLY)
 
+lifering_messages(messages control survey)
 lifering_layer(control
   SOURCES
     changes.cpp diagnosis.cpp event_history.cpp handler.cpp health_monitor.cpp json.cpp keys.cpp
-    peer_service.cpp pins.cpp status.cpp survey.cpp table_feed.cpp verdict.cpp views.cpp why.cpp
+    peer_service.cpp pins.cpp status.cpp survey.cpp survey_answer.cpp table_feed.cpp verdict.cpp views.cpp why.cpp
     server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp
     settings/member_flags.cpp
-    ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
-  LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
+    ${CMAKE_CURRENT_BINARY_DIR}/page.cpp ${messages}
+  LINKS lifering lifering::microhttpd lifering::protobuf lifering::sodium nlohmann_json::nlohmann_json)
 # This library is built with -O1, because no lookup runs its code and -O3 takes 50 % longer to compile.
 target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
 
-lifering_companion(control LINKS lifering::microhttpd lifering::sodium)
+lifering_companion(control LINKS lifering::microhttpd lifering::protobuf lifering::sodium)

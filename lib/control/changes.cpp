@@ -33,7 +33,7 @@ response post_drain_or_ready(context& shared, const request& asked) {
   }
   while (wait) {
     const member_condition condition = extension(local).condition();
-    if (!condition.has(member_condition::rebalancing_flag)) break;
+    if (!condition.is_rebalancing) break;
     if (std::chrono::steady_clock::now() >= deadline || !monitor(local).running()) {
       const auto reports = " (" + condition.component_reports + ')';
       return error_reply(503, made_but + "this member's data has not all moved yet" + reports,

@@ -25,11 +25,6 @@ struct finding {
   std::string explanation;  ///< A sentence for the operator, with the cause and its remedy.
 };
 
-/// Whether one member has got an answer from another over UDP, and over TCP.
-struct reachability {
-  bool udp = false;
-  bool tcp = false;
-};
 using reachability_by_member = std::map<std::string, reachability>;
 
 /// Which of UDP and TCP got an answer when we inspected an address.

@@ -96,8 +96,7 @@ std::optional<blocked_path> health_monitor::find_blocked_path(const survey& resu
     if (suspects.size() == paths_max) break;
     if (!sample.empty() && !std::ranges::binary_search(sample, each.name)) continue;
     const auto answer = results.answers.find(each.name);
-    if (answer != results.answers.end() && answer->second.next_member_reach == udp_and_tcp_work)
-      continue;
+    if (answer != results.answers.end() && answer->second.next_member.is_complete()) continue;
     // If the member gave no answer, as when it is built without lifering::control, it has not
     // tested its network path to the next member. We then test our own path to that next member
     // instead.

@@ -198,15 +198,14 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
 
 /// Throws if a peer misses a member of which we have no record, and which judge() can't name.
 void require_no_unknown_absence(const cluster& local, const survey& responses) {
-  std::set<std::string> known;
+  std::set<std::uint32_t> known;
   for (const member& each : monitor(local).tombstones())
     known.insert(absent_member_id(each));
   for (const member& each : responses.members)
     known.insert(absent_member_id(each));
   for (const auto& [name, answer] : responses.answers) {
-    std::istringstream words(answer.absent_ids);
-    for (std::string id; words >> id;) {
-      if (id.starts_with('@') || known.contains(id)) continue;
+    for (const std::uint32_t id : answer.absent_ids) {
+      if (known.contains(id)) continue;
       throw http_error(503, base::quoted(name) +
                                 " misses a member that this one has never known; "
                                 "nothing was changed; rotate there");
@@ -254,7 +253,8 @@ void require_all_seeds(const cluster& local, const member_list& members) {
 
 /// Throws unless the cluster is healthy and no member is absent, because a member that misses a key
 /// rotation is locked out permanently. A failed member counts as absent until the operator forgets
-/// it, since it may still be running on the other side of a network partition.
+/// it or it is among the retired_members(), since it may still be running on the other side of a
+/// network partition.
 void require_whole_cluster(cluster& local, bool without_left) {
   const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
   verdict health = judge(local, responses, responses.members, absence_rule::ever_failed);

@@ -11,6 +11,8 @@
 #include <optional>
 #include <string>
 
+#include "control/survey_answer.hpp"
+
 namespace lifering::control {
 
 /// The topics of the queries between members. All but `balancer` are documented at the function of
@@ -25,10 +27,6 @@ inline constexpr char rejections[] = "lifering.rejections";
 /// Answered by lifering::balancer, and not by peer_service.
 inline constexpr char balancer[] = "lifering.balancer.operator";
 }  // namespace topic
-
-/// The answer to a query with topic::reach if the tested member is reachable over both UDP and TCP.
-/// In the other answers, a dash replaces each protocol that fails, as in "udp -".
-inline constexpr char udp_and_tcp_work[] = "udp tcp";
 
 /// Answers the queries of other members for as long as it exists, concurrently, and
 /// on threads that the application can't block. Each answer_ function is defined in the source file
@@ -56,9 +54,9 @@ class peer_service : part {
   void answer_reach(const incoming_query& query);
   /// Lists the senders whose packets or joins we have refused recently.
   void answer_rejections(const incoming_query& query);
-  /// Tests UDP and TCP to the named member. Returns "udp tcp", in which a dash replaces each
-  /// protocol that failed, or nothing if that member is unknown or can't be tested now.
-  std::optional<std::string> try_to_reach(const std::string& name) const;
+  /// Tests UDP and TCP to the named member. Returns nothing if it is unknown or can't be tested
+  /// now.
+  std::optional<reachability> try_to_reach(const std::string& name) const;
   /// Logs which member has asked us to make the change that `description` names.
   void log_change(const incoming_query& query, const std::string& description) const;
 

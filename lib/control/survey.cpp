@@ -4,7 +4,6 @@
 #include <future>
 #include <iterator>
 #include <lifering/ring/hash.hpp>
-#include <sstream>
 #include <thread>
 
 #include "base/text.hpp"
@@ -13,20 +12,14 @@
 namespace lifering::control {
 namespace {
 
-/// The fields of an answer that take one line each, in their order. `component_reports` follows
-/// them, and takes the rest of the answer.
-constexpr std::string survey_answer::*answer_lines[] = {
-    &survey_answer::view_checksum, &survey_answer::flags, &survey_answer::absent_ids,
-    &survey_answer::next_member_reach, &survey_answer::balancer_status};
-
 /// A checksum of the member list, to find out whether two members have the same list. It covers
 /// each member's name and epoch, a number that changes with each restart. The ring's checksum can't
 /// be used for this, because it ignores restarts and members that own no keys.
-std::string view_checksum(const member_list& members) {
+std::uint32_t view_checksum(const member_list& members) {
   std::string text;
   for (const auto& each : members)
     text += each.name + '\n' + std::to_string(each.epoch) + '\n';
-  return std::to_string(crc32(text));
+  return crc32(text);
 }
 
 /// The addresses at which the other side of a cluster that is split by its encryption key may be,
@@ -131,9 +124,7 @@ class surveyor {
     auto suspects = suspects_of_other_key(local_);
     suspects.resize(std::min(suspects.size(), inspections_max - 1));  // Leave room for the peers'.
     for (const auto& [name, answer] : results.answers) {
-      const auto mark = answer.absent_ids.find('@');
-      if (mark == std::string::npos) continue;
-      const auto address = endpoint::parse(std::string_view(answer.absent_ids).substr(mark + 1));
+      const auto& address = answer.other_key_at;
       if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
     }
     std::vector<std::pair<endpoint, pending_inspection>> all;
@@ -153,17 +144,15 @@ class surveyor {
   /// Members without lifering::control decline a survey, but still say how they are.
   void ask_for_conditions() {
     for (const auto& [name, answer] : results.answers)
-      results.conditions[name] = {answer.flags, answer.component_reports};
+      results.conditions[name] = answer.condition;
     if (declined_.empty()) return;
     const question query{member_condition::topic, "", {declined_.begin(), declined_.end()}};
     const query_result replies =
         messenger(local_).query(query, query_timeout(local_, declined_.size())).or_throw();
     results.silent.insert(replies.silent.begin(), replies.silent.end());
-    for (const auto& [name, text] : replies.answers) {
-      std::istringstream lines(text);
-      std::getline(lines, results.conditions[name].flags);
-      std::getline(lines, results.conditions[name].component_reports, '\0');
-    }
+    for (const auto& [name, bytes] : replies.answers)
+      if (const auto condition = member_condition::decode(bytes))
+        results.conditions[name] = *condition;
   }
 
   void ask(member_names names, const std::string& payload, bool tries_paths) {
@@ -173,17 +162,18 @@ class surveyor {
     if (tries_paths) timeout += query_timeout(local_, 0) / 2;
     const query_result replies =
         messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
-    for (const auto& [name, text] : replies.answers) {
-      survey_answer parsed, &stored = results.answers[name];
-      std::istringstream lines(text);
-      for (const auto field : answer_lines)
-        std::getline(lines, parsed.*field);
-      std::getline(lines, parsed.component_reports, '\0');
+    for (const auto& [name, bytes] : replies.answers) {
+      auto parsed = decode_survey_answer(bytes);
+      if (!parsed) {
+        declined_.insert(name);
+        continue;
+      }
+      survey_answer& stored = results.answers[name];
       // When we ask a member again, it neither tests its network path nor asks its balancer, so we
       // keep those two results from its first answer.
-      if (!tries_paths) parsed.next_member_reach = stored.next_member_reach;
-      if (!tries_paths) parsed.balancer_status = stored.balancer_status;
-      stored = std::move(parsed);
+      if (!tries_paths) parsed->next_member = stored.next_member;
+      if (!tries_paths) parsed->balancer_status = stored.balancer_status;
+      stored = *std::move(parsed);
     }
     declined_.insert(replies.declined.begin(), replies.declined.end());
     for (const std::string& name : replies.silent) {
@@ -244,17 +234,17 @@ survey take_survey(cluster& local, const member_names& names, const std::string&
 
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   const question query{topic::reach, path.to, {path.from}};
-  const std::string reach =
-      messenger(local).query(query, query_timeout(local, 1)).or_throw().answers[path.from];
-  if (reach != "- tcp" && reach != "udp -" && reach != "- -") return std::nullopt;
+  const auto answers = messenger(local).query(query, query_timeout(local, 1)).or_throw().answers;
+  const auto reach = answers.empty() ? std::nullopt : decode_reachability(answers.begin()->second);
+  if (!reach || reach->is_complete()) return std::nullopt;
   // Even with both protocols blocked, the two can remain members, because a third member relays
   // their probes.
-  path.protocol = reach == "- -" ? "all traffic" : reach == "- tcp" ? "UDP" : "TCP";
+  path.protocol = reach->tcp ? "UDP" : reach->udp ? "TCP" : "all traffic";
   return path;
 }
 
-std::string absent_member_id(const member& gone) {
-  return std::to_string(crc32(gone.name));
+std::uint32_t absent_member_id(const member& gone) {
+  return crc32(gone.name);
 }
 
 std::vector<member> absent_members(const cluster& local, absence_rule counted) {
@@ -280,41 +270,37 @@ std::vector<member> retired_members(const cluster& local) {
 }
 
 void peer_service::answer_view(const incoming_query& query) {
-  const auto [flags, reports] = extension(cluster_).condition();
   const member_list members = cluster_.members();
   survey_answer answer;
   answer.view_checksum = view_checksum(members);
-  answer.flags = flags;
+  answer.condition = extension(cluster_).condition();
   constexpr std::size_t absent_ids_max = 16;  // This many ids fit into any datagram.
   const bool wants_all = query.payload == survey_depth::with_all_absent;
   const auto absent = absent_members(
       cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed);
   for (std::size_t i = 0; i < std::min(absent.size(), absent_ids_max); ++i)
-    answer.absent_ids += absent_member_id(absent[i]) + ' ';
+    answer.absent_ids.push_back(absent_member_id(absent[i]));
   if (const auto suspects = suspects_of_other_key(cluster_); !suspects.empty())
-    answer.absent_ids += '@' + suspects.front().to_string();
+    answer.other_key_at = suspects.front();
 
   if (query.payload == survey_depth::full || query.payload == survey_depth::routine) {
     const auto now = std::chrono::steady_clock::now();
     const bool may_skip =
         query.payload == survey_depth::routine && now < skip_path_test_until_.load();
     if (members.size() < 2 || may_skip) {
-      answer.next_member_reach = udp_and_tcp_work;
+      answer.next_member = {.udp = true, .tcp = true};
     } else if (const auto reach = try_to_reach(member_after(members, cluster_.name()).name)) {
-      answer.next_member_reach = *reach;
-      skip_path_test_until_ = now + std::chrono::seconds(*reach == udp_and_tcp_work ? 10 : 0);
+      answer.next_member = *reach;
+      skip_path_test_until_ = now + std::chrono::seconds(reach->is_complete() ? 10 : 0);
     }
     // Without a balancer this query goes to the listeners, so it would wait for one that hangs.
-    if (flags.find(member_condition::stalled_flag) == std::string::npos) {
+    if (!answer.condition.is_stalled) {
       const question status{topic::balancer, "status", {cluster_.name()}};
       auto replies = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
       answer.balancer_status = replies.value.answers[cluster_.name()];
     }
   }
-  std::string text;
-  for (const auto field : answer_lines)
-    text += answer.*field + '\n';
-  query.respond((text + reports).substr(0, query.answer_max));
+  query.respond(encode(std::move(answer), query.answer_max));
 }
 
 }  // namespace lifering::control

@@ -2,6 +2,7 @@
 // the answers; judge() in verdict.hpp decides what is healthy.
 #pragma once
 
+#include <cstdint>
 #include <lifering/cluster.hpp>
 #include <lifering/detail/diagnostics.hpp>
 #include <map>
@@ -9,6 +10,8 @@
 #include <set>
 #include <string>
 #include <vector>
+
+#include "control/survey_answer.hpp"
 
 namespace lifering::control {
 
@@ -20,22 +23,6 @@ enum class absence_rule {
   /// member may be running behind a partition, whoever has joined or restarted since. Only an
   /// orchestrator's word ends that; see retired_members().
   ever_failed,
-};
-
-/// One member's answer to a survey. It is sent as lines of text, in the order of the fields, and is
-/// truncated to fit into a datagram. Only members with lifering::control give such an answer.
-struct survey_answer {
-  std::string view_checksum;  ///< A checksum of the member's list of members.
-  std::string flags;          ///< See member_condition.
-  /// The failed and left members that the answering member still expects back, each as its
-  /// absent_member_id(), separated by spaces. A word that begins with '@' is instead an address at
-  /// which it has met another encryption key; see suspects_of_other_key().
-  std::string absent_ids;
-  /// Whether the answering member reaches the member that follows it in the order of names: "udp
-  /// tcp", with a dash in place of each protocol that fails.
-  std::string next_member_reach;
-  std::string balancer_status;    ///< What its balancer reports, if it has one.
-  std::string component_reports;  ///< See member_condition.
 };
 
 /// A network path on which `protocol` doesn't get through, although both members answer queries.
@@ -94,6 +81,6 @@ std::vector<member> retired_members(const cluster& local);
 
 /// A short hash of the name of a member that has failed or left. Answers to a survey carry it in
 /// place of the name, which could be too long for a datagram.
-std::string absent_member_id(const member& gone);
+std::uint32_t absent_member_id(const member& gone);
 
 }  // namespace lifering::control

@@ -4,7 +4,6 @@
 #include <cctype>
 #include <iterator>
 #include <lifering/cluster/keyring.hpp>
-#include <sstream>
 
 #include "base/integer_log.hpp"
 #include "control/routes.hpp"
@@ -51,13 +50,11 @@ std::vector<std::string> advise_on_rings(const placement_options& placement,
 /// another member has replaced the failed one.
 std::map<member_state, member_names> absent_by_state(const cluster& local, const survey& responses,
                                                      absence_rule counted) {
-  std::set<std::string> absent_ids;
+  std::set<std::uint32_t> absent_ids;
   for (const auto& each : absent_members(local, counted))
     absent_ids.insert(absent_member_id(each));
   for (const auto& [name, answer] : responses.answers) {
-    if (answer.absent_ids.empty() || name == local.name()) continue;
-    std::istringstream words(answer.absent_ids);
-    absent_ids.insert(std::istream_iterator<std::string>(words), {});
+    if (name != local.name()) absent_ids.insert(answer.absent_ids.begin(), answer.absent_ids.end());
   }
   if (counted == absence_rule::ever_failed) {
     for (const member& each : retired_members(local))
@@ -120,10 +117,11 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
 /// and not taken from the survey.
 void add_self_reported_faults(verdict& health, const cluster& local, const survey& responses) {
   const member_condition own_condition = extension(local).condition();
-  const auto add = [&](char flag, const char* cause, const char* singular, const char* plural) {
+  const auto add = [&](bool member_condition::*flag, const char* cause, const char* singular,
+                       const char* plural) {
     constexpr std::size_t reports_max = 3;
     const bool is_about_components =
-        flag == member_condition::degraded_flag || flag == member_condition::rebalancing_flag;
+        flag == &member_condition::is_degraded || flag == &member_condition::is_rebalancing;
     member_names names;
     std::set<std::string_view> quoted;
     std::string reports;
@@ -132,7 +130,7 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
       const bool is_self = each.name == local.name();
       if (!is_self && !has_spoken(responses, each)) continue;
       const member_condition& answer = is_self ? own_condition : surveyed->second;
-      if (!answer.has(flag)) continue;
+      if (!(answer.*flag)) continue;
       names.push_back(each.name);
       // Quote the member's status text in the fault's description. To keep that short, we quote at
       // most `reports_max` texts, none twice, and none of a member that already has another fault.
@@ -145,16 +143,16 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
     }
     add_members_fault(health, cause, names, singular, plural, reports);
   };
-  add(member_condition::no_descriptors_flag, "exhausted",
+  add(&member_condition::is_out_of_descriptors, "exhausted",
       " is out of file descriptors, so raise its limit or restart it",
       " are out of file descriptors, so raise their limits or restart them");
-  add(member_condition::unhealthy_flag, "unhealthy", " has an application that reports a fault",
+  add(&member_condition::is_unhealthy, "unhealthy", " has an application that reports a fault",
       " have applications that report a fault");
-  add(member_condition::stalled_flag, "stalled", " hangs in a listener or callback",
+  add(&member_condition::is_stalled, "stalled", " hangs in a listener or callback",
       " hang in a listener or callback");
-  add(member_condition::degraded_flag, "degraded", " has a degraded component",
+  add(&member_condition::is_degraded, "degraded", " has a degraded component",
       " have degraded components");
-  add(member_condition::rebalancing_flag, "unsettled", " is moving data or can't serve it",
+  add(&member_condition::is_rebalancing, "unsettled", " is moving data or can't serve it",
       " are moving data or can't serve it");
 }
 

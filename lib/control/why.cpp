@@ -131,7 +131,7 @@ class investigation {
     const auto replies =
         messenger(cluster_).query(query, query_timeout(cluster_) * 3 / 2).or_throw();
     for (const auto& [reporter, answer] : replies.answers)
-      all[reporter] = {answer.starts_with("udp"), answer.ends_with("tcp")};
+      if (const auto reach = decode_reachability(answer)) all[reporter] = *reach;
     return all;
   }
 
@@ -317,16 +317,15 @@ std::vector<endpoint> look_up(const cluster& local, const std::string& host,
 /// carries a name and not an address, so that a forged query can't make us contact arbitrary hosts.
 void peer_service::answer_reach(const incoming_query& query) {
   if (auto reach = try_to_reach(query.payload == cluster_.name() ? query.from : query.payload))
-    query.respond(*std::move(reach));
+    query.respond(encode(*reach));
 }
 
-std::optional<std::string> peer_service::try_to_reach(const std::string& name) const {
+std::optional<reachability> peer_service::try_to_reach(const std::string& name) const {
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return std::nullopt;
   const auto found = extension(cluster_).inspect(known->address).get();
   if (!found || found.value.udp == errc::busy) return std::nullopt;
-  const auto reached = found.value.name == name ? reachability_of(found.value) : reachability{};
-  return std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -");
+  return found.value.name == name ? reachability_of(found.value) : reachability{};
 }
 
 /// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].

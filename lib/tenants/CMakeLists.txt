@@ -3,8 +3,6 @@
 # The decisions, which need no socket and no thread. The simulator links this alone.
 lifering_messages(messages tenants tenants)
 lifering_layer(tenants_machine SOURCES caller.cpp format.cpp holder.cpp ${messages} LINKS lifering::protobuf)
-target_include_directories(lifering_tenants_machine SYSTEM PRIVATE
-  ${CMAKE_CURRENT_BINARY_DIR}/generated/tenants ${CMAKE_CURRENT_BINARY_DIR}/generated)
 
 lifering_layer(tenants SOURCES links.cpp shell.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
 

@@ -1,6 +1,5 @@
 # Encodes and decodes packets.
 
-set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated/wire)
 lifering_messages(messages wire lifering record)
 
 lifering_layer(wire
@@ -12,5 +11,3 @@ lifering_layer(wire
     ${messages}
   USES base swim
   LINKS lifering::protobuf lifering::sodium)
-# The generated files include each other by bare names. Warnings in them aren't ours.
-target_include_directories(lifering_wire SYSTEM PRIVATE ${generated} ${CMAKE_CURRENT_BINARY_DIR}/generated)

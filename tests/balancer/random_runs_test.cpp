@@ -199,7 +199,7 @@ class random_cluster {
       digest_.add(segment);
     digest_.add(wanted.claims_only).add(self.balancer->tracked_segments());
     digest_.add(self.balancer->accepted_offers()).add(self.balancer->peer_loads().size());
-    digest_.add(to_thousandths(self.balancer->relative_load()));
+    digest_.add(static_cast<std::uint64_t>(1000 * self.balancer->relative_load()));
   }
 
   const scenario& setup_;

@@ -18,6 +18,7 @@
 #include <mutex>
 #include <random>
 
+#include "control/survey_answer.hpp"
 #include "wire/codec.hpp"
 
 using namespace lifering;
@@ -137,7 +138,8 @@ class played_peers final : public transport {
     std::string all;
     for (const member& each : members)
       all += each.name + '\n' + std::to_string(each.epoch) + '\n';
-    survey_answer_ = std::to_string(crc32(all)) + "\n\n\nudp tcp";
+    survey_answer_ = encode(
+        control::survey_answer{.view_checksum = crc32(all), .next_member = {true, true}}, 100);
     inspected_ = members[0].address;  // The real member has the last name, and tries the first.
     swim::packet frame = from(peer_at(inspected_));
     frame.body = swim::inspect_reply{0, inspected_, true};
@@ -161,7 +163,7 @@ class played_peers final : public transport {
     made.address = address_of(peers_.size());
     made.service = made.address.to_string();
     made.zone = "zone-" + std::to_string(peers_.size() % 3);
-    made.version = "0.1.0";
+    made.version = detail::build_version();
     peers_.push_back({swim::make_record(made)});
     return peers_.back().record;
   }

@@ -193,9 +193,7 @@ class rewriting_transport final : public lifering::transport {
 
 // --- The cluster ---
 
-const std::string this_version = std::to_string(LIFERING_VERSION_MAJOR) + '.' +
-                                 std::to_string(LIFERING_VERSION_MINOR) + '.' +
-                                 std::to_string(LIFERING_VERSION_PATCH);
+const std::string this_version = lifering::detail::build_version();
 
 struct mixed_cluster {
   /// Starts the member, after its running process has left.

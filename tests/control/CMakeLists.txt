@@ -5,7 +5,8 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
   return()
 endif()
 
-lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp LAYERS base control LINKS lifering::lifering)
+lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp survey_answer_test.cpp
+  LAYERS base control LINKS lifering::lifering)
 lifering_test(control
   SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp judge_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control

@@ -231,6 +231,17 @@ class Errors(Case):
             self.check_error(line, [], 2, message)
             self.assertEqual(self.server.requests, [])
 
+    def test_an_answer_of_another_version_is_called_that(self):
+        ours = self.run_lifering("--version")[1].split()[1]
+        members = {"self": "b", "members": [{"name": "a", "version": "0.1.0"}, {"name": "b", "version": "0.9.0"}]}
+        for line in ("status", "why a", "keys list", "owner k", "held", "pins", "members", "drain a", "rolling a -- true"):
+            for answers, theirs in (([{}], "another version"), ([members], "0.9.0")):
+                with self.subTest(line, theirs=theirs):
+                    code, _, message = self.run_lifering(line, *answers)
+                    self.assertEqual(code, 1)
+                    self.assertNotIn("json.exception", message)
+                    self.assertIn(f"It is of version {ours}, and the member of {theirs}; use the command", message)
+
     def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
         code, text, _ = self.run_lifering("--help")
         for part in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the members.\n", "\n  ring owner|report|diff ..."]:

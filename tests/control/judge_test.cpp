@@ -22,9 +22,12 @@ struct evidence {
     answers.members = lifering::member_list(members);
   }
 
-  void report(const std::string& names, const char* flags, const char* text) {
+  /// `flags` has ! for rebalancing, ? for degraded, # for no descriptors, - for unhealthy, and ~
+  /// for stalled.
+  void report(const std::string& names, std::string_view flags, const char* text) {
+    const auto has = [&](char flag) { return flags.find(flag) != flags.npos; };
     for (const char name : names)
-      answers.conditions[{name}] = {flags, text};
+      answers.conditions[{name}] = {has('!'), has('?'), has('#'), has('-'), has('~'), text};
   }
 
   void share_shards(std::size_t count, std::uint8_t bits) {

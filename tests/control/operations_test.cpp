@@ -10,6 +10,7 @@
 #include <map>
 
 #include "cluster/facade_support.hpp"
+#include "control/survey_answer.hpp"
 #include "support/catch.hpp"
 #include "support/json.hpp"
 #include "support/name_server.hpp"
@@ -155,7 +156,9 @@ TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[opera
   b.routes.reset();
   SECTION("another view") {
     lifering::messenger(b.member).on_query(
-        "lifering.view", [](const lifering::incoming_query& query) { query.respond("another"); });
+        "lifering.view", [](const lifering::incoming_query& query) {
+          query.respond(encode(lifering::control::survey_answer{.view_checksum = 1}, 100));
+        });
     CHECK_THAT(a.status(),
                ContainsSubstring(R"("well":false)") && ContainsSubstring(R"("differing":["b"])"));
   }
@@ -380,8 +383,9 @@ TEST_CASE_METHOD(operated_trio, "a rotation stops for a member that only a peer 
   c.routes.reset();
   lifering::messenger(c.member).on_query("lifering.view", [this](const auto& query) {
     auto replies = messenger(c.member).query({"lifering.view", "", {"b"}}, patience);
-    const std::string& answer = replies.value.answers["b"];
-    query.respond(answer.substr(0, answer.find('\n')) + "\n\n12345 \n");
+    auto answer = lifering::control::decode_survey_answer(replies.value.answers["b"]).value();
+    answer.absent_ids = {12345};
+    query.respond(encode(answer, query.answer_max));
   });
   CHECK(eventually([this] { return a.rotate().body.find("rotate there") != std::string::npos; }));
   c.member.stop();

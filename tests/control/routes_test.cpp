@@ -9,6 +9,7 @@
 #include "cluster/facade_support.hpp"
 #include "control/event_history.hpp"
 #include "control/json.hpp"
+#include "control/survey_answer.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
 
@@ -454,10 +455,13 @@ TEST_CASE("what the components and the balancers of any member report reaches th
   CHECK(all.ask("GET", "/status")["balancer"].size() == 0);
 }
 
-/// One member's answer to a query.
-std::string answer_of(cluster& asker, const std::string& name, const char* topic,
-                      const std::string& payload) {
-  return messenger(asker).query({topic, payload, {name}}, patience).or_throw().answers.at(name);
+using lifering::control::reachability, lifering::control::survey_answer;
+
+/// One member's answer to a survey.
+survey_answer answer_of(cluster& asker, const std::string& name, const std::string& depth) {
+  const auto replies =
+      messenger(asker).query({"lifering.view", depth, {name}}, patience).or_throw();
+  return lifering::control::decode_survey_answer(replies.answers.at(name)).value();
 }
 
 /// Lets a member without routes answer the queries of one topic with a fixed text.
@@ -466,7 +470,7 @@ lifering::listener answer_always(cluster& member, const char* topic, const std::
       topic, [text](const lifering::incoming_query& asked) { asked.respond(text); });
 }
 
-TEST_CASE("a member answers a survey in six lines, and tries a path only if it is asked to") {
+TEST_CASE("a member answers a survey with its condition, and tries a path only if it is asked to") {
   lifering::part jobs, store;
   trio all;
   const lifering::extension host(all.b);
@@ -475,30 +479,40 @@ TEST_CASE("a member answers a survey in six lines, and tries a path only if it i
   host.report(jobs, {{.summary = "1"}});
   host.report(store, {{.settled_in = member_phase::serving, .summary = "2", .degraded = true}});
   answer_always(all.b, "lifering.balancer.operator", "is paused");
-  const auto comes_to_end_with = [&](const char* depth, const std::string& lines) {
+  const auto comes_to_answer = [&](const char* depth, survey_answer expected) {
+    expected.condition = {
+        .is_rebalancing = true, .is_degraded = true, .component_reports = "jobs: 1; store: 2"};
     return eventually([&] {
-      return answer_of(all.a, "b", "lifering.view", depth).ends_with(lines + "jobs: 1; store: 2");
+      const survey_answer answer = answer_of(all.a, "b", depth);
+      expected.view_checksum = answer.view_checksum;
+      return answer == expected;
     });
   };
-  CHECK(comes_to_end_with("any", "\n!?\n\n\n\n"));
-  CHECK(comes_to_end_with("full", "\n!?\n\nudp tcp\nis paused\n"));
-  CHECK(comes_to_end_with("routine", "\n!?\n\nudp tcp\nis paused\n"));
+  CHECK(comes_to_answer("any", {}));
+  CHECK(comes_to_answer("full", {.next_member = {true, true}, .balancer_status = "is paused"}));
+  CHECK(comes_to_answer("routine", {.next_member = {true, true}, .balancer_status = "is paused"}));
   REQUIRE(all.c.leave(patience));
-  CHECK(comes_to_end_with("any", "\n!?\n" + std::to_string(lifering::crc32("c")) + " \n\n\n"));
+  CHECK(comes_to_answer("any", {.absent_ids = {lifering::crc32("c")}}));
+}
+
+TEST_CASE("a member whose answers can't be read is judged like one without routes") {
+  trio all;
+  answer_always(all.c, "lifering.view", "\xff");
+  CHECK(all.comes_to_say({"GET", "/status"}, "Healthy: all 3 members"));
 }
 
 TEST_CASE("status names a path that fails twice, and the protocol that is blocked on it") {
   trio all;
-  const std::string view = answer_of(all.a, "b", "lifering.view", "");
-  answer_always(all.c, "lifering.view", view.substr(0, view.find('\n')) + "\n\n\n- -\n");
-  const std::pair<const char*, texts> rows[] = {
-      {"- tcp", {R"(UDP is blocked between "c" and "a")"}},
-      {"udp -", {R"(TCP is blocked between "c" and "a")"}},
-      {"- -", {R"(all traffic is blocked between "c" and "a")"}},
-      {"udp tcp", {}}};
+  const survey_answer without_path = answer_of(all.a, "b", "");
+  answer_always(all.c, "lifering.view", encode(without_path, 100));
+  const std::pair<reachability, texts> rows[] = {
+      {{.tcp = true}, {R"(UDP is blocked between "c" and "a")"}},
+      {{.udp = true}, {R"(TCP is blocked between "c" and "a")"}},
+      {{}, {R"(all traffic is blocked between "c" and "a")"}},
+      {{true, true}, {}}};
   for (const auto& row : rows) {
-    INFO(row.first);
-    const auto second_try = answer_always(all.c, "lifering.reach", row.first);
+    CAPTURE(row.first.udp, row.first.tcp);
+    const auto second_try = answer_always(all.c, "lifering.reach", encode(row.first));
     CHECK(eventually([&] {
       texts problems;
       for (const json& each : all.ask("GET", "/status")["problems"].items())
@@ -511,12 +525,16 @@ TEST_CASE("status names a path that fails twice, and the protocol that is blocke
 
 TEST_CASE("a survey asks again while a view differs, and keeps what only the first answer has") {
   trio all;
-  const std::string view = answer_of(all.a, "b", "lifering.view", "");
+  const std::string view = encode(answer_of(all.a, "b", ""), 100);
+  static const std::string outdated = encode(
+      survey_answer{
+          .view_checksum = 1, .next_member = {true, true}, .balancer_status = "is paused"},
+      100);
   const auto late = messenger(all.c).on_query("lifering.view", [view](const auto& asked) {
-    asked.respond(asked.payload.empty() ? view : "outdated\n\n\nudp tcp\nis paused\n");
+    asked.respond(asked.payload.empty() ? view : outdated);
   });
   // The path counts as blocked only if the survey has forgotten that it works.
-  answer_always(all.c, "lifering.reach", "- -");
+  answer_always(all.c, "lifering.reach", encode(reachability{}));
   CHECK(eventually([&] {
     const json status = all.ask("GET", "/status");
     return status["well"].boolean() && !status["changing"].boolean() &&
@@ -525,7 +543,7 @@ TEST_CASE("a survey asks again while a view differs, and keeps what only the fir
   late.remove();
   messenger(all.c).on_query("lifering.view", [&all, weight = 1](const auto& asked) mutable {
     if (asked.payload == "full") all.c.update({.weight = ++weight});
-    asked.respond("outdated");
+    asked.respond(outdated);
   });
   CHECK(all.comes_to_say({"GET", "/status"}, "(while the cluster keeps changing)"));
   all.c.stop();
@@ -660,7 +678,7 @@ TEST_CASE(
     for (cluster* peer : {&all.c, &d, &e}) {
       const auto answer = [paths = each.blocked_paths, name = peer->name()](const auto& asked) {
         const std::string path = name + (asked.payload == name ? asked.from : asked.payload);
-        asked.respond(paths.find(path) == paths.npos ? "udp tcp" : "udp -");
+        asked.respond(encode(reachability{.udp = true, .tcp = paths.find(path) == paths.npos}));
       };
       listeners.push_back(messenger(*peer).on_query("lifering.reach", answer));
     }

@@ -29,7 +29,7 @@ same("vcpkg's options", found(r"(\w+) (LIFERING_\w+)", "cmake/recipes/vcpkg/port
 # Bazel's language is a subset of Python, so we can run the recipe and collect its rules.
 rules = {}
 add = lambda name, **rule: rules.update({name: rule})
-bazel = {"load": lambda *_: None, "cc_library": add, "native": types.SimpleNamespace(glob=glob, genrule=add)}
+bazel = {"load": lambda *_: None, "cc_library": add, "native": types.SimpleNamespace(glob=glob, genrule=add, filegroup=lambda **_: None)}
 exec((ROOT / "cmake/recipes/lifering.bzl").read_text() + "lifering_targets()", bazel)
 inputs = [word for rule in rules.values() for word in rule.get("srcs", []) + rule.get("cmd", "").split()]
 same("Bazel's sources", filter(re.compile(r"lib/.*\.(cpp|proto)$").match, inputs),

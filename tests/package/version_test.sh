@@ -17,7 +17,21 @@ same() {
 
 same "the first heading of CHANGELOG.md" "$(sed -n 's/^## \([0-9.]*\).*/\1/p' "$root/CHANGELOG.md" | head -n 1)" "$version"
 same "the port for vcpkg" "$(sed -n 's/.*"version": "\(.*\)".*/\1/p' "$root/cmake/recipes/vcpkg/vcpkg.json")" "$version"
-same "lifering-agent --version" "$("$agent" --version)" "lifering-agent $version"
+
+# Prints the build's version for a copy of the sources.
+copy=$(mktemp -d) && trap 'rm -r "$copy"' EXIT
+cp -r "$root/include" "$root/lib" "$copy"
+version_of_copy() {
+  cmake -D "ROOT=$copy" -D "VERSION=$version" -D "OUTPUT=$copy/version.cpp" -P "$root/cmake/build_version.cmake"
+  sed -n 's/.*return "\(.*\)".*/\1/p' "$copy/version.cpp"
+}
+same "lifering-agent --version" "$("$agent" --version)" "lifering-agent $(version_of_copy)"
+echo >>"$copy/lib/swim/protocol.cpp"
+if [[ $("$agent" --version) == *" $(version_of_copy)" ]]; then
+  echo "other sources give the same version"
+  status=1
+fi
+
 if [[ -n $prefix ]]; then
   library=$(find "$prefix" -name 'liblifering.so')
   same "the soname" "$(objdump -p "$library" | sed -n 's/.*SONAME *//p')" "liblifering.so.${version%.*}"

@@ -54,7 +54,8 @@ TEST_CASE("help and version are printed and exit with 0", "[conversation]") {
   CHECK(help.err.empty());
   const auto version = run({"--version"});
   CHECK(version.code == 0);
-  CHECK(version.out == std::vector<std::string>{"lifering-agent 0.1.0"});
+  CHECK(version.out == std::vector<std::string>{std::string("lifering-agent ") +
+                                                lifering::detail::build_version()});
 }
 
 TEST_CASE("a wrong command line is one message that names the value, and exit code 2",

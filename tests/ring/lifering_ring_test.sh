@@ -256,7 +256,7 @@ for command in help 'owner --help' 'slot --help' 'report --nodes 5 --help' 'diff
   says "$help" $command
 done
 says "--help${tab}x" owner --nodes x -- --help
-"$program" ring --version | grep -qE '^lifering ring [0-9]+\.[0-9]+\.[0-9]+$' || fail "--version"
+"$program" ring --version | grep -qE '^lifering ring [0-9]+\.[0-9]+\.[0-9]+\+[0-9a-f]{8}$' || fail "--version"
 
 [[ $failures == 0 ]] && echo "all as expected, $rows recorded rows among them"
 exit $((failures > 0))

@@ -100,7 +100,8 @@ struct member {
   /// ring. The cluster ring's `dedicated` flag applies to all rings.
   claim_map claims{};
 
-  /// The member's version of lifering, such as "0.1.0". Only for operators.
+  /// The member's build of lifering, such as "0.1.0+5f3a9c1e": the release, and a checksum of
+  /// lifering's sources. Only for operators.
   std::string version{};
 
   /// The keys that are explicitly assigned to the member on a service ring, by default on the

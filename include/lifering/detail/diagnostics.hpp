@@ -6,7 +6,9 @@
 #include <cstdint>
 #include <lifering/cluster/endpoint.hpp>
 #include <map>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <system_error>
 #include <vector>
 
@@ -20,25 +22,26 @@ struct seed_lookups {
   std::vector<endpoint> withdrawn;
 };
 
-/// What a member says about its own health. Every member answers a query of `topic` with `flags`, a
-/// line break and as much of `component_reports` as fits, whatever its application is doing.
+/// What a member says about its own health. Every member answers a query of `topic` with it,
+/// whatever its application is doing.
 struct member_condition {
-  std::string flags;              ///< Any of the characters below. Empty for a healthy member.
-  std::string component_reports;  ///< The status texts of its components.
-
-  static constexpr char topic[] = "lifering.condition";  ///< The topic of that query.
-
-  /// A component is still moving data, or can't serve requests.
-  static constexpr char rebalancing_flag = '!';
-  static constexpr char degraded_flag = '?';        ///< A component works only in a reduced way.
-  static constexpr char no_descriptors_flag = '#';  ///< The member can't open a file descriptor.
-  static constexpr char unhealthy_flag = '-';       ///< See monitor::set_health().
+  bool is_rebalancing = false;  ///< A component is still moving data, or can't serve requests.
+  bool is_degraded = false;     ///< A component works only in a reduced way.
+  bool is_out_of_descriptors = false;  ///< The member can't open a file descriptor.
+  bool is_unhealthy = false;           ///< See monitor::set_health().
   /// One call of a listener or a callback has been running for longer than `call_time_max`.
-  static constexpr char stalled_flag = '~';
-  static constexpr std::chrono::seconds call_time_max{3};  ///< See `stalled_flag`.
+  bool is_stalled = false;
+  std::string component_reports{};  ///< The status texts of its components, as far as they fit.
 
-  /// Whether `flags` has this character.
-  bool has(char flag) const noexcept { return flags.find(flag) != std::string::npos; }
+  static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
+  static constexpr std::chrono::seconds call_time_max{3};  ///< See `is_stalled`.
+
+  /// The bytes of the answer; see lib/cluster/condition.proto.
+  LIFERING_API std::string encode() const;
+  /// Returns nothing for malformed bytes.
+  LIFERING_API static std::optional<member_condition> decode(std::string_view bytes);
+
+  friend bool operator==(const member_condition&, const member_condition&) = default;
 };
 
 /// What extension::inspect() found at an address. If nothing could be tried, `udp` and `tcp` are

@@ -7,6 +7,7 @@
 #include <cerrno>
 
 #include "base/text.hpp"
+#include "cluster/condition.pb.h"
 #include "cluster/engine.hpp"
 
 namespace lifering::cluster_detail {
@@ -26,30 +27,52 @@ bool is_out_of_descriptors() {
 
 member_condition condition_of(engine& impl) {
   member_condition condition;
-  const auto flag_if = [&condition](bool applies, char flag) {
-    if (applies && !condition.has(flag)) condition.flags += flag;
-  };
   const member_phase phase = impl.state().self->phase;
   std::string& text = condition.component_reports;
   for (const auto& [name, report] : impl.components().reports()) {
-    flag_if(!report.available || report.settled_in != phase, member_condition::rebalancing_flag);
-    flag_if(report.degraded, member_condition::degraded_flag);
+    condition.is_rebalancing |= !report.available || report.settled_in != phase;
+    condition.is_degraded |= report.degraded;
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
     if (!report.available) text += ", not serving";
     if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
   }
-  flag_if(is_out_of_descriptors(), member_condition::no_descriptors_flag);
-  flag_if(impl.observed().is_unhealthy(), member_condition::unhealthy_flag);
-  flag_if(std::max(impl.dispatcher().time_in_call(), impl.callbacks()->time_in_call()) >
-              member_condition::call_time_max,
-          member_condition::stalled_flag);
+  condition.is_out_of_descriptors = is_out_of_descriptors();
+  condition.is_unhealthy = impl.observed().is_unhealthy();
+  condition.is_stalled =
+      std::max(impl.dispatcher().time_in_call(), impl.callbacks()->time_in_call()) >
+      member_condition::call_time_max;
   return condition;
 }
 
 void answer_condition(engine& impl, const incoming_query& query) {
-  const auto [flags, reports] = condition_of(impl);
-  query.respond((flags + '\n' + reports).substr(0, query.answer_max));
+  member_condition condition = condition_of(impl);
+  std::string& text = condition.component_reports;
+  if (const std::size_t size = condition.encode().size(); size > query.answer_max)
+    text.resize(text.size() - std::min(text.size(), size - query.answer_max));
+  query.respond(condition.encode());
 }
 
 }  // namespace lifering::cluster_detail
+
+namespace lifering {
+
+std::string member_condition::encode() const {
+  cluster_detail::pb::Condition out;
+  out.set_is_rebalancing(is_rebalancing);
+  out.set_is_degraded(is_degraded);
+  out.set_is_out_of_descriptors(is_out_of_descriptors);
+  out.set_is_unhealthy(is_unhealthy);
+  out.set_is_stalled(is_stalled);
+  out.set_component_reports(component_reports);
+  return out.SerializeAsString();
+}
+
+std::optional<member_condition> member_condition::decode(std::string_view bytes) {
+  cluster_detail::pb::Condition in;
+  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
+  return member_condition{in.is_rebalancing(), in.is_degraded(), in.is_out_of_descriptors(),
+                          in.is_unhealthy(),   in.is_stalled(),  in.component_reports()};
+}
+
+}  // namespace lifering

@@ -7,7 +7,6 @@
 #include "base/counter.hpp"
 #include "base/percent_encoding.hpp"
 #include "cluster/monitor/measurements.hpp"
-#include "cluster/validation.hpp"
 #include "wire/envelope.hpp"
 
 namespace lifering {
@@ -148,7 +147,7 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
   add_application_counters(from, table);
   const char* help = "The versions of lifering and of its gossip protocol on this member.";
   table.gauge("build_info", help, 1);
-  table.rows.back().labels = {{"version", library_version()},
+  table.rows.back().labels = {{"version", detail::build_version()},
                               {"protocol", std::to_string(wire::protocol_version)}};
   return std::move(table.rows);
 }

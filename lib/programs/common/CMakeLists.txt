@@ -1,6 +1,6 @@
 # The code that the programs share.
 
-# The parser of flags. It needs nothing of the library, so lifering-sim links it too.
+# The parser of flags. Of the library it needs only the version, so lifering-sim links it too.
 add_library(lifering_command_line STATIC command_line.cpp)
 target_compile_features(lifering_command_line PUBLIC cxx_std_20)
 target_include_directories(lifering_command_line PUBLIC .. ${PROJECT_SOURCE_DIR}/include)
@@ -20,8 +20,8 @@ if(NOT LIFERING_CONTROL)
 endif()
 target_link_libraries(lifering_programs_common
   PUBLIC
-    lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>
-    lifering_command_line nlohmann_json::nlohmann_json
+    lifering_command_line lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>
+    nlohmann_json::nlohmann_json
   PRIVATE lifering_development)
 target_compile_options(lifering_programs_common PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
 set_target_properties(lifering_programs_common PROPERTIES CXX_EXTENSIONS OFF)

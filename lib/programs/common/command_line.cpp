@@ -173,8 +173,7 @@ bool print_help_or_version(const syntax& rules, const word_list& words) {
       return true;
     }
     if (word == "--version") {
-      std::cout << rules.program << ' ' << LIFERING_VERSION_MAJOR << '.' << LIFERING_VERSION_MINOR
-                << '.' << LIFERING_VERSION_PATCH << std::endl;
+      std::cout << rules.program << ' ' << lifering::detail::build_version() << std::endl;
       return true;
     }
   }

@@ -39,9 +39,7 @@ TEST_CASE("each measurement of the cluster object has its own metric", "[metrics
 }
 
 TEST_CASE("the versions of the library and of its protocol are labels of a metric", "[metrics]") {
-  const std::string version = std::to_string(LIFERING_VERSION_MAJOR) + '.' +
-                              std::to_string(LIFERING_VERSION_MINOR) + '.' +
-                              std::to_string(LIFERING_VERSION_PATCH);
+  const std::string version = lifering::detail::build_version();
   CHECK_THAT(to_prometheus(to_metrics(measurements{}, lifering::ring_snapshot(), {})),
              Catch::Matchers::ContainsSubstring("\nlifering_build_info{version=\"" + version +
                                                 "\",protocol=\"1\"} 1\n"));
