@@ -1,5 +1,6 @@
 // Completion tokens for standalone Asio from 1.18 on, and Boost.Asio from 1.74 on. Include your
-// Asio before this header, which otherwise prefers standalone Asio.
+// Asio before this header, which otherwise prefers standalone Asio. Link the library of each
+// component that you call.
 //
 //     const auto price = co_await lifering::async_get(prices, item, asio::use_awaitable);
 //

@@ -7,7 +7,7 @@
 //
 //     // Wherever requests are routed. No balancer is needed there.
 //     const auto ring = cluster.ring();
-//     const lifering::ring_node* target = ring.route(tenant, request_number++);
+//     const lifering::ring_node* target = ring.route(tenant, random_number);
 //
 // There is no coordinator. In each round, a member compares its load with that of eight peers. If
 // it is well above them, it offers segments (slices of the ring) to the least busy peer. That peer
@@ -20,7 +20,8 @@
 //   - A pinned key never moves. A member accepts nothing while it is joining, draining, dedicated
 //     or paused.
 //   - A member that takes over a tenant, but then serves far less of its load than expected, gives
-//     the tenant back within three rounds, and backs off.
+//     the tenant back after three rounds, or about 3 s if that is longer. Unless the tenant was
+//     small, the member also backs off.
 //   - Moves are paced, so that the extra load of cold caches causes no further moves.
 //
 // Limits: during a move, both members get requests for about a second, and `max_width` can be

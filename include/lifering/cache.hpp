@@ -5,14 +5,17 @@
 //     if (const auto user = users.get(id)) show(user.value);
 //
 // Guarantees:
-//   - The cache never makes its member unready. If the local loader works, get() never fails
-//     because of another member: after half of its timeout it also loads the key locally, without
-//     storing it. So allow twice as long as a load takes.
-//   - Concurrent gets of a missing key cause one load in the whole cluster, unless that load takes
-//     more than half of their timeout or the waiting gets reach half of `requests_max`.
+//   - The cache never makes its member unready. While the local loader works and `requests_max`
+//     isn't reached, get() never fails because of another member: after half of its timeout it also
+//     loads the key locally, without storing it. So allow twice as long as a load takes.
+//   - Concurrent gets of a missing key cause one load in the whole cluster, as long as the key's
+//     owner answers and has room, the load succeeds within half of their timeout, and the waiting
+//     gets stay below half of `requests_max`.
 //   - After a successful remove(), get() on any member returns only values whose load began after
-//     remove() was called. set() and clear() give the same guarantee.
-//   - Joins, leaves and drains lose no entry. A crash does, unless there are `replicas`.
+//     remove() was called. set() and clear() give the same guarantee. All members need the same
+//     `near_time` for that.
+//   - A join, a drain or a completed leave moves the entries with their keys. A crash loses them,
+//     unless `replicas` is 2 or more.
 //   - Memory, waiting callers and threads are bounded, even while the loader hangs.
 //
 // The cache needs no store, and prefers availability. After a partition has lasted for

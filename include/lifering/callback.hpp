@@ -10,12 +10,15 @@
 //     lock that it takes.
 //   - Otherwise it runs on the member's thread "lifering-calls", under no lock. Don't block there,
 //     since all later callbacks would wait.
-//   - A callback may make the next call. Such a chain can't overflow the stack.
-//   - Destroying an object fails its pending calls, so make no further call after errc::stopped.
-//     The destructor waits for their callbacks, unless it is itself called from a callback.
+//   - A callback may make the next call. Beyond 16 nested callbacks, the next runs on that
+//     thread, so such a chain can't overflow the stack.
+//   - Destroying an object fails its pending calls with errc::stopped or errc::canceled, so make
+//     no further call then. The destructor waits for their callbacks, unless it is itself called
+//     from a callback.
 //
 // What the blocking form throws, this form throws too, without calling back. An exception from a
-// callback reaches the caller if it runs inside the call, and is otherwise logged.
+// callback reaches the caller if it runs inside the call, and is otherwise logged; but in a
+// ring_client it ends the process.
 #pragma once
 
 #include <lifering/detail/config.hpp>

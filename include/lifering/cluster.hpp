@@ -1,39 +1,41 @@
 // Start here. A `cluster` object makes this process a member of a cluster. It tells you which other
 // members are alive, and which member owns a key.
 //
-//     lifering::cluster cluster({.name = "cache-1", .cluster = "shop", .bind = "10.0.0.1:7946",
-//                                .seeds = {"10.0.0.1:7946", "10.0.0.2:7946"},
-//                                .service = "10.0.0.1:8080"});
+//     static lifering::cluster cluster({.name = "cache-1", .cluster = "shop",
+//                                       .bind = "10.0.0.1:7946",
+//                                       .seeds = {"10.0.0.1:7946", "10.0.0.2:7946"},
+//                                       .service = "10.0.0.1:8080",
+//                                       .phase = lifering::member_phase::joining});
+//     std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
 //     cluster.on_event([](const lifering::member_event& event) { std::cout << event << '\n'; });
-//     cluster.start();  // Joins the seeds in the background.
+//     cluster.start();  // Joins the seeds in the background, and owns no keys yet.
+//     // Make the cache or other components here, and start your own server.
+//     cluster.serve_when_joined();        // Takes its share of the keys.
+//     cluster.wait_for_end().or_throw();  // Keep serving requests until this returns.
 //
-//     // For each request:
+// Meanwhile, your server does this for each request:
+//
 //     const auto owner = cluster.owner(key);
 //     if (!owner) reject_for_now();
 //     else if (owner->name == cluster.name() || was_forwarded) serve(key);
 //     else forward_to(owner->service);  // Mark the request, to forward it only once.
-//
-// An application starts and stops in these steps:
-//
-//     static lifering::cluster cluster(lifering::options_from_environment());
-//     std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
-//     cluster.start();
-//     // Make the cache or other components here, and open your own port.
-//     cluster.serve_when_joined();
-//     cluster.wait_for_end().or_throw();  // Serve requests until this returns.
 //
 // Members find each other and detect failures by gossip (SWIM with Lifeguard). Each computes a
 // consistent-hash *ring* from its own list of members, so lookups send nothing.
 //
 // Guarantees:
 //   - Members with equal member lists name the same owner for every key.
-//   - When a member joins or goes, only the keys that it gains or loses change their owner. No key
-//     moves when a member is merely suspected, or restarts before it is declared failed.
-//   - A member rejoins by itself after a pause, a partition, or a change of its host's address.
+//   - When a member joins or goes, only the keys that it gains or loses change their owner, except
+//     with the placements of <lifering/compat.hpp>. No key moves when a member is merely suspected.
+//   - A member that restarts under its name gets the same keys again. Others own them while it is
+//     `joining`, however quick the restart was.
+//   - A member rejoins by itself after a pause or a partition. It also follows a change of its
+//     host's address, unless `bind` or `advertise` names an IP address.
 //   - examples/guide/choosing.md says what holds during faults, and within which times.
 //
 // There is no consensus, so two members can both believe that they own a key: for tenths of a
-// second after a change, and throughout a partition. If a key must be on one member at a time, use
+// second after a change or a pause, and throughout a partition. A member that starts as `serving`
+// owns all keys until it has joined. If a key must be on one member at a time, use
 // <lifering/ownership.hpp>.
 //
 // See also <lifering/callback.hpp> for calls that don't block, <lifering/testing.hpp> for tests,
@@ -159,12 +161,12 @@ class LIFERING_API cluster {
   /// `towards`. The member then advertises the local IP address from which this host reaches that
   /// seed.
   ///
-  /// Throws already_started, stopped, address_in_use or invalid_address. After the last two you may
-  /// try again.
+  /// Throws already_started or stopped. It also throws address_in_use, invalid_address, or an error
+  /// of `options::control` or the transport, after which you may try again.
   cluster& start(std::string_view towards = {});
 
   /// Contacts the seeds, by default `options::seeds`, and waits until one has exchanged its member
-  /// list with this member. The value is 1, or 0 if the only seed is this member itself.
+  /// list with this member. The value is 1, or 0 if there is no seed but this member.
   ///
   /// After these errors the member runs alone and keeps trying:
   ///   - no_seed_answered, which is normal for a cluster's first member;
@@ -213,33 +215,37 @@ class LIFERING_API cluster {
 
   /// Closes the port and stops for good without leaving, which peers see as a crash. members() and
   /// ring() keep their last values. Waits until earlier events and messages are delivered, unless a
-  /// listener calls it. May be called twice.
+  /// listener, callback or transport calls it. May be called twice.
   void stop();
 
   /// The *cluster ring*, which divides the keys among all serving members; see ring_view. Takes no
-  /// lock and doesn't allocate. Release the view before you destroy the cluster object.
+  /// lock. It allocates once for each thread, and again for each further eight views that a thread
+  /// holds at once. Release the view before you destroy the cluster object.
   ring_view ring() const noexcept;
 
   /// A *service ring*: the ring of the serving members that have this name in member::services. It
   /// has the cluster's placement, unless a component such as the cache sets its own number of
   /// segments. The empty name gives the cluster ring, and an unknown name an empty ring.
   ///
-  /// The first call for a name builds the ring under a lock; later calls are about as cheap as
+  /// The first call for a name takes a lock and builds the ring; later calls are about as cheap as
   /// ring(). Throws too_many_rings for the 65th name, so don't pass unchecked names from requests.
   ring_view ring(std::string_view service) const;
 
   /// The member that owns a key. The result is empty if the key is empty or no member owns keys.
-  /// Takes no lock, and allocates only the first time that it names a member after a change.
+  /// Takes no lock. Allocates as ring() does, and the first time that it names a member after a
+  /// change.
   member_view owner(std::string_view key) const;
 
   /// Up to `n` distinct members for a key's replicas, the owner first; see ring_table::owners().
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
-  /// Whether this member owns the key in its current ring. No lock and no allocation.
+  /// Whether this member owns the key in its current ring. Takes no lock, and allocates only as
+  /// ring() does.
   bool owns(std::string_view key) const noexcept;
 
-  /// All alive or suspected members, including this one, sorted by name. The first call after a
-  /// change copies them; later calls share that list.
+  /// All alive or suspected members, sorted by name. This one is among them from start() on, except
+  /// while it is refused or held down, and after a leave. The first call after a change copies
+  /// them; later calls share that list.
   member_list members() const;
 
   /// This member's name. No lock and no allocation.
@@ -255,9 +261,9 @@ class LIFERING_API cluster {
   /// requests, except:
   ///   - until its first join has ended, for at most 10 s after start();
   ///   - while it has never had a peer and its seeds refuse it, as for a wrong encryption key;
-  ///   - while its peers refuse it, or its protocol is more than 3 s behind schedule;
-  ///   - with `options::serve_alone` off, while it is isolated or all its peers have failed, unless
-  ///     it holds keys by a lease of `ownership`.
+  ///   - while its peers refuse it, it is held down, or its protocol is over 3 s behind schedule;
+  ///   - with `options::serve_alone` off, while it is isolated, and for `protocol.missing_time`
+  ///     after all its peers have failed, unless it holds keys by a lease of `ownership`.
   lifering::readiness readiness() const;
 
   // update(), serve() and drain() return when self() and ring() show the change. Gossip then tells
@@ -269,13 +275,14 @@ class LIFERING_API cluster {
   pending_call update(member_update change, callback<result<>> done);
 
   /// Changes the phase to `serving`, so that this member takes its share of the keys. This also
-  /// ends flap damping; see `protocol_options::hold_down`.
+  /// ends flap damping; see `protocol_options::hold_down`. The phase changes only once the member
+  /// is healthy and no longer waits for the bootstrap, and not during a leave.
   void serve();
   pending_call serve(callback<result<>> done);
 
   /// Changes the phase to `draining`, so that this member gives its keys away but stays in the
-  /// cluster. A member that still waits for the bootstrap (see `options::bootstrap_expect`) stays
-  /// `joining` until then.
+  /// cluster. A member that still waits for the bootstrap (see `options::bootstrap_expect` and
+  /// `serve_alone`) stays `joining` until then.
   void drain();
   pending_call drain(callback<result<>> done);
 

@@ -5,9 +5,11 @@
 //     ring.assign({{"10.0.0.1:80"}, {"10.0.0.2:80"}});
 //     ring.owner("user:12345");  // The server that HAProxy chooses.
 //
-// They inherit the other system's weaknesses. With weighted ketama, envoy_ring, maglev and all
-// modulo methods, adding or removing a node also moves keys between the others. A small weight may
-// get no keys. Every change of the nodes rebuilds the whole ring.
+// They inherit the other system's weaknesses. With most of them, adding or removing a node also
+// moves keys between the others: haproxy numbered by position (its default), weighted ketama,
+// envoy_ring, maglev, kafka, redis_slots without `ranges`, and all modulo methods. A small weight
+// may get no keys, and some ignore weights; placement_options::warnings() tells. Every change of
+// the nodes rebuilds the whole ring.
 //
 // To get the same owners:
 //   - Pass exactly the bytes that the other system hashes. An empty key has no owner here.

@@ -2,8 +2,9 @@
 //
 //   - What the network, a peer, a client or a file can cause is returned as a `result`, such as a
 //     silent seed or an empty key.
-//   - What only the caller can cause is thrown as std::system_error, such as an invalid option.
-//     cluster::start() also throws if it can't use its address.
+//   - What only the caller can cause is thrown as std::system_error, such as an invalid option,
+//     or aborts where the function says so. cluster::start() and options_from_environment() also
+//     throw for an address or a file that they can't use.
 //
 // Either way you get a code to compare with `errc`, and a message that names the wrong value.
 //
@@ -21,7 +22,8 @@
 
 namespace lifering {
 
-/// The error codes. Unless a code says otherwise, the call that failed has changed nothing.
+/// The error codes. After `timed_out` or `canceled` a call may still have taken effect. Otherwise
+/// it has changed nothing, unless the code or the function says so.
 enum class errc {
   // Invalid arguments and options.
   empty_name = 1,       ///< A member or node needs a name.

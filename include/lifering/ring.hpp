@@ -125,8 +125,8 @@ class LIFERING_API ring_table {
  public:
   // Owners.
 
-  /// Returns the owner of a key, normally in constant time. Returns null if the key is empty or no
-  /// node has a positive weight.
+  /// Returns the owner of a key, normally in constant time. Returns null if the key is empty or has
+  /// no owner, as when no node has a positive weight.
   const ring_node* owner(std::string_view key) const noexcept LIFERING_LIFETIMEBOUND;
 
   /// Writes the owner of `keys[i]` to `out[i]`, which is faster than single lookups for eight or

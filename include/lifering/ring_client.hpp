@@ -13,8 +13,9 @@
 // that member fails, it tries the next. If none answers, it keeps its last table, and age() grows.
 // In a partition it follows the largest side that it can reach.
 //
-// The cluster must use the default placement, `slots`, without a custom hash. The table has no
-// replicas, and lags a little, so members must tolerate requests for keys that have moved.
+// The members need `options::control`, and the default placement, `slots`, without a custom hash.
+// The table has no replicas, and lags a little, so members must tolerate requests for keys that
+// have moved.
 #pragma once
 
 #include <atomic>
@@ -121,8 +122,8 @@ class LIFERING_API ring_client {
   /// Returns at once. Throws std::system_error if the options are invalid.
   explicit ring_client(ring_client_options options);
 
-  /// Fails waiting calls with errc::stopped, and doesn't wait for the network. All views must be
-  /// gone.
+  /// Fails pending callbacks with errc::stopped, and doesn't wait for the network. No view and no
+  /// blocking call may remain.
   ~ring_client();
 
   ring_client(const ring_client&) = delete;

@@ -14,7 +14,7 @@
 //   1. A change that succeeds was applied exactly once, and was stored before its answer. One that
 //      fails was applied once or not at all.
 //   2. The requests of one tenant are linearizable.
-//   3. Neither guarantee depends on the network, which may lose, delay, repeat, swap or invent
+//   3. Neither guarantee depends on the network, which may lose, delay, repeat, swap or garble
 //      messages. The first doesn't depend on leases or the members' clocks either. It holds with
 //      two holders, a paused machine and a wiped lease store, as long as the state store keeps what
 //      it has acknowledged, and its clock isn't set back behind something that has expired.
@@ -33,7 +33,10 @@
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
 //   - A member takes no tenants, and is not ready, if its state store is not the one that its group
 //     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
-//   - A member that alone has lost the state store hands its tenants to the others within seconds.
+//   - A member that alone can't read the state store hands its tenants to the others after about
+//     5 s, or 15 s if its calls hang. One that only can't write reports that, but keeps them.
+//   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
+//     callback that blocks delays it.
 //   - Without `options::keys`, whoever reaches that port or receive() can read and change any
 //     tenant. With them, messages are encrypted and authenticated, and follow the keyring's mode
 //     and rotation.
@@ -132,8 +135,8 @@ struct LIFERING_API tenants_options {
   /// KiB, with no upper limit. A tenant counts as twice its encoded state, four times its key, and
   /// 3 KiB, even if it was only read and has no state. The sum is checked four times a second.
   std::size_t memory_max = 128 << 20;
-  /// How many threads may run your functions at once, 1 to 10,000. A function that hangs keeps its
-  /// thread, and after 30 s the log and status() name its tenant.
+  /// How many of lifering's threads may run your functions at once, 1 to 10,000. A function that
+  /// hangs keeps its thread, and after 30 s the log and status() name its tenant.
   unsigned threads_max = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
@@ -144,7 +147,7 @@ struct LIFERING_API tenants_options {
   std::size_t request_max = 64 << 10;  ///< The largest request, or answer to a change.
   std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
   /// The most bytes of requests that may wait for one tenant. Each request counts as its size plus
-  /// 1 KiB. The limit for all tenants together is 64 times as high.
+  /// 1 KiB. All requests that are made through one member may take 64 times as much.
   std::size_t queue_max = 4 << 20;
 
   /// How many loads and saves may run at once, each on a thread of its own. 1 to 256. One more
@@ -192,14 +195,14 @@ struct tenants_status {
 ///   - std::errc::invalid_argument: your function has thrown, and the message is its what(); or the
 ///     idempotency key was used for another request.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, an answer or a state.
+///   - errc::busy: the requests made through this member have reached `queue_max`.
 ///
 /// After these errors it may have been applied, so repeat a change only with its idempotency key:
 ///   - errc::timed_out, with the reason in the message. The change won't be applied after one that
 ///     you make later, provided that the holder's monotonic clock runs. After the errors below,
 ///     that can happen until the change's timeout has passed.
-///   - errc::busy: `queue_max` is reached.
-///   - errc::unreachable: two holders in turn have taken the request and fallen silent. It may have
-///     crashed them, so no third gets it.
+///   - errc::unreachable: the request was sent to two holders in turn, and neither has answered. It
+///     may have crashed them, so no third gets it.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
 ///   - errc::not_found: the answer is gone, because the tenant was erased, or the state store's
 ///     clock has jumped ahead.
@@ -224,8 +227,8 @@ class LIFERING_API tenants {
   tenants& operator=(const tenants&) = delete;
 
   /// Calls tenant::change() at the key's holder, saves the state, and returns the answer. Changes
-  /// that arrive during a save are stored together by the next save, as many as run in 50 ms.
-  /// Concurrent changes have no defined order.
+  /// that arrive during a save are stored together by the next save, up to 256, or as many as run
+  /// in 50 ms. Concurrent changes have no defined order.
   result<std::string> change(std::string_view key, std::string_view request,
                              const request_options& options = {});
   pending_call change(std::string_view key, std::string_view request,

@@ -12,12 +12,13 @@
 //     assert(eventually([&] { return a.ring().size() == 3; }));
 //
 // To simulate a crash, stop or destroy a member. The real protocol runs on the real clock, so
-// detecting a failure takes about a second. Wait with eventually(), not for a fixed time.
+// detecting a crash takes about a second, and a partition about two. Wait with eventually(), not
+// for a fixed time.
 #pragma once
 
 #include <chrono>
 #include <functional>
-#include <lifering/cluster/options.hpp>
+#include <lifering/cluster.hpp>
 #include <lifering/detail/config.hpp>
 #include <lifering/ownership/lease_store.hpp>
 #include <memory>

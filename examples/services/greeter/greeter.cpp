@@ -46,6 +46,7 @@ int main(int argc, char** argv) try {
   options.seeds = {"127.0.0.1:7101", "127.0.0.1:7102"};  // Whom to contact first.
   options.service = "127.0.0.1:800" + number;            // Where others send us requests.
   options.control = "127.0.0.1:900" + number;            // The status page.
+  options.phase = lifering::member_phase::joining;       // Own no keys at first.
   static lifering::cluster cluster(options);             // Static, for the signal handler.
   for (const int each : {SIGTERM, SIGINT})
     std::signal(each, [](int) { cluster.begin_leave(); });
@@ -53,12 +54,13 @@ int main(int argc, char** argv) try {
     std::cout << event.subject.name << ' ' << event.kind << std::endl;
   });
 
-  // Open our own port first, because requests arrive as soon as we have joined.
+  cluster.start();
+
   httplib::Server server;
   server.Get(R"(/hello/(\w+))", [&](const auto& in, auto& out) { greet(cluster, in, out); });
   open_port(server, 8000 + std::stoi(number));
-  cluster.start();
   std::thread serving([&] { server.listen_after_bind(); });
+  cluster.serve_when_joined();  // Our port is open, so take our share of the keys.
 
   // After a signal, keep serving until the other members know that they own our keys now.
   if (const auto ended = cluster.wait_for_end(); !ended) std::cerr << ended.message << '\n';

@@ -6,17 +6,19 @@
 //
 // Ordering:
 //   - Events are delivered one at a time, and are numbered from 1 without gaps.
-//   - The first event about a peer is `joined`. After `suspected` comes `recovered`, `failed`,
-//     `left`, or `updated` if it has restarted. After `failed` or `left` comes `joined`.
+//   - The first event about a peer is `joined`. A suspicion ends with `recovered`, `failed`,
+//     `left`, or `updated` if the peer has restarted. After `failed` or `left` comes `joined`.
 //   - When a member event is delivered, ring() already includes the change, and the ring event
-//     follows. However, changes within 300 ms after a new ring are collected, and show only in the
-//     next ring.
+//     follows. After a new ring, further changes and their events are held back for 300 ms, or up
+//     to 3 s if rings are slow to build.
 //   - Each ring event's `before` is the previous one's `after`.
-//   - If the listeners fall 4096 events behind, waiting events are merged. The last state is always
-//     delivered.
+//   - Once 4096 events wait for slow listeners, a new one is merged with the last about the same
+//     subject. Ring events keep their rings in memory, and are merged once those take 64 MiB. The
+//     last state is always delivered.
 //   - `declared_failed` overtakes all waiting events and messages.
-//   - start() causes a ring event if this member owns keys, then a connectivity event and a
-//     readiness event. A member gets `updated` about itself, but never `joined`.
+//   - start() causes a ring event if this member is `serving`, then a connectivity event and a
+//     readiness event, but no `joined`. About itself a member gets `updated`; and `failed` and then
+//     `joined` if it is refused or held down for a time.
 //   - The events of service rings go only to routing::on_change(), and have the number 0.
 #pragma once
 
@@ -33,7 +35,8 @@
 
 namespace lifering {
 
-/// What happened to a member. The last three kinds are always about this process.
+/// What happened to a member. The last three kinds are about this process, but the subject of
+/// `superseded` is its rival.
 enum class event_kind : std::uint8_t {
   joined,      ///< The member is new, or is back after it failed or left.
   updated,     ///< The member has restarted, or a field other than `state` has changed.

@@ -3,8 +3,9 @@
 //     options.keys = std::make_shared<lifering::keyring>();
 //     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
 //
-// Everything that a member sends is then encrypted and authenticated with XChaCha20-Poly1305, and
-// replays are rejected. All members share the key, so whoever has it can pose as any member.
+// Traffic between members is then encrypted and authenticated with XChaCha20-Poly1305, and replays
+// are rejected. The cluster id and `options::control` stay unencrypted. All members share the key,
+// so whoever has it can pose as any member.
 #pragma once
 
 #include <cstddef>

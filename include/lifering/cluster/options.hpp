@@ -38,8 +38,9 @@ struct protocol_options {
   unsigned indirect_probes = 3;
 
   /// Scales how long a member is suspected before it is declared failed. If enough peers confirm
-  /// the suspicion, that is suspicion_multiplier x max(1, log10(members)) x probe_interval. 1 to
-  /// 100. Raise it if whole networks stall for seconds.
+  /// the suspicion, that is suspicion_multiplier x max(1, log10(members)) x probe_interval. It is
+  /// longer with two or three members, or if `tolerated_outage` needs it, and a quarter as long if
+  /// the port is closed. 1 to 100. Raise it if whole networks stall for seconds.
   unsigned suspicion_multiplier = 2;
 
   /// A suspicion that no other peer confirms lasts this many times as long as a confirmed one
@@ -78,8 +79,9 @@ struct protocol_options {
 
   /// Flap damping: how long a member that keeps failing stays out of the ring after it returns. It
   /// applies from the second failure within 5 x `hold_down`. Further failures double the time, up
-  /// to 16-fold. Restarts and mass failures don't count. The member returns early if fewer than
-  /// two others take keys, or on cluster::serve() or `lifering ready`. 0 (off), or 1 s to 1 h.
+  /// to 16-fold. Restarts don't count, nor do failures of a quarter of the members, so it needs at
+  /// least five. The member returns early if fewer than two others take keys, or on
+  /// cluster::serve() or `lifering ready`. 0 (off), or 1 s to 1 h.
   std::chrono::milliseconds hold_down{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
@@ -128,8 +130,8 @@ LIFERING_API std::string_view to_string(log_level level) noexcept;
 /// the cluster object. It may block: 256 KiB of lines are queued meanwhile, and further lines are
 /// dropped and counted.
 ///
-/// stop() and the cluster's destructor wait up to 2 s for the sink. A slower call outlives the
-/// cluster object, so a sink that can block must own what it uses.
+/// stop() waits up to 2 s for the sink, and the cluster's destructor up to 4 s. A slower call
+/// outlives the cluster object, so a sink that can block must own what it uses.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
 /// The type of `options::control`. Assign a string to it. If the linker can't find its constructor,
@@ -202,8 +204,8 @@ struct LIFERING_API options {
   /// <lifering/cluster/transport.hpp>. If null, sockets are used.
   std::shared_ptr<lifering::transport> transport{};
 
-  /// The DNS server for the names of seeds, as IPv4 `IP` or `IP:PORT`. Empty: the system's
-  /// resolver.
+  /// The DNS server for the names in `seeds` and `advertise`, as IPv4 `IP` or `IP:PORT`. Empty: the
+  /// system's resolver.
   std::string name_server{};
 
   // Encryption and authentication.
@@ -267,8 +269,8 @@ struct LIFERING_API options {
   health_options health{};  ///< When an unhealthy application gives its keys away.
 
   /// If true, a member that no peer answers declares them all failed after the longest suspicion
-  /// time, and owns every key. If false, it assumes a local fault and keeps its ring. A member with
-  /// a single peer always declares that one failed.
+  /// time, and owns every key. If false, it assumes a local fault and keeps its ring, except for
+  /// peers whose hosts report a closed port. In a cluster of two, each declares the other failed.
   bool take_all_when_isolated = false;
 
   /// Where this member serves HTTP to operators and probes: `IP:PORT`, or the path of a Unix
@@ -305,7 +307,8 @@ struct LIFERING_API options {
 };
 
 /// Returns `defaults`, overridden by the environment variables of the program `lifering-agent`.
-/// Each flag of its `--help` has a variable: `--key-file` is LIFERING_KEY_FILE. The usual ones are:
+/// Each of its flags that sets an option has a variable: `--key-file` is LIFERING_KEY_FILE. The
+/// usual ones are:
 ///
 ///     LIFERING_NAME, LIFERING_CLUSTER   required unless `defaults` has them
 ///     LIFERING_JOIN                     `seeds`, separated by commas

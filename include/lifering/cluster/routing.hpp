@@ -2,7 +2,7 @@
 //
 //     lifering::routing routing(cluster);
 //     routing.pin("big-tenant", "app-7").or_throw();  // app-7 now owns this key,
-//     routing.dedicate("app-7").or_throw();           // and no key that is not pinned to it.
+//     routing.dedicate("app-7").or_throw();           // and only the segments of its pinned keys.
 //
 //     lifering::routing history(cluster, "history");  // The members that offer this service.
 //     if (const auto owner = history.owner(key)) send_to(owner->services.at("history"));

@@ -6,13 +6,13 @@
 // changed.
 //
 // Each member has one `endpoint`, at which all peers reach it. It need not be a real IP address,
-// but must not look like an unspecified or multicast one. Seeds, `options::advertise` and
+// but must look like a unicast one, with a port other than 0. Seeds, `options::advertise` and
 // `options::allow` refer to these addresses.
 //
-// Threads. The library calls a transport from one thread at a time. No function may throw, and only
-// open() may block. The transport may call the listener and the completions from any thread, also
-// concurrently or from within a call. That is safe because those functions only queue their
-// arguments.
+// Threads. The library calls a transport from one thread at a time, except for another_port(). No
+// function may throw, and only open() may block. The transport may call the listener and the
+// completions from any thread, also concurrently or from within a call. That is safe because those
+// functions only queue their arguments.
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,6 @@
 // A *placement* is the algorithm that assigns keys to nodes. It divides the circle of 32-bit key
-// hashes among them, by their names, weights, zones and claims alone. Processes that are to agree
-// on owners need the same placement with the same parameters.
+// hashes among them, by their names, weights and claims alone; zones affect only replicas.
+// Processes that are to agree on owners need the same placement with the same parameters.
 #pragma once
 
 #include <cstdint>
