@@ -8,7 +8,9 @@ if(NOT CMAKE_SCRIPT_MODE_FILE)
   set(ROOT ${PROJECT_SOURCE_DIR})
   set(glob_options CONFIGURE_DEPENDS)
 endif()
-file(GLOB_RECURSE versioned_sources ${glob_options} ${ROOT}/include/*.hpp ${ROOT}/lib/*.[ch]pp ${ROOT}/lib/*.proto)
+file(GLOB_RECURSE versioned_sources ${glob_options}
+  ${ROOT}/include/[a-z]*.hpp ${ROOT}/lib/[a-z]*.[ch]pp ${ROOT}/lib/[a-z]*.proto ${ROOT}/lib/[a-z]*.html ${ROOT}/lib/[a-z]*.css
+  ${ROOT}/lib/[a-z]*.js)
 
 if(CMAKE_SCRIPT_MODE_FILE)
   set(checksums "")

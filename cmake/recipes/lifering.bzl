@@ -49,7 +49,8 @@ def _messages(folder, names):
 
 def _build_version():
     """Returns the source file that cmake/build_version.cmake would write."""
-    native.filegroup(name = "versioned_sources", srcs = native.glob(["include/**/*.hpp", "lib/**/*.cpp", "lib/**/*.hpp", "lib/**/*.proto"]))
+    patterns = ["include/**/*.hpp"] + ["lib/**/*." + ending for ending in ["cpp", "hpp", "proto", "html", "css", "js"]]
+    native.filegroup(name = "versioned_sources", srcs = native.glob(patterns))
     native.genrule(
         name = "build_version",
         srcs = [":versioned_sources", "include/lifering/detail/config.hpp"],

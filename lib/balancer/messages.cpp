@@ -51,7 +51,8 @@ std::optional<offer_message> decode_offer(std::string_view bytes) {
 
 std::optional<reply_message> decode_reply(std::string_view bytes) {
   pb::Reply in;
-  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
+  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())) || in.cost_factor() == 0)
+    return std::nullopt;
   reply_message reply{.load = from_thousandths(in.load()),
                       .is_representative = in.is_representative(),
                       .accepts_offers = in.accepts_offers(),

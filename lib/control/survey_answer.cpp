@@ -39,12 +39,18 @@ std::string encode(survey_answer answer, std::size_t size_max) {
     text->resize(text->size() - std::min(text->size(), bytes.size() - size_max));
     bytes = encode_whole(answer);
   }
+  while (bytes.size() > size_max && !answer.absent_ids.empty()) {
+    answer.absent_ids.pop_back();
+    bytes = encode_whole(answer);
+  }
   return bytes;
 }
 
 std::optional<reachability> decode_reachability(std::string_view bytes) {
   pb::Reachability in;
-  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
+  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())) || !in.has_udp() ||
+      !in.has_tcp())
+    return std::nullopt;
   return reachability{in.udp(), in.tcp()};
 }
 

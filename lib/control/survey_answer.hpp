@@ -37,7 +37,8 @@ struct survey_answer {
 };
 
 std::string encode(reachability path);
-/// Shortens the components' reports, and then the balancer's status, to stay within `size_max`.
+/// Shortens the components' reports, the balancer's status and at last `absent_ids`, to stay within
+/// `size_max`.
 std::string encode(survey_answer answer, std::size_t size_max);
 
 // These return nothing for malformed bytes.

@@ -577,11 +577,12 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
   request_stop(*key.tenure);
   std::string text = describe_stuck(key, now) + '.';
   const lane& calls = lanes_[key.tenure->lane];
-  if (const std::size_t count = calls.running.size() + calls.hung_count; count > 1) {
-    text +=
-        ' ' + std::to_string(count) +
-        " such calls are running at once. If that floods your database, lower threads_max from " +
-        std::to_string(settings_.calls_max) + '.';
+  if (const std::size_t count = calls.running.size() + calls.hung_count;
+      count >= std::max<std::size_t>(2, settings_.calls_max / 4)) {
+    text += ' ' + std::to_string(count) +
+            " such calls are running at once. If that floods your database, lower "
+            "ownership_options::threads_max from " +
+            std::to_string(settings_.calls_max) + '.';
   }
   log(notice::kind::handler_is_stuck, std::move(text));
 }

@@ -75,6 +75,8 @@ TEST_CASE("recorded messages keep their meaning, also with the fields of a later
                              .cost = {4, 6},
                              .is_warming_up = true}) == reply);
   CHECK(encode(decode_reply(reply + later).value()) == reply);
+  CHECK_FALSE(decode_offer(later));
+  CHECK_FALSE(decode_reply(later));
 }
 
 TEST_CASE("an offer is accepted only if it is valid, fits, and comes from an assignee",

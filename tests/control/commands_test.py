@@ -234,13 +234,13 @@ class Errors(Case):
     def test_an_answer_of_another_version_is_called_that(self):
         ours = self.run_lifering("--version")[1].split()[1]
         members = {"self": "b", "members": [{"name": "a", "version": "0.1.0"}, {"name": "b", "version": "0.9.0"}]}
-        for line in ("status", "why a", "keys list", "owner k", "held", "pins", "members", "drain a", "rolling a -- true"):
-            for answers, theirs in (([{}], "another version"), ([members], "0.9.0")):
+        for line in ("status", "why a", "keys list", "owner k", "held", "pins", "members", "rolling a -- true"):
+            for answers, theirs in (([{}], "another"), ([members], "0.9.0")):
                 with self.subTest(line, theirs=theirs):
                     code, _, message = self.run_lifering(line, *answers)
                     self.assertEqual(code, 1)
                     self.assertNotIn("json.exception", message)
-                    self.assertIn(f"It is of version {ours}, and the member of {theirs}; use the command", message)
+                    self.assertIn(f"This command has version {ours}, and the member {theirs}, so use the command", message)
 
     def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
         code, text, _ = self.run_lifering("--help")
@@ -367,6 +367,12 @@ class Rolling(Case):
         ]:
             self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"stopped at b: {reason}{ending}. Still to do: b, a")
             self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "serves" in ending else "GET /status")
+
+    def test_an_answer_of_another_version_stops_the_restart_and_says_what_is_left(self):
+        for last, ending in ((status(A, DRAINED_B), "it serves again"), ({}, "it may still be drained")):
+            code, _, message = self.run_lifering("rolling -- true", status(A, B), {}, {}, {}, last)
+            self.assertEqual(code, 1)
+            self.assertRegex(message, f"^stopped at b: the member's answer can't be read .* the member another, .*; {ending}. Still to do: b, a$")
 
     def test_a_command_that_fails_stops_the_restart(self):
         for command, reason in {"-- ./none": "./none can't be run: No such file or directory",

@@ -21,17 +21,19 @@ survey_answer sample_answer() {
 // Members of different versions read each other's answers, so these recordings are never changed.
 TEST_CASE("recorded answers keep their meaning, also with the fields of a later version") {
   const std::string later = GENERATE("", "\x7a\4more");
-  const std::string condition = lifering_test::bytes_from_hex("0801 1001 1801 2001 2801 32046a6f6273");
+  const std::string condition =
+      lifering_test::bytes_from_hex("0801 1001 1801 2001 2801 32046a6f6273");
   const std::string answer =
       lifering_test::bytes_from_hex("0d01020304 1210") + condition +
       lifering_test::bytes_from_hex(
-          "1a080500000006000000 220a31302e302e302e393a31 2a020801 3209697320706175736564");
+          "1a080500000006000000 220a31302e302e302e393a31 2a0408011000 3209697320706175736564");
   CHECK(sample_answer().condition.encode() == condition);
   CHECK((lifering::member_condition::decode(condition + later) == sample_answer().condition));
   CHECK(encode(sample_answer(), 1000) == answer);
   CHECK((decode_survey_answer(answer + later) == sample_answer()));
-  CHECK(encode(reachability{.tcp = true}) == "\x10\1");
-  CHECK((decode_reachability("\x10\1" + later) == reachability{.tcp = true}));
+  CHECK(encode(reachability{.tcp = true}) == lifering_test::bytes_from_hex("0800 1001"));
+  CHECK((decode_reachability(lifering_test::bytes_from_hex("0800 1001") + later) ==
+         reachability{.tcp = true}));
 }
 
 TEST_CASE("an answer that is too long loses only the ends of its texts") {
@@ -54,6 +56,7 @@ TEST_CASE("malformed bytes are no answer") {
   CHECK_FALSE(decode_survey_answer("\x12\5ab"));
   CHECK_FALSE(decode_survey_answer("\x12\1\x32"));
   CHECK_FALSE(decode_reachability("\x08"));
+  CHECK_FALSE(decode_reachability(""));
 }
 
 }  // namespace

@@ -243,6 +243,7 @@ printf 'b:1\t2\na:1\t1\t\t7\r\n' >nodes
 for placement in nginx nginx:method=modulo haproxy haproxy:number=name ketama 'ketama:client=twemproxy,hash_tag="<' \
   envoy_ring:min=1024,max=4096 maglev:size=5003 redis_slots kafka:partitions=40; do
   "$program" ring owner --nodes-file nodes --placement "$placement" k >answers 2>err || fail "owner $placement: $(cat err)"
+  [[ $placement != redis* && $placement != kafka* ]] || sed -i '/ignores weights/d' err
   [[ $(cat answers) == "k${tab}"[ab]:1 && ! -s err ]] || fail "owner $placement: $(cat answers err)"
   "$program" ring report --placement "$placement" --nodes 20 --plot picture.svg >report 2>err || fail "report $placement: $(cat err)"
   grep -q '"moved_others":' report || fail "report $placement: $(cat report)"

@@ -203,8 +203,7 @@ struct report {
   /// view. Partial reports are sent only to members of the sender's view.
   std::uint64_t digest = 0;
   /// How long ago the sender's group was bootstrapped. It is a duration, since the clocks of two
-  /// hosts can't be compared. Partial reports omit it. encode() appends it after `fields`, where
-  /// older versions skip it.
+  /// hosts can't be compared. Partial reports omit it. encode() appends it after `fields`.
   duration group_age{};
 
   /// Whether the report has only the changes to the sender's view, instead of the whole view.

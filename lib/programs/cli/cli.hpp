@@ -48,6 +48,10 @@ class client {
   /// Calls `on_event` with each new event of the member. Throws a failure when the member stops.
   [[noreturn]] void watch(const std::function<void(const json&)>& on_event) const;
 
+  /// The failure for an answer that lacks a field or has one of another type. Asks the member for
+  /// its version.
+  failure unknown_answer(const json::exception& error) const;
+
  private:
   json request_json(const char* method, const std::string& path, const query& values) const;
 

@@ -136,6 +136,26 @@ json client::request_json(const char* method, const std::string& path, const que
   return parse_answer(send(method, target, [](std::string&) {}), address_);
 }
 
+failure client::unknown_answer(const json::exception& error) const {
+  const std::string ours = lifering::detail::build_version();
+  std::string theirs;
+  try {
+    const json view = get("/members");
+    for (const json& each : view.at("members"))
+      if (each.at("name") == view.at("self")) theirs = each.at("version");
+  } catch (const std::exception&) {  // Then we can't name its version.
+  }
+  const std::string_view detail = error.what();  // It begins with the exception's id in brackets.
+  std::string text = "the member's answer can't be read (" +
+                     std::string(detail.substr(detail.find(' ') + 1)) + ')';
+  if (theirs != ours) {
+    text += ". This command has version " + ours + ", and the member " +
+            (theirs.empty() ? "another" : theirs) +
+            ", so use the command that was built with the member";
+  }
+  return {exit_failed, text};
+}
+
 void client::watch(const std::function<void(const json&)>& on_event) const {
   send("GET", "/events?last=0", [&](std::string& body) {
     constexpr std::string_view field = "data: ";

@@ -5,7 +5,6 @@
 #include <fstream>
 #include <iomanip>
 #include <iostream>
-#include <lifering/detail/config.hpp>
 #include <optional>
 #include <span>
 #include <sstream>
@@ -177,23 +176,6 @@ const command& take_command(invocation& call, const std::vector<std::string>& ty
   return *found;
 }
 
-/// Explains an answer that lacks a field or has one of another type.
-failure unknown_answer(const client& member, const json::exception& error) {
-  std::string theirs = "another version";
-  try {
-    const json view = member.get("/members");
-    for (const json& each : view.at("members"))
-      if (each.at("name") == view.at("self")) theirs = each.at("version");
-  } catch (const std::exception&) {  // Then we can't name its version.
-  }
-  const std::string_view detail = error.what();  // It begins with the exception's id in brackets.
-  return {exit_failed, "this command can't read the member's answer (" +
-                           std::string(detail.substr(detail.find(' ') + 1)) +
-                           "). It is of version " + lifering::detail::build_version() +
-                           ", and the member of " + theirs +
-                           "; use the command that was built with the member"};
-}
-
 int run(std::span<const char* const> arguments, invocation& call) {
   extra_flags extra;
   auto syntax = syntax_for(call, extra);
@@ -221,7 +203,7 @@ int run(std::span<const char* const> arguments, invocation& call) {
     if (!std::cout.flush()) throw failure(exit_failed, "stdout can't be written");
     return exit_code;
   } catch (const json::exception& error) {
-    throw unknown_answer(call.member, error);
+    throw call.member.unknown_answer(error);
   }
 }
 

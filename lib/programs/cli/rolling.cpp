@@ -214,7 +214,7 @@ class rolling_restart {
     }
   }
 
-  void restart(const json& target) {
+  void restart(const json& target) try {
     const auto name = target.value("name", "");
     call_.member.post("/phase", {{"name", name}, {"phase", "draining"}});
     await_step(target, false);
@@ -224,6 +224,8 @@ class rolling_restart {
     execute(command_for(target, call_.after_dashes), call_.timeout);
     await_step(target, true);
     report(name, "restarted");
+  } catch (const json::exception& error) {  // The member that we ask may have just been upgraded.
+    throw call_.member.unknown_answer(error);
   }
 
   /// Called after a failed step. If the member that we drained is still the old process, this lets
@@ -238,6 +240,8 @@ class rolling_restart {
     return "; it serves again";
   } catch (const failure&) {
     return "; see lifering status";
+  } catch (const json::exception&) {
+    return "; it may still be drained";
   }
 
   void report(const std::string& name, const std::string& step) const {

@@ -1,6 +1,6 @@
 # The code that the programs share.
 
-# The parser of flags. Of the library it needs only the version, so lifering-sim links it too.
+# The parser of flags. Of the library it needs only the version, so lifering-sim links it too. Link it before the library.
 add_library(lifering_command_line STATIC command_line.cpp)
 target_compile_features(lifering_command_line PUBLIC cxx_std_20)
 target_include_directories(lifering_command_line PUBLIC .. ${PROJECT_SOURCE_DIR}/include)
