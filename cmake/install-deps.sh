@@ -27,7 +27,9 @@ all=(
   python3-yaml
 )
 packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
-release=(buildah curl debootstrap iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml)
+release=(
+  buildah curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
+)
 
 # The groups `build` and `test` by the names of Fedora, and of RHEL with EPEL.
 build_for_dnf=(

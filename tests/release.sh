@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Makes the container images and the Debian packages from nothing, and tries them. A warning of the compiler stops that, since some are
-# found only with the -O3 of these builds. Then it runs the README's two commands on a fresh Debian 13, and the short tests with the
-# oldest versions that we support, and builds a program through Conan, vcpkg and Bazel. The last two steps need micromamba. Run it as root
-# before a release.
+# found only with the -O3 of these builds. Then it runs ARM and x86 members in one cluster, the README's two commands on a fresh
+# Debian 13, and the short tests with the oldest versions that we support, and builds a program through Conan, vcpkg and Bazel. The last
+# two steps need micromamba. Run it as root before a release.
 #
 #   bash tests/release.sh
 #
@@ -75,6 +75,10 @@ python3 -B tests/operations/pods_test.py --image "$files" kubernetes.yaml
 python3 -B tests/operations/pods_test.py --image "$files" kubernetes-cache.yaml
 new_container tenant-service
 python3 -B tests/operations/pods_test.py --image "$files" kubernetes-tenant-service.yaml
+
+heading "ARM and x86 members in one cluster"
+new_container lifering
+(cd "$files" && bash "$root/tests/package/arm_and_x86.sh" "$scratch/arm" chroot . lifering-agent)
 
 # copy_sources FOLDER
 copy_sources() { mkdir -p "$1" && tar --create --exclude=./build --exclude=./.git . | tar --extract --directory "$1"; }
