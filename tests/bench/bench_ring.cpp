@@ -6,8 +6,11 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <deque>
+#include <lifering/cluster.hpp>
 #include <lifering/ring.hpp>
 #include <lifering/ring/hash.hpp>
+#include <lifering/testing.hpp>
 #include <string>
 #include <thread>
 #include <vector>
@@ -176,12 +179,31 @@ void build(benchmark::State& state) {
   state.counters["bytes"] = static_cast<double>(ring.view().bytes());
 }
 
+// What an application calls for each request.
+void cluster_owner(benchmark::State& state) {
+  lifering::testing::network network;
+  std::deque<lifering::cluster> members;
+  for (const char* name : {"a", "b", "c", "d", "e"})
+    members.emplace_back(network.options(name)).start();
+  if (!lifering::testing::eventually([&] { return members[0].ring().size() == members.size(); }))
+    return state.SkipWithError("the members have not met");
+  const auto& all = keys();
+  std::size_t i = 0;
+  for (auto _ : state) {
+    benchmark::DoNotOptimize(members[0].owner(all[i++ & 65535]));
+  }
+}
+
+// With the processor's instructions if it has them, or else with the portable tables.
 void crc(benchmark::State& state) {
+  using namespace lifering::ring_detail;
   const auto size = static_cast<std::size_t>(state.range(0));
+  auto hash = (state.range(1) != 0 ? crc32_best() : crc32_sliced).hash;
+  benchmark::DoNotOptimize(hash);
   const std::string text(4096 + size, 'x');
   std::size_t i = 0;
   for (auto _ : state) {
-    benchmark::DoNotOptimize(lifering::crc32({text.data() + (i++ & 4095), size}));
+    benchmark::DoNotOptimize(hash({text.data() + (i++ & 4095), size}));
   }
 }
 
@@ -232,7 +254,8 @@ BENCHMARK(build)
     ->Args({slots, 1000, 1})
     ->Args({slots_22, 1000, 0})
     ->Unit(benchmark::kMillisecond);
-BENCHMARK(crc)->Arg(8)->Arg(10)->Arg(16)->Arg(24)->Arg(32)->Arg(64)->Arg(256)->Arg(1400);
+BENCHMARK(cluster_owner);
+BENCHMARK(crc)->ArgsProduct({{10, 16, 36, 64, 256, 1400}, {0, 1}});
 
 }  // namespace
 

@@ -46,8 +46,8 @@ for line in open(sys.argv[2]):
 kinds = {0: "classic", 1: "mixed", 2: "slots"}
 
 def row(work, ns, yardstick=None, shown=None):
-    ratio = f"{yardstick / ns:.0f}x" if yardstick else ""
-    peer = f"{yardstick:.0f} ns" if yardstick else ""
+    ratio = f"{yardstick / ns:.1f}x" if yardstick else ""
+    peer = f"{yardstick:.1f} ns" if yardstick else ""
     print(f"| {work} | {shown or f'{ns:.1f} ns'} | {peer} | {ratio} |")
 
 print("| work | lifering | yardstick | ratio |\n|---|---|---|---|")
@@ -63,6 +63,8 @@ for kind, title in kinds.items():
     batch = ours[f"lookup_batch/placement:{kind}/nodes:1000"][1]
     row(f"batches of 64, {title}, 1000 nodes", 1e9 / batch, None, f"{batch / 1e6:.0f} M/s")
 row("take and release a view", ours["view_and_release/placement:0/nodes:1000"][0])
+row("lookup with its own view, classic, 1000 nodes", ours["lookup_with_view/placement:0/nodes:1000"][0])
+row("cluster.owner(), 5 members", ours["cluster_owner"][0])
 for nodes, rate in ((1000, 100), (10, 1000)):
     calm = ours[f"lookup_beside_writer/placement:0/nodes:{nodes}/rate:0"][1]
     busy = ours[f"lookup_beside_writer/placement:0/nodes:{nodes}/rate:{rate}"][1]
@@ -78,6 +80,6 @@ for kind, nodes in ((0, 1000), (1, 1000), (2, 1000), (3, 1000), (0, 10000), (2, 
     ns = ours[f"build/placement:{kind}/nodes:{nodes}/weighted:0"][0]
     title = kinds.get(kind, "slots 2^22")
     row(f"{nodes} nodes in one batch, {title}", ns, None, f"{ns / 1e6:.1f} ms")
-for size in (8, 10, 16, 24, 32, 64, 256, 1400):
-    row(f"CRC-32 of {size} bytes", ours[f"crc/{size}"][0])
+for size in (10, 16, 36, 64, 256, 1400):
+    row(f"CRC-32 of {size} bytes, against tables", ours[f"crc/{size}/1"][0], ours[f"crc/{size}/0"][0])
 PYTHON
