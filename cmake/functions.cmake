@@ -23,6 +23,11 @@ if(PROJECT_IS_TOP_LEVEL AND NOT LIFERING_SANITIZE)
   set(LIFERING_NO_UNDEFINED LINKER:--no-undefined)
 endif()
 
+# What LIFERING_PRECOMPILE_HEADERS precompiles.
+set(LIFERING_COMMON_HEADERS
+  <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <functional> <future> <map>
+  <memory> <mutex> <optional> <set> <span> <sstream> <string> <thread> <unordered_map> <variant> <vector>)
+
 # lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
 # One folder of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
@@ -50,9 +55,7 @@ function(lifering_layer name)
     EXCLUDE_FROM_ALL ON)
   target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
   if(LIFERING_PRECOMPILE_HEADERS AND name STREQUAL "base")
-    target_precompile_headers(${target} PRIVATE
-      <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <functional> <future> <map>
-      <memory> <mutex> <optional> <set> <span> <sstream> <string> <thread> <unordered_map> <variant> <vector>)
+    target_precompile_headers(${target} PRIVATE ${LIFERING_COMMON_HEADERS})
   elseif(LIFERING_PRECOMPILE_HEADERS)
     target_precompile_headers(${target} REUSE_FROM lifering_base)
     # The compiler accepts them only with the macros with which they were compiled.

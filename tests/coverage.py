@@ -13,8 +13,8 @@ import sys
 
 SHORT_MINIMUM = 75  # Percent of the lines.
 ALL_MINIMUM = 95
-# The short run builds nothing that needs libpq or libcurl, and this folder consists of such code.
-NOT_IN_THE_SHORT_RUN = {"lib/stores"}
+# The short run builds nothing that needs libpq or libcurl, and of the programs only the agent.
+NOT_IN_THE_SHORT_RUN = {"lib/stores", "lib/programs"}
 
 
 def counts_by_folder(summary):

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """Measures the tests: plants faults in a copy of lib/, and prints those that no test notices.
 
-    python3 tests/mutants.py SEED COUNT [--under lib/swim]
+    python3 tests/mutants.py SEED COUNT [--under lib/swim ...] [--preset short]
 
 A mutant is a changed comparison, a negated condition or a dropped statement in a .cpp file. All mutants are compiled
 into one build, each behind a switch that the variable LIFERING_MUTANT turns on ("mutant schemata", Untch, Offutt and
 Harrold 1993). The tests run once with all switches off, which shows that they pass and which mutants each of them
 reaches. Then each mutant is turned on for the tests that reach it, until one fails.
+
+With the preset `short`, only the tests of the short run count.
 
 The copy and its build stay in build/mutants. To try a survivor by hand, set LIFERING_MUTANT to its number there.
 """
@@ -30,7 +32,7 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 PROCESSORS = len(os.sched_getaffinity(0))
 
 # These tests build the library by themselves, don't run it, or need the machine alone.
-LABELS_LEFT_OUT = "^(package|cross|model|bench|chaos|hosts)$"
+LABELS_LEFT_OUT = ["package", "cross", "model", "bench", "chaos", "hosts"]
 SLOWEST_TEST = 90  # Seconds. A test that takes longer without a mutant is left out.
 MEMORY_MAX = 6 << 30  # Bytes for one process, since a mutant may allocate in an endless loop.
 
@@ -160,7 +162,7 @@ def possible_mutants(path):
                 yield Mutant(path, text.count("\n", 0, start) + 1, start, end, switched, description)
 
 
-def draw(seed, count, folder):
+def draw(seed, count, folder, first_number):
     """Returns up to `count` mutants, each place with the same chance, and no two of them in one expression."""
     paths = sorted(str(path.relative_to(ROOT)) for path in (ROOT / folder).rglob("*.cpp"))
     candidates = [mutant for path in paths for mutant in possible_mutants(path)]
@@ -171,7 +173,7 @@ def draw(seed, count, folder):
         if len(drawn) == count:
             break
         if not any(other.path == mutant.path and other.start <= mutant.end and mutant.start <= other.end for other in drawn):
-            drawn.append(dataclasses.replace(mutant, number=len(drawn) + 1))
+            drawn.append(dataclasses.replace(mutant, number=first_number + len(drawn)))
     return drawn
 
 
@@ -211,7 +213,8 @@ def build(copy, preset, mutants):
     while True:
         write_copy(copy, mutants)
         subprocess.run(["cmake", "--preset", preset], cwd=copy, check=True, stdout=subprocess.DEVNULL)
-        command = ["cmake", "--build", "--preset", preset, "--parallel", str(PROCESSORS), "--target", "all", "all_tests"]
+        targets = ["short_tests"] if preset == "short" else ["all", "all_tests"]
+        command = ["cmake", "--build", "--preset", preset, "--parallel", str(PROCESSORS), "--target", *targets]
         result = subprocess.run([*command, "--", "-k", "0"], cwd=copy, capture_output=True, text=True)
         if result.returncode == 0:
             return mutants
@@ -235,9 +238,9 @@ class Test:
     reached: frozenset = frozenset()  # The numbers of the mutants that it executes.
 
 
-def list_tests(tree):
+def list_tests(tree, labels_left_out):
     """Returns the tests, which share the machine by the rules of tests/run.sh."""
-    command = ["ctest", "--test-dir", tree, "--show-only=json-v1", "--label-exclude", LABELS_LEFT_OUT]
+    command = ["ctest", "--test-dir", tree, "--show-only=json-v1", "--label-exclude", f"^({'|'.join(labels_left_out)})$"]
     semaphores = {"processors": threading.Semaphore(PROCESSORS), "waiting": threading.Semaphore(4 * PROCESSORS)}
     tests = []
     for entry in json.loads(subprocess.check_output(command))["tests"]:
@@ -300,22 +303,26 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("seed", type=int)
     parser.add_argument("count", type=int)
-    parser.add_argument("--under", default="lib", metavar="FOLDER", help="mutate only this folder (default: lib)")
+    parser.add_argument("--under", nargs="+", default=["lib"], metavar="FOLDER", help="COUNT mutants in each (default: lib)")
     parser.add_argument("--seconds", type=float, default=180, help="test one mutant for about this long at most (default: 180)")
     parser.add_argument("--preset", default="dev", help="build with this preset of CMake (default: dev)")
     arguments = parser.parse_args()
-    if not (ROOT / arguments.under).is_dir() or arguments.count < 1:
-        parser.error(f"needs a folder such as lib/swim and a count of 1 or more, not {arguments.under} and {arguments.count}")
+    for folder in arguments.under:
+        if not (ROOT / folder).is_dir() or arguments.count < 1:
+            parser.error(f"needs a folder such as lib/swim and a count of 1 or more, not {folder} and {arguments.count}")
 
-    subprocess.run(["bash", ROOT / "cmake/install-deps.sh", "build", "test", "all"], check=True)
+    is_short = arguments.preset == "short"
+    subprocess.run(["bash", ROOT / "cmake/install-deps.sh", "build", "test", *([] if is_short else ["all"])], check=True)
     copy = ROOT / "build/mutants"
     tree = copy / "build" / arguments.preset
-    spare = 2 + arguments.count // 10  # For those that the compiler rejects.
-    drawn = draw(arguments.seed, arguments.count + spare, arguments.under)
+    with_spare = arguments.count + 2 + arguments.count // 10  # For those that the compiler rejects.
+    drawn = {folder: draw(arguments.seed, with_spare, folder, 1 + i * with_spare) for i, folder in enumerate(arguments.under)}
     print(f"Building in {copy}.", flush=True)
-    mutants = build(copy, arguments.preset, drawn)[:arguments.count]
+    accepted = build(copy, arguments.preset, sum(drawn.values(), []))
+    chosen = {folder: [mutant for mutant in own if mutant in accepted][:arguments.count] for folder, own in drawn.items()}
+    mutants = sum(chosen.values(), [])
 
-    tests = list_tests(tree)
+    tests = list_tests(tree, LABELS_LEFT_OUT + ["long"] * is_short)
     print(f"Running {len(tests)} tests without mutants.", flush=True)
     with concurrent.futures.ThreadPoolExecutor(len(tests)) as pool:
         list(pool.map(lambda test: run_without_mutants(tree, test), tests))
@@ -330,7 +337,10 @@ def main():
             if not is_caught:
                 survivors.append(verdicts[verdict])
 
-    print(f"\nThe tests caught {len(mutants) - len(survivors)} of {len(mutants)} mutants. These survived:")
+    print()
+    for folder, own in chosen.items():
+        print(f"In {folder}, the tests caught {sum(mutant not in survivors for mutant in own)} of {len(own)} mutants.")
+    print("These survived:")
     for mutant in sorted(survivors, key=lambda mutant: (mutant.path, mutant.line)):
         print(mutant)
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what is missing, builds, and runs tests through ctest.
 #
-#   bash tests/run.sh [ctest argument...]             the short tests of every part, in a few minutes
+#   bash tests/run.sh [ctest argument...]             the safety rules and every library, in a few minutes
 #   bash tests/run.sh all [ctest argument...]         everything there is, also under sanitizers
 #   bash tests/run.sh coverage [ctest argument...]    the lines and branches of lib/ that the tests run
 #

@@ -1,5 +1,5 @@
-# Each push to a pull request or to main gets the whole test run on Debian 12, and the two commands of the README on each system
-# that examples/guide/building.md names. Start the workflow by hand to check the images and packages too.
+# Each push to a pull request or to main gets the two commands of the README on each system that examples/guide/building.md names.
+# main also gets the whole test run on Debian 12. Start the workflow by hand to get that for a branch, and to check the images and packages.
 name: tests
 
 on:
@@ -34,6 +34,7 @@ jobs:
       - run: bash tests/run.sh
 
   all:
+    if: github.event_name != 'pull_request'
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:

@@ -30,10 +30,8 @@ endif()
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache-server)
-  set(short_cases binary_protocol binary_replies borrowed_memory exit_codes service_manager statistics text_replies
-    values_are_never_commands)
-  set(cases ${short_cases} bootstrap_expect delayed_flush greedy_client protocol rolling_restart split_input unreachable_owner
-    web_requests)
+  set(cases binary_protocol binary_replies bootstrap_expect borrowed_memory delayed_flush exit_codes greedy_client protocol
+    rolling_restart service_manager split_input statistics text_replies unreachable_owner values_are_never_commands web_requests)
   if(NOT LIFERING_SANITIZE)
     list(APPEND cases client_limit descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
       pymemcache slow_clients translated_addresses waiting_for_memory)
@@ -42,13 +40,9 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
     list(APPEND cases changed_address drain metrics pins readiness)
   endif()
   foreach(case IN LISTS cases)
-    set(labels process)
-    if(NOT case IN_LIST short_cases)
-      list(APPEND labels long)
-    endif()
     lifering_add_test(cache.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache-server> ${case}
-      LABELS ${labels} WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
   endforeach()
 
   if(NOT LIFERING_SANITIZE AND TARGET lifering-cli)

@@ -32,8 +32,8 @@ lifering_add_test(control.commands COMMAND ${verdict_test} $<TARGET_FILE:liferin
 lifering_add_test(control.agent_server COMMAND ${verdict_test} Server Keys LABELS process long WAITS)
 
 set(commands_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/commands_test.py $<TARGET_FILE:lifering-cli>)
-lifering_add_test(control.scripted_commands COMMAND ${commands_test} Changes Views Errors LABELS cli process WAITS)
-lifering_add_test(control.scripted_rolling COMMAND ${commands_test} Rolling LABELS cli process WAITS)
+lifering_add_test(control.scripted_commands COMMAND ${commands_test} Changes Views Errors LABELS cli process long WAITS)
+lifering_add_test(control.scripted_rolling COMMAND ${commands_test} Rolling LABELS cli process long WAITS)
 lifering_add_test(control.scripted_silence COMMAND ${commands_test} Silence LABELS cli process long WAITS)
 
 # The files of examples/deploy.
@@ -43,7 +43,7 @@ if(NOT LIFERING_SANITIZE)
     COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/runbook.sh ${PROJECT_SOURCE_DIR}/examples/guide/runbook.md ${PROJECT_SOURCE_DIR}/lib)
   find_program(LIFERING_PROMTOOL promtool)
   if(LIFERING_PROMTOOL)
-    lifering_add_test(control.alerts COMMAND ${LIFERING_PROMTOOL} test rules ${files}/alerts_test.yml)
+    lifering_add_test(control.alerts COMMAND ${LIFERING_PROMTOOL} test rules ${files}/alerts_test.yml LABELS long)
   endif()
 endif()
 add_dependencies(control_test lifering-cli)

@@ -9,7 +9,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
   list(TRANSFORM subjects APPEND _test.cpp OUTPUT_VARIABLE sources)
   lifering_test_program(ownership_machine_test SOURCES ${sources} simulator.cpp LAYERS base ring ownership_machine)
   foreach(subject IN LISTS subjects)
-    lifering_add_cases(ownership_machine.${subject} ownership_machine_test "[#${subject}_test]" ${subject}_test.cpp LABELS unit long)
+    lifering_add_cases(ownership_machine.${subject} ownership_machine_test "[#${subject}_test]" ${subject}_test.cpp LABELS unit)
   endforeach()
 endif()
 

@@ -47,7 +47,8 @@ duration time_to_leave(simulator& world, simulator::process& leaver,
   return world.run_until([&] { return leaver.shards.has_left(); });
 }
 
-TEST_CASE("a leave with many keys takes the time of the database, and a key waits only briefly") {
+TEST_CASE("a leave with many keys takes the time of the database, and a key waits only briefly",
+          "[long]") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 6'000 : 30'000);
   simulator::process& leaver = *world.start_group(2, {.shard_bits = 9}).front();
@@ -111,7 +112,7 @@ TEST_CASE("when a leave floods a slow database, the warning about stuck keys nam
   const auto warning =
       std::ranges::find(only.notices, notice::kind::handler_is_stuck, &notice::type);
   REQUIRE(warning != only.notices.end());
-  CHECK(warning->text.ends_with("lower threads_max from 256.") == (keys > 1));
+  CHECK(warning->text.ends_with("lower ownership_options::threads_max from 256.") == (keys > 1));
 }
 
 TEST_CASE("a leave makes threads_max calls at once, however uneven they are") {
@@ -129,7 +130,8 @@ TEST_CASE("a leave makes threads_max calls at once, however uneven they are") {
   CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
-TEST_CASE("a leave stores every key whose database has the time for it, whatever the others do") {
+TEST_CASE("a leave stores every key whose database has the time for it, whatever the others do",
+          "[long]") {
   with_seeds(12, [](simulator& world) {
     const auto any_of = [&](auto... choices) {
       return std::array{choices...}.at(world.random.below(sizeof...(choices)));
@@ -167,7 +169,8 @@ TEST_CASE("a guard that goes on takes at most half of a short leave, so its key 
   CHECK(world.lost() == 0);
 }
 
-TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard") {
+TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard",
+          "[long]") {
   const milliseconds closing = GENERATE(100ms, 2000ms);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 4'000 : 16'000);

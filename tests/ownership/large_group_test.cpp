@@ -43,7 +43,7 @@ double lists_in_a_rollout(int members, unsigned shard_bits) {
   return static_cast<double>(world.stores[0].load.lists) / 8;
 }
 
-TEST_CASE("the lists for a rollout don't grow with the group") {
+TEST_CASE("the lists for a rollout don't grow with the group", "[long]") {
   const double small = lists_in_a_rollout(16, 5);
   CHECK(small < 30);
   CHECK(lists_in_a_rollout(64, 7) < 1.5 * small);

@@ -204,12 +204,20 @@ class random_run {
   std::array<sickness, 4> sicknesses_{};  ///< By handler_kind.
 };
 
-TEST_CASE("a run with random options and faults keeps the invariants") {
-  for (std::uint64_t seed = 1; seed <= (is_sanitized ? 10 : 200); ++seed) {
+void run_seeds(std::uint64_t first, std::uint64_t last) {
+  for (std::uint64_t seed = first; seed <= last; ++seed) {
     CAPTURE(seed);
     traced_simulator world(seed);
     REQUIRE_NOTHROW(random_run(world).run());
   }
+}
+
+TEST_CASE("a run with random options and faults keeps the invariants") {
+  run_seeds(1, is_sanitized ? 10 : 100);
+}
+
+TEST_CASE("many runs with random options and faults keep the invariants", "[long]") {
+  if (!is_sanitized) run_seeds(101, 200);
 }
 
 }  // namespace

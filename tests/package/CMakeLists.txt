@@ -9,7 +9,7 @@ set(scratch ${CMAKE_CURRENT_BINARY_DIR})
 
 lifering_add_test(package.includes_follow_the_plan
   COMMAND ${CMAKE_COMMAND} -D ROOT=${PROJECT_SOURCE_DIR} -P ${checks}/check_includes.cmake)
-lifering_add_test(package.include_check_can_fail
+lifering_add_test(package.include_check_can_fail LABELS long
   COMMAND ${CMAKE_COMMAND} -D CHECK=${checks}/check_includes.cmake -D SCRATCH=${scratch}/includes
     -P ${here}/check_includes_test.cmake)
 lifering_add_test(package.recipes_follow_the_tree LABELS long COMMAND python3 -B ${here}/recipes_test.py)
@@ -54,28 +54,11 @@ set(static_build ${PROJECT_BINARY_DIR})
 set(shared_build ${scratch}/shared_build)
 set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_PROGRAMS=OFF
   -D LIFERING_BUILD_SIMULATOR=OFF -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0)
-set(shared_labels long)
-add_dependencies(short_tests lifering lifering-balancer)
-if(LIFERING_CONTROL)
-  add_dependencies(short_tests lifering-control)
-endif()
-if(LIFERING_OWNERSHIP)
-  add_dependencies(short_tests lifering-ownership)
-endif()
-if(TARGET lifering-tenants)
-  add_dependencies(short_tests lifering-tenants)
-endif()
-if(LIFERING_CACHE)
-  add_dependencies(short_tests lifering-cache)
-endif()
-if(LIFERING_COMPAT)
-  add_dependencies(short_tests lifering-compat)
-endif()
 
 foreach(kind static shared)
   set(prefix ${scratch}/${kind}/prefix)
 
-  lifering_add_test(package.install_${kind} LABELS ${${kind}_labels} TIMEOUT 2400
+  lifering_add_test(package.install_${kind} LABELS long TIMEOUT 2400
     COMMAND nice ${CMAKE_COMMAND} -D SOURCE=${PROJECT_SOURCE_DIR} -D BUILD=${${kind}_build} -D SCRATCH=${scratch}/${kind}
       "-D OPTIONS=${${kind}_options}" -P ${here}/install_copy.cmake
     PROPERTIES FIXTURES_SETUP installed_${kind})
@@ -125,7 +108,7 @@ endif()
 
 # Until 1.0 the next minor version is another interface, so asking for it must not find this one.
 math(EXPR next_minor "${PROJECT_VERSION_MINOR} + 1")
-lifering_add_test(package.next_minor_version_is_refused
+lifering_add_test(package.next_minor_version_is_refused LABELS long
   COMMAND ${CMAKE_COMMAND} -S ${here}/consumer -B ${scratch}/next_minor -G ${CMAKE_GENERATOR}
     -D CMAKE_PREFIX_PATH=${scratch}/static/prefix -D LIFERING_VERSION=${PROJECT_VERSION_MAJOR}.${next_minor}
   PROPERTIES
@@ -167,7 +150,7 @@ endif()
 
 if(TARGET lifering-agent)
   set(version_test bash ${here}/version_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_VERSION} $<TARGET_FILE:lifering-agent>)
-  lifering_add_test(package.version_is_one COMMAND ${version_test})
+  lifering_add_test(package.version_is_one LABELS long COMMAND ${version_test})
   lifering_add_test(package.soname_is_of_the_version LABELS long
     COMMAND ${version_test} ${scratch}/shared/prefix
     PROPERTIES FIXTURES_REQUIRED installed_shared)
@@ -175,7 +158,7 @@ endif()
 
 # --- The symbols ---
 
-lifering_add_test(package.archives_have_no_symbol_of_asio
+lifering_add_test(package.archives_have_no_symbol_of_asio LABELS long
   COMMAND bash ${here}/check_private_asio.sh ${scratch}/static/prefix
   PROPERTIES FIXTURES_REQUIRED installed_static)
 
@@ -185,10 +168,10 @@ lifering_add_test(package.symbols_are_the_public_ones LABELS long
 
 add_library(leaky_library SHARED leaky_library.cpp)
 target_compile_features(leaky_library PRIVATE cxx_std_20)
-lifering_add_test(package.symbol_check_can_fail
+lifering_add_test(package.symbol_check_can_fail LABELS long
   COMMAND bash ${here}/check_symbols.sh $<TARGET_FILE:leaky_library>
   PROPERTIES PASS_REGULAR_EXPRESSION "must not export stray_leak.*must not export lifering::swim::leak")
-lifering_add_test(package.asio_check_can_fail
+lifering_add_test(package.asio_check_can_fail LABELS long
   COMMAND bash ${here}/check_private_asio.sh $<TARGET_FILE:leaky_library>
   PROPERTIES PASS_REGULAR_EXPRESSION "_ZN4asio4leak.*_ZN9asio_leak4leak.*asio_thread_leak")
 

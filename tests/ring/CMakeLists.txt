@@ -29,7 +29,7 @@ lifering_test(ring_allocation
 if(TARGET lifering-cli)
   lifering_add_test(ring.program
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lifering_ring_test.sh $<TARGET_FILE:lifering-cli> ${CMAKE_CURRENT_SOURCE_DIR}/oracles
-    LABELS process)
+    LABELS process long)
 endif()
 
 if(TARGET ring_from_consul AND TARGET lifering-cli AND NOT LIFERING_SANITIZE)

@@ -187,8 +187,14 @@ foreach(file IN LISTS scenario_files)
   set(file_of_${scenario} ${file})
 endforeach()
 
+set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy loss-20 lossy-receiver lossy-senders
+  one-change-1000 partition-half partition-three troubled vanish-after-mass-start)
 foreach(scenario IN LISTS scenarios)
-  lifering_add_test(sim.${scenario} COMMAND lifering-sim run ${file_of_${scenario}} LABELS long)
+  set(labels "")
+  if(scenario IN_LIST long_scenarios)
+    set(labels long)
+  endif()
+  lifering_add_test(sim.${scenario} COMMAND lifering-sim run ${file_of_${scenario}} LABELS ${labels})
 endforeach()
 
 if(NOT LIFERING_SANITIZE)
@@ -212,24 +218,24 @@ endif()
 
 # Each of these has broken a promise, some only with one seed in many. Sanitizers make a step an order of magnitude
 # slower, so fewer seeds have to do there.
-set(last_seed 50)
-if(LIFERING_SANITIZE)
-  set(last_seed 1)
-endif()
 file(GLOB promise_files scenarios/promises/*.scenario)
 foreach(file IN LISTS promise_files)
   cmake_path(GET file STEM scenario)
-  lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..${last_seed} --jobs 1 LABELS long)
+  if(LIFERING_SANITIZE)
+    lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..1 --jobs 1)
+  else()
+    lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..3 --jobs 1)
+    lifering_add_test(sim.${scenario}.long COMMAND lifering-sim sweep ${file} --seeds 4..50 --jobs 1 LABELS long)
+  endif()
 endforeach()
 
 # Random scenarios.
-lifering_add_test(sim.sweep
-  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 1..30 --jobs 1
-  LABELS long)
-if(NOT LIFERING_SANITIZE)
-  lifering_add_test(sim.sweep.long
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 31..3000 --jobs 1
-    LABELS long)
+set(random_sweep lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --jobs 1)
+if(LIFERING_SANITIZE)
+  lifering_add_test(sim.sweep COMMAND ${random_sweep} --seeds 1..30)
+else()
+  lifering_add_test(sim.sweep COMMAND ${random_sweep} --seeds 1..200)
+  lifering_add_test(sim.sweep.long COMMAND ${random_sweep} --seeds 201..3000 LABELS long)
 endif()
 
 # The program: what fails says how to repeat it, what is wrong says where.

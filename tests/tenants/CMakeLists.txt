@@ -6,7 +6,7 @@ endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp simulator.cpp
-    LAYERS base ring swim wire tenants_machine LABELS unit long)
+    LAYERS base ring swim wire tenants_machine)
 endif()
 
 lifering_test(tenants SOURCES links_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
