@@ -36,6 +36,7 @@ set(rules
   "include/lifering/cluster/routing.hpp  : std public"
   "include/lifering/ownership.hpp : std impure public"
   "include/lifering/tenants.hpp  : std public"
+  "include/lifering/testing.hpp  : std public"
   "include/lifering/tenants/testing.hpp : std impure value"
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
@@ -126,7 +127,7 @@ set(rules
   "tests/bench/bench_member.cpp : std impure system public base swim wire control support"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)
+set(value_headers balancer build_version callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <lifering/detail/build_version.hpp>
 
 #include "net/dns/seed.hpp"
 #include "ring/claims.hpp"

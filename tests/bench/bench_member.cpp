@@ -14,6 +14,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/transport.hpp>
 #include <lifering/control.hpp>
+#include <lifering/detail/build_version.hpp>
 #include <lifering/ring/hash.hpp>
 #include <mutex>
 #include <random>

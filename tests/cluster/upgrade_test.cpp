@@ -5,6 +5,7 @@
 #include <functional>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/cluster/transport.hpp>
+#include <lifering/detail/build_version.hpp>
 #include <lifering/testing.hpp>
 #include <map>
 #include <memory>

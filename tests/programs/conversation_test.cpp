@@ -5,6 +5,7 @@
 
 #include <filesystem>
 #include <fstream>
+#include <lifering/detail/build_version.hpp>
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"

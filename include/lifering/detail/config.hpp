@@ -43,11 +43,6 @@ LIFERING_API extern const char LIFERING_LAYOUT;
 #define LIFERING_LIFETIMEBOUND
 #endif
 
-namespace lifering::detail {
-/// What member::version says of this build.
-LIFERING_API const char* build_version() noexcept;
-}  // namespace lifering::detail
-
 namespace lifering {
 
 /// Prints any value type of lifering as its to_string() does. The format may change, unless that

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <charconv>
 #include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/build_version.hpp>
 #include <utility>
 
 #include "base/counter.hpp"

@@ -6,6 +6,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <lifering/cluster/endpoint.hpp>
+#include <lifering/detail/build_version.hpp>
 
 #include "cli.hpp"
 

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <fstream>
 #include <iostream>
-#include <lifering/detail/config.hpp>
+#include <lifering/detail/build_version.hpp>
 #include <map>
 #include <sstream>
 #include <utility>

@@ -4,6 +4,7 @@
 #include <array>
 #include <bit>
 #include <charconv>
+#include <lifering/detail/build_version.hpp>
 #include <map>
 #include <set>
 #include <sstream>

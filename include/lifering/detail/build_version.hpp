@@ -1,0 +1,11 @@
+// Internal, and not installed. cmake/build_version.cmake writes the definition.
+#pragma once
+
+#include <lifering/detail/config.hpp>
+
+namespace lifering::detail {
+
+/// What member::version says of this build.
+LIFERING_API const char* build_version() noexcept;
+
+}  // namespace lifering::detail
