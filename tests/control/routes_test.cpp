@@ -457,11 +457,15 @@ TEST_CASE("what the components and the balancers of any member report reaches th
 
 using lifering::control::reachability, lifering::control::survey_answer;
 
-/// One member's answer to a survey.
-survey_answer answer_of(cluster& asker, const std::string& name, const std::string& depth) {
-  const auto replies =
-      messenger(asker).query({"lifering.view", depth, {name}}, patience).or_throw();
-  return lifering::control::decode_survey_answer(replies.answers.at(name)).value();
+/// One member's answer to a query.
+std::string answer_of(cluster& asker, const std::string& name, const char* topic,
+                      const std::string& payload) {
+  return messenger(asker).query({topic, payload, {name}}, patience).or_throw().answers.at(name);
+}
+
+survey_answer survey_of_b(trio& all, const std::string& depth) {
+  return lifering::control::decode_survey_answer(answer_of(all.a, "b", "lifering.view", depth))
+      .value();
 }
 
 /// Lets a member without routes answer the queries of one topic with a fixed text.
@@ -483,7 +487,7 @@ TEST_CASE("a member answers a survey with its condition, and tries a path only i
     expected.condition = {
         .is_rebalancing = true, .is_degraded = true, .component_reports = "jobs: 1; store: 2"};
     return eventually([&] {
-      const survey_answer answer = answer_of(all.a, "b", depth);
+      const survey_answer answer = survey_of_b(all, depth);
       expected.view_checksum = answer.view_checksum;
       return answer == expected;
     });
@@ -503,7 +507,7 @@ TEST_CASE("a member whose answers can't be read is judged like one without route
 
 TEST_CASE("status names a path that fails twice, and the protocol that is blocked on it") {
   trio all;
-  const survey_answer without_path = answer_of(all.a, "b", "");
+  const survey_answer without_path = survey_of_b(all, "");
   answer_always(all.c, "lifering.view", encode(without_path, 100));
   const std::pair<reachability, texts> rows[] = {
       {{.tcp = true}, {R"(UDP is blocked between "c" and "a")"}},
@@ -525,7 +529,7 @@ TEST_CASE("status names a path that fails twice, and the protocol that is blocke
 
 TEST_CASE("a survey asks again while a view differs, and keeps what only the first answer has") {
   trio all;
-  const std::string view = encode(answer_of(all.a, "b", ""), 100);
+  const std::string view = encode(survey_of_b(all, ""), 100);
   static const std::string outdated = encode(
       survey_answer{
           .view_checksum = 1, .next_member = {true, true}, .balancer_status = "is paused"},

@@ -5,7 +5,6 @@
 
 #include <filesystem>
 #include <fstream>
-#include <lifering/detail/build_version.hpp>
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"
@@ -55,8 +54,8 @@ TEST_CASE("help and version are printed and exit with 0", "[conversation]") {
   CHECK(help.err.empty());
   const auto version = run({"--version"});
   CHECK(version.code == 0);
-  CHECK(version.out == std::vector<std::string>{std::string("lifering-agent ") +
-                                                lifering::detail::build_version()});
+  REQUIRE(version.out.size() == 1);
+  CHECK_THAT(version.out[0], Catch::Matchers::Matches("lifering-agent 0[.]1[.]0[+][0-9a-f]{8}"));
 }
 
 TEST_CASE("a wrong command line is one message that names the value, and exit code 2",
