@@ -19,6 +19,7 @@ endforeach()
 
 lifering_add_test(guide.page_checks_can_fail COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)
 lifering_add_test(guide.every_option_is_listed COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/settings_test.py LABELS long)
+lifering_add_test(guide.readme_has_the_real_sizes COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/sizes_test.py LABELS long)
 
 if(TARGET greeter)
   lifering_add_test(guide.tutorial COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/tutorial_test.py $<TARGET_FILE:greeter>
@@ -50,7 +51,16 @@ follow_page(tenants counter)
 follow_page(shop shop)
 
 lifering_add_test(guide.readme_example COMMAND route_request LABELS long
-  PROPERTIES PASS_REGULAR_EXPRESSION "served user:42.*rejected, since the key has no owner")
+  PROPERTIES PASS_REGULAR_EXPRESSION "rejected, since the key has no owner.*served user:42.*left")
+
+set(header ${PROJECT_SOURCE_DIR}/include/lifering/cluster.hpp)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${header})
+file(READ ${header} recipe)
+string(REGEX REPLACE "\n// Guarantees:.*" "" recipe "${recipe}")
+string(REPLACE "\n//     " "\n" recipe "${recipe}")
+configure_file(header_recipe.cpp.in header_recipe.cpp @ONLY)
+lifering_program(header_recipe SOURCES ${CMAKE_CURRENT_BINARY_DIR}/header_recipe.cpp)
+lifering_add_test(guide.header_recipe_links_with_the_core COMMAND header_recipe LABELS long)
 
 # Fails on a public name without a comment, and on a dead link.
 if(LIFERING_DOXYGEN AND LIFERING_STYLESHEET)

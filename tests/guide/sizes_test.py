@@ -1,0 +1,28 @@
+"""The README's table says how many lines of code each part has, without comments and empty lines, to within a tenth."""
+import pathlib
+import re
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+PARTS = {
+    "tenants": ["lib/tenants", "include/lifering/tenants*"],
+    "ownership": ["lib/ownership", "lib/stores", "include/lifering/ownership*"],
+    "cache": ["lib/cache", "include/lifering/cache*"],
+    "balancer": ["lib/balancer", "include/lifering/balancer*"],
+    "control": ["lib/control", "lib/proxies", "include/lifering/control*"],
+    "compat": ["lib/compat", "include/lifering/compat*"],
+    "the programs": ["lib/programs"],
+    "lifering": ["lib", "include"],  # Whatever is left.
+}
+
+readme = (ROOT / "README.md").read_text()
+counted, wrong = set(), []
+for part, patterns in PARTS.items():
+    places = [place for pattern in patterns for place in ROOT.glob(pattern)]
+    files = {file for place in places for file in (place, *place.rglob("*")) if file.suffix in (".cpp", ".hpp", ".proto", ".js", ".lua")}
+    lines = sum(len(re.findall(r"^ *(?!//|--)\S", file.read_text(), re.M)) for file in files - counted)
+    counted |= files
+    print(f"{part}: {lines} lines")
+    stated = re.search(rf"^\| (?:`lifering::)?{part}\b[^|]*\| ([\d,]+) \|", readme, re.M)
+    if not stated or abs(int(stated[1].replace(",", "")) - lines) > lines / 10:
+        wrong.append(f"{part} has {lines} lines, but the README says {stated and stated[1]}")
+assert not wrong, "\n".join(wrong)
