@@ -265,6 +265,9 @@ void promises::no_takeover(member_id at) {
   };
   if (own.unanswered_since == base::never) {
     own.unanswered_since = now();
+    // A peer that was cut off first may have had a witness against it, whom we no longer hear.
+    for (member_id peer = 1; peer <= cluster_.size(); ++peer)
+      if (members_[peer].unanswered_since < now()) members_[peer].last_accused = now();
     own.had_two_peers = std::ranges::count_if(shown, [&](const auto& each) {
                           return is_peer(each) && runs(*each);
                         }) >= 2;
@@ -290,10 +293,8 @@ void promises::no_takeover(member_id at, member_id failed) {
     if (cluster_.at(at).machine().peers().empty())
       broken(promise::no_takeover, at,
              "it has dropped all its peers, although none has answered it");
-    // It may rightly conclude what it has found earlier, or what it hears from the others. A peer
-    // that was cut off first may have had a witness against it, whom we no longer hear.
-    if (members_[failed].last_accused < own.unanswered_since - excuse_time &&
-        members_[failed].unanswered_since >= own.unanswered_since)
+    // It may rightly conclude what it has found earlier, or what it hears from the others.
+    if (members_[failed].last_accused < own.unanswered_since - excuse_time)
       return broken(promise::no_takeover, at,
                     "no peer answers it, and it has declared " + name_of(failed) + " failed");
   }
