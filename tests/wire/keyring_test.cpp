@@ -276,7 +276,7 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][encrypt
   if (::chown(file.path().c_str(), 0, 65534) == 0) CHECK_FALSE(load_keys(file.path()));
   file.set_mode(0400);
   // Only root can give a file away.
-  if (::chown(file.path().c_str(), 65534, 65534) == 0) {
+  if (::geteuid() == 0 && ::chown(file.path().c_str(), 65534, 65534) == 0) {
     const auto found = load_keys(file.path());
     REQUIRE_FALSE(found);
     CHECK(found.message.find("belongs to user 65534") != std::string::npos);
