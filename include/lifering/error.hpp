@@ -80,6 +80,9 @@ enum class errc {
 
   // Ownership.
   keys_lost,  ///< The member has left, but had to drop the state of some keys without storing it.
+
+  // Tenants.
+  idempotency_key_reused,  ///< The idempotency key was already used for a different request.
 };
 
 /// The category of errc, named "lifering".

@@ -50,6 +50,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::pin_conflict, "another key of that segment is pinned to another member"},
     {errc::too_many_rings, "this member uses as many service rings as it can"},
     {errc::keys_lost, "some keys were lost without a release"},
+    {errc::idempotency_key_reused, "the idempotency key was used for a different request"},
 };
 
 class category final : public std::error_category {
