@@ -127,6 +127,7 @@ int main() try {
     const auto done =
         co_await lifering::async_change(carts, tenant, request, options, use_awaitable);
     if (done.error == std::errc::invalid_argument ||
+        done.error == lifering::errc::idempotency_key_reused ||
         done.error == lifering::errc::message_too_large)
       co_return text_response(done.message, web::status::bad_request);
     co_return text_response(done.or_throw());  // The server turns an exception into 503.

@@ -209,14 +209,6 @@ auto async_erase(tenants& all, std::string key, Token&& token) {
   return async_erase(all, std::move(key), {}, std::forward<Token>(token));
 }
 
-/// Asynchronous tenants::receive(). Completes with `std::string`.
-template <class Token>
-auto async_receive(tenants& all, std::string message, Token&& token) {
-  return async_call<std::string>([&all, message = std::move(message)](
-                                     auto&& done) { return all.receive(message, std::move(done)); },
-                                 std::forward<Token>(token));
-}
-
 /// Asynchronous cache::get(). Completes with `result<std::string>`.
 template <class Token>
 auto async_get(cache& from, std::string key, std::optional<std::chrono::milliseconds> timeout,

@@ -6,13 +6,13 @@
 //                             lifering::make_tenant<cart>);
 //
 //     // For a client's request:
-//     carts.change("acme", "add anvil", [](lifering::result<std::string> answer) { ... });
+//     carts.change("acme", "add anvil", [](lifering::result<std::string> response) { ... });
 //
 // The members bring each request to the tenant's holder, on a TCP port of their own.
 //
 // Guarantees:
-//   1. A change that succeeds was applied exactly once, and was stored before its answer. One that
-//      fails was applied once or not at all.
+//   1. A change that succeeds was applied exactly once, and was stored before its response. One
+//      that fails was applied once or not at all.
 //   2. The requests of one tenant are linearizable.
 //   3. Neither guarantee depends on the network, which may lose, delay, repeat, swap or garble
 //      messages. The first doesn't depend on leases or the members' clocks either. It holds with
@@ -27,7 +27,7 @@
 //     <lifering/ownership.hpp> allows two holders. To rule that out, read by a change that alters
 //     nothing.
 //   - Each save writes the tenant's whole state, so keep that small. Each change also adds a row
-//     with its answer, which expires.
+//     with its response, which expires.
 //   - A state store that goes back in time, as after a failover to a replica that lagged, loses the
 //     changes of that time and no others. Within seconds the members report it, and go on from
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
@@ -37,9 +37,8 @@
 //     5 s, or 15 s if its calls hang. One that only can't write reports that, but keeps them.
 //   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
 //     callback that blocks delays it.
-//   - Without `options::keys`, whoever reaches that port or receive() can read and change any
-//     tenant. With them, messages are encrypted and authenticated, and follow the keyring's mode
-//     and rotation.
+//   - Without `options::keys`, whoever reaches that port can read and change any tenant. With them,
+//     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
 #pragma once
 
 #include <chrono>
@@ -62,15 +61,24 @@ class shell;  ///< The implementation of `tenants`.
 
 /// Your state of one tenant. Its functions run one at a time, on any thread, so it needs no mutex.
 /// They must have no effect outside the object, because a change that was not stored is applied
-/// again to a fresh object. Requests, answers and states are any bytes.
+/// again to a fresh object. Requests, responses and states are any bytes.
+///
+/// These functions, the destructor and the factory must not call any `tenants` object, not even to
+/// read. Such a call fails immediately with errc::would_deadlock. To use data from two tenants,
+/// read one of them first, and pass the result in the request to the other:
+///
+///     const std::string price = all.read("prices", "anvil").or_throw();
+///     all.change("acme", "add anvil at " + price);
+///
+/// The two calls are not atomic. Data that must change together belongs in one tenant.
 class LIFERING_API tenant {
  public:
   /// Runs when the tenant is unloaded, and before it is loaded again.
   virtual ~tenant() = default;
-  /// Applies a request, and returns the answer. To reject the request, throw: whatever the function
-  /// has changed is undone, and no other request is affected.
+  /// Applies a request, and returns the response. To reject the request, throw: whatever the
+  /// function has changed is undone, and no other request is affected.
   virtual std::string change(std::string_view request) = 0;
-  /// Answers a request without changing anything. It may run inside tenants::read() and receive().
+  /// Handles a request without changing anything. It may run inside tenants::read().
   virtual std::string read(std::string_view request) const = 0;
   /// Returns the bytes from which the `tenant_factory` makes this object again. A tenant that
   /// returns none is like a new one, and its record expires.
@@ -78,9 +86,9 @@ class LIFERING_API tenant {
 };
 
 /// Makes a tenant from what encode() has returned, or from no bytes if it is new or was erased.
-/// Throw if you can't decode them; the record is then changed only by tenants::erase(). So roll out
-/// a version that reads a new format before one that writes it. It is called on several threads at
-/// once.
+/// Throw if you can't decode them; the record is then changed only by tenants::erase(), which never
+/// calls the factory. So roll out a version that reads a new format before one that writes it. It
+/// is called on several threads at once.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
@@ -93,34 +101,20 @@ std::unique_ptr<tenant> make_tenant(const std::string& /*key*/, std::string_view
 /// The options of a `tenants` object. All members must have the same `name`, `shard_bits` and
 /// stores. A rollout may change the other options. Sizes are in bytes, from 1 KiB to 256 MiB.
 struct LIFERING_API tenants_options {
-  /// Receives the reply to a message that `send` has sent. Call it from any thread, at any time, or
-  /// never.
-  using reply_handler = std::function<void(std::string_view reply)>;
-
-  /// Optional, for a network in which members can reach each other only through your own RPC.
-  /// Brings `message` to tenants::receive() of the member whose `member::service` is
-  /// `address`, and passes whatever comes back to `on_reply`, whatever its status. If nothing comes
-  /// back, pass an error text, which shows in the error of the request. Both are binary data.
-  ///
-  /// It is called on the thread "lifering-tenant", and must not block. Give a message up after
-  /// about ten seconds, and never repeat one: lifering does that after a second.
-  std::function<void(const std::string& address, std::string message, reply_handler on_reply)>
-      send{};
-
   /// The `IP:PORT` for TCP connections from other members, to which `options::allow` applies too.
   /// Port 0 lets the system choose.
   ///
   /// Empty means the cluster's address with its port plus 2000, so 9946 by default, or any free
   /// port if the cluster's is 0 or above 63535. A member's second `tenants` object needs another
-  /// port. With `send`, empty means no port.
+  /// port.
   std::string bind{};
 
   /// The `IP:PORT` at which other members reach that port. Empty: `bind`, with the cluster's
   /// advertised IP address in place of a wildcard.
   std::string advertise{};
 
-  /// Called on the member that holds the tenant for each request, on any thread. Call
-  /// balancer::count() in it.
+  /// Called on the member that holds the tenant for each request, on any thread. It must not block.
+  /// Call balancer::count() in it.
   std::function<void(const std::string& key)> on_request{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
@@ -135,16 +129,18 @@ struct LIFERING_API tenants_options {
   /// KiB, with no upper limit. A tenant counts as twice its encoded state, four times its key, and
   /// 3 KiB, even if it was only read and has no state. The sum is checked four times a second.
   std::size_t memory_max = 128 << 20;
-  /// How many of lifering's threads may run your functions at once, 1 to 10,000. A function that
-  /// hangs keeps its thread, and after 30 s the log and status() name its tenant.
+  /// The size limit of the worker pool that runs your functions, 1 to 10,000. The pool grows on
+  /// demand, and nothing else grows with the load. A function that hangs keeps its worker, and
+  /// after 30 s the log and status() name its tenant.
   unsigned threads_max = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
-  /// keys are only in the store. Every answer, also one without a key, stays there until 30 s after
-  /// its request's timeout at least. What has expired is removed within seconds.
+  /// keys are only in the store. Every response, also one without a key, stays there until 30 s
+  /// after its request's timeout at least. Expired rows are removed within seconds, and a large
+  /// backlog within minutes.
   std::chrono::milliseconds idempotency_time = std::chrono::hours{24};
 
-  std::size_t request_max = 64 << 10;  ///< The largest request, or answer to a change.
+  std::size_t request_max = 64 << 10;  ///< The largest request, or response to a change.
   std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
   /// The most bytes of requests that may wait for one tenant. Each request counts as its size plus
   /// 1 KiB. All requests that are made through one member may take 64 times as much.
@@ -163,8 +159,8 @@ struct LIFERING_API tenants_options {
 /// The options of one request.
 struct request_options {
   /// The client's name for this change, up to 255 bytes, or empty. A repeat with the same key, for
-  /// the same tenant and through any member, changes nothing and gets the first answer. That is how
-  /// a client retries safely after an error. Reads ignore it.
+  /// the same tenant and through any member, changes nothing and gets the first response. That is
+  /// how a client retries safely after an error. Reads ignore it.
   std::string idempotency_key{};
   /// The request's time limit, up to 1 h. The default is enough for a failed member's tenants to
   /// move.
@@ -173,6 +169,10 @@ struct request_options {
 
 /// The state of a `tenants` object, and its counters since it was constructed. The control address
 /// shows the same in `lifering status` and in /metrics.
+///
+/// Overload makes the member unhealthy until 10 s after its last sign. The signs are that a
+/// request has waited for 1 s while all `threads_max` workers are busy, or that at least three, and
+/// more than one in 20, of the recent requests made through it have timed out.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
   std::string trouble{};         ///< What was wrong in the last 10 s, if anything.
@@ -183,18 +183,18 @@ struct tenants_status {
   std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
   std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
   std::uint64_t timeouts = 0;      ///< Requests through this member that have timed out.
-  std::uint64_t bad_messages = 0;  ///< Received messages that no member has sent.
+  std::uint64_t bad_messages = 0;  ///< Connections closed because of an invalid message.
 };
 
 /// Serves this member's share of the tenants. Every function may be called from any thread.
 /// <lifering/callback.hpp> describes the forms with a callback, and <lifering/asio.hpp> has those
-/// with a completion token. Don't use a blocking form on a thread that your `send` needs. After
-/// fork(), the child may only destroy the object.
+/// with a completion token. After fork(), the child may only destroy the object.
 ///
 /// A tenant's key has 1 to 1024 bytes. After these errors a request has not been applied:
-///   - std::errc::invalid_argument: your function has thrown, and the message is its what(); or the
-///     idempotency key was used for another request.
-///   - errc::empty_key, and errc::message_too_large for a key, a request, an answer or a state.
+///   - std::errc::invalid_argument: your function has thrown, and the message is its what().
+///   - errc::idempotency_key_reused: that key was already used for a different request.
+///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
+///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
 ///   - errc::busy: the requests made through this member have reached `queue_max`.
 ///
 /// After these errors it may have been applied, so repeat a change only with its idempotency key:
@@ -204,7 +204,7 @@ struct tenants_status {
 ///   - errc::unreachable: the request was sent to two holders in turn, and neither has answered. It
 ///     may have crashed them, so no third gets it.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
-///   - errc::not_found: the answer is gone, because the tenant was erased, or the state store's
+///   - errc::not_found: the response is gone, because the tenant was erased, or the state store's
 ///     clock has jumped ahead.
 ///   - errc::canceled and errc::stopped.
 class LIFERING_API tenants {
@@ -212,8 +212,7 @@ class LIFERING_API tenants {
   /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
   /// have been started, and must outlive this object. The member takes tenants while its phase is
   /// `serving`. Throws what the constructor of `ownership` throws, and the error of a port that
-  /// can't be opened. With `send`, the cluster needs an `options::service`; let the member serve
-  /// only once that is open, and keep it open until the member has left.
+  /// can't be opened.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 
@@ -226,7 +225,7 @@ class LIFERING_API tenants {
   tenants(const tenants&) = delete;
   tenants& operator=(const tenants&) = delete;
 
-  /// Calls tenant::change() at the key's holder, saves the state, and returns the answer. Changes
+  /// Calls tenant::change() at the key's holder, saves the state, and returns the response. Changes
   /// that arrive during a save are stored together by the next save, up to 256, or as many as run
   /// in 50 ms. Concurrent changes have no defined order.
   result<std::string> change(std::string_view key, std::string_view request,
@@ -246,19 +245,14 @@ class LIFERING_API tenants {
   pending_call read(std::string_view key, std::string_view request, const request_options& options,
                     callback<result<std::string>> done);
 
-  /// A change that removes the tenant's state and the content of its stored answers, so that it is
-  /// like a new one. That works even if the state can't be decoded. The tenant's key stays in the
-  /// store for a minute, and with each idempotency key until that expires. They prevent a former
-  /// holder, or a repeat of an earlier change, from bringing the state back.
+  /// A change that removes the tenant's state and the content of its stored responses, so that it
+  /// is like a new one. It doesn't call the factory, so it works even if the state can't be
+  /// decoded. The tenant's key stays in the store for a minute, and with each idempotency key until
+  /// that expires. They prevent a former holder, or a repeat of an earlier change, from bringing
+  /// the state back.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);
-
-  /// Takes a message that another member has given to `send`, and returns the reply to send back.
-  /// Any bytes are safe. Messages and replies are up to 2 KiB larger than the request or answer
-  /// inside. Don't queue a message behind clients' requests, since those may be waiting for it.
-  std::string receive(std::string_view message);
-  pending_call receive(std::string_view message, callback<std::string> done);
 
   /// The current state and the counters.
   tenants_status status() const;

@@ -86,23 +86,32 @@ class postgres_connection {
 
   /// As execute(), but for a connection through a pooler. The statement `setup` runs before it in
   /// the same transaction and round trip, so it can make the settings that a pooler doesn't keep.
+  /// The transaction is READ COMMITTED. `setup` can't choose that, since no query may precede it.
   postgres_answer execute_after(const std::string& setup, const std::string& statement,
                                 std::span<const std::string_view> parameters,
                                 deadline_type deadline) {
     const auto [count, values, sizes, formats] = binary_parameters(parameters);
     PGconn* const link = handle_.get();
+    const auto send = [&](const char* text) {
+      return PQsendQueryParams(link, text, 0, nullptr, nullptr, nullptr, nullptr, binary) != 0;
+    };
     const bool was_sent = PQenterPipelineMode(link) != 0 &&
-                          PQsendQueryParams(link, setup.c_str(), 0, nullptr, nullptr, nullptr,
-                                            nullptr, binary) != 0 &&
+                          send("SET transaction_isolation = 'read committed'") &&
+                          send(setup.c_str()) &&
                           PQsendQueryParams(link, statement.c_str(), count, nullptr, values.data(),
                                             sizes.data(), formats.data(), binary) != 0 &&
                           PQpipelineSync(link) != 0;
-    postgres_answer first = finish(was_sent, deadline), got = finish(1, deadline);
+    // Return the first error, or else the result of the last of the three statements.
+    postgres_answer got;
+    for (int i = 0; i < 3; ++i) {
+      postgres_answer next = finish(was_sent, deadline);
+      if (got.error.empty()) got = std::move(next);
+    }
     // The commit comes after the results, and can fail too.
     postgres_answer commit = finish(1, deadline);
     if (!commit.error.empty()) finish(1, deadline);
     if (PQexitPipelineMode(link) == 0) fail_connection();
-    return std::move(!first.error.empty() ? first : !commit.error.empty() ? commit : got);
+    return std::move(got.error.empty() && !commit.error.empty() ? commit : got);
   }
 
   /// Whether we are connected to the server itself, and not through a pooler. The first call finds

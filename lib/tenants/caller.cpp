@@ -18,7 +18,7 @@ constexpr milliseconds longest_pause{250};
 constexpr std::uint64_t full_queues_max = 64;
 /// For how long we reuse a ticket. The older it is, the more the clocks may have drifted.
 constexpr milliseconds ticket_cache_time{10'000};
-/// For how long after its timeout a change may still be stored, and its answer is kept. It covers
+/// For how long after its timeout a change may still be stored, and its response is kept. It covers
 /// the last save, and the error of our estimate of the store's clock.
 constexpr milliseconds expiry_margin{30'000};
 /// A request that crashes its holder would crash each next one. But one repeat is needed, so that
@@ -28,10 +28,10 @@ constexpr std::size_t silent_holders_max = 2;
 }  // namespace
 
 result<std::string> result_of(reply last) {
-  if (last.type == reply_type::answered) return {{}, std::move(last.text)};
-  const std::array<std::error_code, 4> codes{
+  if (last.type == reply_type::succeeded) return {{}, std::move(last.text)};
+  const std::array<std::error_code, 5> codes{
       make_error_code(std::errc::invalid_argument), errc::message_too_large,
-      make_error_code(std::errc::bad_message), errc::not_found};
+      make_error_code(std::errc::bad_message), errc::not_found, errc::idempotency_key_reused};
   const auto index =
       static_cast<std::size_t>(last.type) - static_cast<std::size_t>(reply_type::rejected);
   return {{codes.at(index), std::move(last.text)}, {}};
@@ -97,11 +97,18 @@ void caller::use_ticket(call& pending, time_point now) {
 
 void caller::make_attempt(call& pending, time_point now) {
   if (pending.address.empty()) pending.hops = 0;
-  use_ticket(pending, now);
-  out_.attempts.push_back({pending.address, pending.asked});
-  if (!pending.address.empty() && pending.failures == 0)
-    pending.last_error = pending.address + " has not answered";
-  schedule(pending, now + attempt_timeout, "");
+  // A live connection loses nothing. Resending on it would only add to an overload.
+  if (std::ranges::count(pending.awaited, pending.address) == 0) {
+    use_ticket(pending, now);
+    request& sent = out_.attempts.emplace_back(attempt{pending.address, pending.asked}).asked;
+    if (sent.holder == 0) sent.body.clear();  // Without a ticket, the request can't be executed.
+    if (!pending.address.empty()) {
+      pending.awaited.push_back(pending.address);
+      if (pending.failures == 0)
+        pending.last_error = "its holder at " + pending.address + " has not responded";
+    }
+  }
+  schedule(pending, now + holder_check_interval, "");
 }
 
 void caller::schedule(call& pending, time_point due, std::string address) {
@@ -116,13 +123,11 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   const auto found = calls_.find(number);
   if (found == calls_.end()) return;
   call& pending = found->second;
+  std::erase(pending.awaited, address);
   // A reply from another member must carry our caller id and this request's number. If it doesn't,
   // ignore its content and retry.
-  if (!address.empty() && (got.caller != id_ || got.number != number)) {
-    const bool has_reason = got.type == reply_type::retry;
-    got = {reply_type::retry,
-           has_reason ? got.text : address + " has sent the reply to another request"};
-  }
+  if (!address.empty() && (got.caller != id_ || got.number != number))
+    got = {reply_type::retry, address + " has sent the reply to another request"};
   take_ticket(address, got.new_ticket, now);
 
   if (is_final(got.type)) return end(number, result_of(std::move(got)));
@@ -133,15 +138,14 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
                      " have fallen silent with this request, so it is not given to a third"},
                 {}});
   }
-  if (got.type != reply_type::in_progress)
-    std::erase(pending.silent_holders, got.new_ticket.member);
+  std::erase(pending.silent_holders, got.new_ticket.member);
   pending.may_be_executed |= got.type == reply_type::retry || pending.asked.is_repeat;
-  if (got.type == reply_type::in_progress) {
-    if (pending.failures == 0) pending.last_error.clear();
+  if (got.type != reply_type::retry && ++pending.hops <= hops_max) {
+    schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
+    // An attempt at this member is left to advance(), or the driver could recurse without end.
+    if (!pending.address.empty() && now < pending.deadline) make_attempt(pending, now);
     return;
   }
-  if (got.type != reply_type::retry && ++pending.hops <= hops_max)
-    return schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
 
   if (got.type == reply_type::retry) pending.last_error = got.text;
   if (got.type == reply_type::redirect)
@@ -150,12 +154,10 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   if (now + pause < pending.due) schedule(pending, now + pause, "");
 }
 
-void caller::hurry(std::uint64_t number, time_point now) {
-  const auto found = calls_.find(number);
-  if (found == calls_.end()) return;
-  call& pending = found->second;
-  if (!pending.address.empty() && pending.due <= now && now < pending.deadline)
-    make_attempt(pending, now);
+void caller::handle_failure(std::uint64_t number, const std::string& address,
+                            const std::string& reason, time_point now) {
+  const std::string text = "can't reach its holder at " + address + ": " + reason;
+  handle_reply(number, address, {reply_type::retry, text, {}, id_, number}, now);
 }
 
 void caller::end(std::uint64_t number, result<std::string> outcome) {
@@ -165,6 +167,10 @@ void caller::end(std::uint64_t number, result<std::string> outcome) {
   due_.erase({ended.mapped().due, number});
   pending_bytes_ -= queued_size_of(asked);
   if ((queued_bytes_.at(asked.key) -= queued_size_of(asked)) == 0) queued_bytes_.erase(asked.key);
+  if (outcome.error == errc::timed_out)
+    timeout_score_ = std::min(timeout_score_ + score_per_timeout, 5 * score_per_timeout);
+  else if (timeout_score_ > 0)
+    --timeout_score_;
   out_.results.emplace_back(number, std::move(outcome));
 }
 
@@ -175,10 +181,12 @@ void caller::advance(time_point now) {
       make_attempt(pending, now);
       continue;
     }
-    const std::string why =
-        pending.last_error.empty() ? "it is busy or on the move" : pending.last_error;
+    const std::string why = pending.last_error.empty()
+                                ? "the tenant is busy or is moving to another member"
+                                : pending.last_error;
     end(pending.asked.number,
-        {{errc::timed_out, "no answer for " + base::quoted(pending.asked.key) + " in time: " + why},
+        {{errc::timed_out,
+          "the request for " + base::quoted(pending.asked.key) + " timed out: " + why},
          {}});
   }
 }

@@ -1,5 +1,5 @@
 // The state machine of the member that has received a request from the application. Only this
-// member repeats the request, until an answer or the deadline, so attempts can't multiply. It uses
+// member retries the request, until a response or the deadline, so attempts can't multiply. It uses
 // no thread and no clock. lib/protocols.md has the rules.
 #pragma once
 
@@ -22,13 +22,8 @@ namespace lifering::tenants_detail {
 using base::time_point;
 using std::chrono::milliseconds;
 
-/// If an attempt gets no reply for this long, another attempt is made in parallel.
-inline constexpr milliseconds attempt_timeout{1000};
-
-/// The bytes that a request counts against `tenants_options::queue_max`, with 1 KiB for overhead.
-inline std::size_t queued_size_of(const request& asked) {
-  return asked.body.size() + 1024;
-}
+/// How often a caller checks whether the tenant of a pending request has moved to another holder.
+inline constexpr milliseconds holder_check_interval{1000};
 
 /// Converts the final reply to a request into the result for the application.
 result<std::string> result_of(reply last);
@@ -55,12 +50,12 @@ class caller {
 
   /// Returns the request's number, and makes its first attempt, which goes to this member.
   std::uint64_t begin(request asked, milliseconds timeout, time_point now);
-  /// Handles a reply from `address` to any attempt of that request, however late. If another
-  /// attempt is needed, a later advance() makes it.
+  /// Handles a reply from `address` to any attempt of that request, however late.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
-  /// Makes that request's next attempt without waiting for advance(), if it is due and goes to
-  /// another member.
-  void hurry(std::uint64_t number, time_point now);
+  /// Reports that `address` won't reply to that request, because the connection has failed. The
+  /// driver must end each attempt with a reply or a failure, or the request times out.
+  void handle_failure(std::uint64_t number, const std::string& address, const std::string& reason,
+                      time_point now);
   /// Takes a ticket of the member at `address`, which is empty for this member.
   void take_ticket(const std::string& address, const ticket& given, time_point now);
   /// Ends the request, unless it has ended.
@@ -70,6 +65,8 @@ class caller {
 
   time_point next_deadline() const { return due_.empty() ? base::never : due_.begin()->first; }
   effects& out() { return out_; }
+  /// Whether at least three of the recent requests, and more than one in 20, have timed out.
+  bool has_frequent_timeouts() const { return timeout_score_ > 2 * score_per_timeout; }
 
  private:
   /// A member's ticket, and when we received it.
@@ -88,10 +85,14 @@ class caller {
     unsigned hops = 0;
     unsigned failures = 0;  ///< The failed attempts so far. Each lengthens the next pause.
     std::string last_error{};
+    /// The addresses that have received the request on a live connection, and still owe a reply.
+    std::vector<std::string> awaited{};
     /// The members that have been allowed to execute the request, and have not given it back.
     std::vector<std::uint64_t> silent_holders{};
     bool may_be_executed = false;  ///< An attempt may have been executed.
   };
+
+  static constexpr unsigned score_per_timeout = 20;
 
   void make_attempt(call& pending, time_point now);
   /// Sets when the request's next attempt is made, and the address to which it goes.
@@ -101,10 +102,12 @@ class caller {
   /// Whether that member must not get the request, because it may have crashed two others.
   static bool must_spare(const call& pending, std::uint64_t member);
 
-  const std::uint64_t id_;               ///< Identifies this caller in its requests.
-  const std::size_t queue_max_;          ///< The most bytes of pending requests for one tenant.
-  std::uint64_t last_number_ = 0;        ///< The number that our latest request got.
-  std::uint64_t pending_bytes_ = 0;      ///< The size of all pending requests.
+  const std::uint64_t id_;           ///< Identifies this caller in its requests.
+  const std::size_t queue_max_;      ///< The most bytes of pending requests for one tenant.
+  std::uint64_t last_number_ = 0;    ///< The number that our latest request got.
+  std::uint64_t pending_bytes_ = 0;  ///< The size of all pending requests.
+  /// Each timeout adds `score_per_timeout`, up to a limit, and each other result subtracts one.
+  unsigned timeout_score_ = 0;
   std::map<std::uint64_t, call> calls_;  ///< The pending requests, by number.
   /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;

@@ -11,7 +11,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <type_traits>
 #include <utility>
 
 #include "base/bytes.hpp"
@@ -26,14 +25,14 @@ class envelope {
   /// A message is valid only in this cluster and group. `keys` may be null.
   envelope(std::shared_ptr<keyring> keys, const std::string& cluster, const std::string& group)
       : keyring_(keys ? std::move(keys) : std::make_shared<keyring>()),
-        scope_(std::to_string(cluster.size()) + ':' + cluster + group) {
+        scope_(std::to_string(cluster.size()) + ':' + cluster + std::to_string(group.size()) + ':' +
+               group) {
     LIFERING_CHECK(sodium_init() >= 0);
     randombytes_buf(nonce_start_.data(), nonce_start_.size());
   }
 
-  /// Encodes and encrypts a message.
-  template <class Message>
-  std::string seal(const Message& message) const {
+  /// Encrypts a message. It can be opened only with the same `context`, which is not transmitted.
+  std::string seal(std::string_view plain, const std::string& context) const {
     std::string id;
     secret key;
     do {  // Repeat if the key was removed from the keyring between ids() and derive().
@@ -41,7 +40,7 @@ class envelope {
       id = ids.empty() || keyring_->mode() == encryption_mode::off ? "" : ids.front();
     } while (!derive(id, key));
 
-    const std::string plain = encode(message), scope = scope_of<Message>();
+    const std::string scope = scope_ + context;
     sealed_message out{std::move(id), std::string(nonce_start_.begin(), nonce_start_.end()),
                        std::string(plain.size() + tag_size, '\0')};
     base::append_big_endian(out.nonce, nonces_used_++, 8);
@@ -51,23 +50,28 @@ class envelope {
     return encode(out);
   }
 
-  /// Decrypts and decodes a message. Returns nothing if it is not authentic or is malformed.
-  template <class Message>
-  std::optional<Message> open(std::string_view received) const {
+  /// Decrypts a message. Returns nothing if it is not authentic.
+  std::optional<std::string> open(std::string_view received, const std::string& context) const {
     sealed_message in;
     secret key;
     if (!decode(received, in) || in.nonce.size() != nonce_size || in.ciphertext.size() < tag_size ||
         !derive(in.key_id, key))
       return std::nullopt;
     if (in.key_id.empty() && keyring_->mode() == encryption_mode::require) return std::nullopt;
-    const std::string scope = scope_of<Message>();
+    const std::string scope = scope_ + context;
     std::string plain(in.ciphertext.size() - tag_size, '\0');
     const int failure = crypto_aead_xchacha20poly1305_ietf_decrypt(
         bytes(plain.data()), nullptr, nullptr, bytes(in.ciphertext.data()), in.ciphertext.size(),
         bytes(scope.data()), scope.size(), bytes(in.nonce.data()), key.bytes.data());
-    Message message;
-    if (failure != 0 || !decode(plain, message)) return std::nullopt;
-    return message;
+    if (failure != 0) return std::nullopt;
+    return plain;
+  }
+
+  /// Unpredictable bytes.
+  static std::string random_bytes(std::size_t count) {
+    std::string made(count, '\0');
+    randombytes_buf(made.data(), made.size());
+    return made;
   }
 
  private:
@@ -83,13 +87,6 @@ class envelope {
   /// Derives the message key from the encryption key `id`. Returns false if that is unknown.
   bool derive(const std::string& id, secret& key) const {
     return id.empty() || keyring_->derive(id, "tenants", key.bytes);
-  }
-
-  /// The associated data for the AEAD cipher. It differs by direction, so that an echoed request
-  /// can't pass as a reply.
-  template <class Message>
-  std::string scope_of() const {
-    return scope_ + (std::is_same_v<Message, request> ? '>' : '<');
   }
 
   static unsigned char* bytes(char* text) { return reinterpret_cast<unsigned char*>(text); }

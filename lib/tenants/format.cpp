@@ -9,7 +9,7 @@ namespace lifering::tenants_detail {
 namespace {
 
 static_assert(static_cast<int>(operation::erase) == pb::Request::Operation_MAX);
-static_assert(static_cast<int>(reply_type::in_progress) == pb::Outcome_MAX);
+static_assert(static_cast<int>(reply_type::retry) == pb::Outcome_MAX);
 
 bool parse(std::string_view bytes, google::protobuf::MessageLite& into) {
   return bytes.size() <= INT_MAX &&
@@ -39,7 +39,6 @@ std::string encode(const request& value) {
   out.set_deadline_ms(value.deadline);
   out.set_expires_ms(to_number(value.expires));
   out.set_is_repeat(value.is_repeat);
-  out.set_wants_port(value.wants_port);
   return out.SerializeAsString();
 }
 
@@ -58,8 +57,7 @@ bool decode(std::string_view bytes, request& value) {
            in.holder(),
            in.deadline_ms(),
            to_time(in.expires_ms()),
-           in.is_repeat(),
-           in.wants_port()};
+           in.is_repeat()};
   return true;
 }
 
@@ -88,22 +86,22 @@ bool decode(std::string_view bytes, reply& value) {
   return true;
 }
 
-std::string encode(const answer& value) {
-  pb::Answer out;
+std::string encode(const response& value) {
+  pb::Response out;
   out.set_outcome(static_cast<pb::Outcome>(value.type));
   out.set_text(value.text);
   out.set_request_hash(value.request_hash);
   return out.SerializeAsString();
 }
 
-answer decode_answer(std::string_view bytes) {
+response decode_response(std::string_view bytes) {
   if (bytes.empty())
     return {reply_type::forgotten,
-            "the tenant was erased after this change, and the answer with it"};
-  pb::Answer in;
-  if (!parse(bytes, in) || in.outcome() < pb::ANSWERED || in.outcome() > pb::FORGOTTEN)
+            "the tenant was erased after this change, and the response with it"};
+  pb::Response in;
+  if (!parse(bytes, in) || in.outcome() < pb::SUCCEEDED || in.outcome() > pb::KEY_REUSED)
     return {reply_type::forgotten,
-            "its answer is damaged, or a later version of lifering wrote it"};
+            "its response is damaged, or a later version of lifering wrote it"};
   return {static_cast<reply_type>(in.outcome()), std::string(in.text()), in.request_hash()};
 }
 
@@ -123,12 +121,12 @@ bool decode(std::string_view bytes, sealed_message& value) {
   return true;
 }
 
-std::string own_answer_name(const request& asked) {
+std::string own_response_name(const request& asked) {
   return "request:" + std::to_string(asked.caller) + ':' + std::to_string(asked.number);
 }
 
-std::string answer_name(const request& asked) {
-  return asked.idempotency_key.empty() ? own_answer_name(asked) : "key:" + asked.idempotency_key;
+std::string response_name(const request& asked) {
+  return asked.idempotency_key.empty() ? own_response_name(asked) : "key:" + asked.idempotency_key;
 }
 
 }  // namespace lifering::tenants_detail

@@ -1,4 +1,4 @@
-// The messages between members and the answers in the state store, as plain values. tenants.proto
+// The messages between members and the responses in the state store, as plain values. tenants.proto
 // defines their encoding.
 #pragma once
 
@@ -7,6 +7,8 @@
 #include <optional>
 #include <string>
 #include <string_view>
+
+#include "base/time.hpp"
 
 namespace lifering::tenants_detail {
 
@@ -19,6 +21,11 @@ struct ticket {
 
   friend bool operator==(const ticket&, const ticket&) = default;
 };
+
+/// Converts a time of this member to ticket::steady.
+inline std::uint64_t steady_of(base::time_point time) {
+  return static_cast<std::uint64_t>(time.time_since_epoch() / std::chrono::milliseconds(1));
+}
 
 /// The values are those of tenants.proto. `unknown` stands for the operations of later versions.
 enum class operation : std::uint8_t { unknown, read, change, erase };
@@ -33,31 +40,28 @@ struct request {
   /// The ticket::member of the only member that may execute this attempt.
   std::uint64_t holder = 0;
   std::uint64_t deadline = 0;  ///< When the request times out, by that member's ticket::steady.
-  /// The store keeps the answer until then, and refuses the change from then on. All attempts that
-  /// can be executed have the same value.
+  /// The store keeps the response until then, and refuses the change from then on. All attempts
+  /// that can be executed have the same value.
   store_time expires{};
   /// An earlier attempt may have been executed. This is only a hint that saves a refused write.
   bool is_repeat = false;
-  /// A redirect should name the holder's port for tenants, and not its member::service.
-  bool wants_port = false;
 
   friend bool operator==(const request&, const request&) = default;
 };
 
 /// The values are those of tenants.proto.
 enum class reply_type : std::uint8_t {
-  // These end the request. reply::text is the answer, or the error message.
-  answered = 1,
+  // These end the request. reply::text is the response, or the error message.
+  succeeded = 1,
   rejected,
   too_large,
   undecodable,
   forgotten,
+  key_reused,
   // These lead to another attempt.
   needs_ticket,
   redirect,  ///< The text is the holder's address.
-  retry,     ///< The text is the reason.
-  // An earlier attempt is still waiting at the holder, and will get the reply.
-  in_progress
+  retry      ///< The text is the reason.
 };
 
 inline bool is_final(reply_type type) {
@@ -75,13 +79,13 @@ struct reply {
   friend bool operator==(const reply&, const reply&) = default;
 };
 
-/// The content of a stored_answer.
-struct answer {
-  reply_type type = reply_type::answered;
+/// The content of a stored_response.
+struct response {
+  reply_type type = reply_type::succeeded;
   std::string text{};
   std::uint64_t request_hash = 0;  ///< Reveals an idempotency key that is used for two requests.
 
-  friend bool operator==(const answer&, const answer&) = default;
+  friend bool operator==(const response&, const response&) = default;
 };
 
 /// An encrypted request or reply.
@@ -93,26 +97,32 @@ struct sealed_message {
   friend bool operator==(const sealed_message&, const sealed_message&) = default;
 };
 
+/// The bytes that a request counts against `tenants_options::queue_max`, with 1 KiB for overhead.
+inline std::size_t queued_size_of(const request& asked) {
+  return asked.body.size() + 1024;
+}
+
 /// The greatest lengths, in bytes, of a tenant's key and of an idempotency key.
 inline constexpr std::size_t key_max = 1024;
 inline constexpr std::size_t idempotency_key_max = 255;
 
 std::string encode(const request& value);
 std::string encode(const reply& value);
-std::string encode(const answer& value);
+std::string encode(const response& value);
 std::string encode(const sealed_message& value);
 
 /// These return false if the bytes are malformed.
 bool decode(std::string_view bytes, request& value);
 bool decode(std::string_view bytes, reply& value);
 bool decode(std::string_view bytes, sealed_message& value);
-/// An answer that is blank or can't be read still shows that its change must not be applied again.
+/// A response that is blank or can't be read still shows that its change must not be applied again.
 /// So it is decoded as `forgotten`.
-answer decode_answer(std::string_view bytes);
+response decode_response(std::string_view bytes);
 
-/// The name of the answer to this very request.
-std::string own_answer_name(const request& asked);
-/// The name of the answer that the request's idempotency key stands for, or else own_answer_name().
-std::string answer_name(const request& asked);
+/// The name of the response to this very request.
+std::string own_response_name(const request& asked);
+/// The name of the response that the request's idempotency key stands for, or else
+/// own_response_name().
+std::string response_name(const request& asked);
 
 }  // namespace lifering::tenants_detail

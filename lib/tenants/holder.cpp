@@ -36,8 +36,8 @@ store_time kept_until(std::string_view state, store_time time) {
 
 // --- Inputs ---
 
-std::optional<reply> holder::read_at_once(std::string_view body, const member_snapshot& now) const {
-  if (!now.is_held || !object_ || is_stale_ || reloads_ != now.reloads) return std::nullopt;
+std::optional<reply> holder::read_at_once(std::string_view body, const member_snapshot& now) {
+  if (!now.is_held || !is_loaded_ || !object_ || reloads_ != now.reloads) return std::nullopt;
   return read(body);
 }
 
@@ -45,7 +45,9 @@ holder::need holder::begin(std::vector<request> batch, const member_snapshot& no
   batch_ = std::move(batch);
   if (!now.is_held) return refuse_all(lease_ended_text);
   reloads_at_begin_ = now.reloads;
-  if (std::exchange(is_stale_, false) || reloads_ != now.reloads) object_.reset();
+  // A record that can't be decoded is loaded for each batch, so that a repair takes effect.
+  if (reloads_ != now.reloads || !decoding_error_.empty()) is_loaded_ = false;
+  if (!is_loaded_) discard_object();
   time_ = now.clocks.store;
 
   bool has_change = false;
@@ -53,14 +55,16 @@ holder::need holder::begin(std::vector<request> batch, const member_snapshot& no
     if (each.type == operation::read) continue;
     has_change = true;
     const bool has_key = !each.idempotency_key.empty();
-    if (has_key) wanted_answers_.push_back(answer_name(each));
-    if (has_key || each.is_repeat || was_refused_) wanted_answers_.push_back(own_answer_name(each));
+    if (has_key) wanted_responses_.push_back(response_name(each));
+    if (has_key || each.is_repeat || was_refused_)
+      wanted_responses_.push_back(own_response_name(each));
   }
-  std::ranges::sort(wanted_answers_);
-  wanted_answers_.erase(std::unique(wanted_answers_.begin(), wanted_answers_.end()),
-                        wanted_answers_.end());
+  std::ranges::sort(wanted_responses_);
+  wanted_responses_.erase(std::unique(wanted_responses_.begin(), wanted_responses_.end()),
+                          wanted_responses_.end());
   // An empty record may have expired, and a new one has to follow its load closely.
-  const bool must_load = !object_ || !wanted_answers_.empty() || (has_change && stored_.empty());
+  const bool must_load =
+      !is_loaded_ || !wanted_responses_.empty() || (has_change && stored_.empty());
   return must_load ? need::load : run_batch(now);
 }
 
@@ -74,17 +78,18 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
   state_record& record = found.value;
   if (known_.is_lost_in(record)) notices_.push_back({notice::kind::rollback, "", reloads_});
   notices_.push_back({notice::kind::loaded});
-  if (!object_ || record.version != known_.version) {
+  if (!is_loaded_ || record.version != known_.version) {
     stored_ = std::move(record.state);
-    make_object();
+    discard_object();
   }
+  is_loaded_ = true;
   known_.version = record.version;
   known_.kept_until = kept_until(stored_, record.time);
   reloads_ = reloads_at_begin_;
   was_refused_ = false;
   time_ = record.time;
-  for (stored_answer& each : record.answers)
-    found_answers_.emplace(each.name, each);
+  for (stored_response& each : record.responses)
+    found_responses_.emplace(each.name, each);
   return now.is_held ? run_batch(now) : refuse_all(lease_ended_text);
 }
 
@@ -115,11 +120,11 @@ holder::need holder::run_batch(const member_snapshot& now) {
   run(quick);
   if (quick.must_rerun) {
     unsaved_.reset();
-    make_object();
+    discard_object();
     pass careful{now, true};
     run(careful);
   }
-  if (new_answers_.empty()) return finish_batch();
+  if (new_responses_.empty()) return finish_batch();
   // The random part keeps this version from being one that a restore has undone.
   const std::int64_t microseconds = time_.time_since_epoch().count() * 1000;
   new_version_ = std::clamp<std::int64_t>(known_.version, microseconds, INT64_MAX - 500) + 1 +
@@ -129,7 +134,7 @@ holder::need holder::run_batch(const member_snapshot& now) {
 
 void holder::run(pass& current) {
   replies_.clear();
-  new_answers_.clear();
+  new_responses_.clear();
   has_erased_ = false;
   deadline_ = known_.version == 0 ? time_ + creation_time : store_time::max();
   const std::uint64_t began = current.now.steady();
@@ -143,90 +148,92 @@ void holder::run(pass& current) {
     if (current.must_rerun) return;
   }
   current.must_rerun = current.has_changes && encode_state(current);
-  if (std::ranges::count(replies_, reply_type::undecodable, &reply::type) != 0)
-    notices_.push_back({notice::kind::undecodable, decoding_error_});
+  const auto undecodable = std::ranges::find(replies_, reply_type::undecodable, &reply::type);
+  if (undecodable != replies_.end())
+    notices_.push_back({notice::kind::undecodable, undecodable->text});
 }
 
 reply holder::serve(const request& asked, pass& current) {
   const bool has_key = !asked.idempotency_key.empty();
-  if (const auto own = find_answer(own_answer_name(asked))) {
-    answer earlier = decode_answer(own->bytes);
+  if (const auto own = find_response(own_response_name(asked))) {
+    response earlier = decode_response(own->bytes);
     return {earlier.type, std::move(earlier.text)};
   }
   if (asked.expires <= time_)
-    return {reply_type::forgotten, "the change is so old that its answer may have expired"};
+    return {reply_type::forgotten, "the change is so old that its response may have expired"};
 
-  if (const auto first = has_key ? find_answer(answer_name(asked)) : std::nullopt) {
-    answer earlier = decode_answer(first->bytes);
+  if (const auto first = has_key ? find_response(response_name(asked)) : std::nullopt) {
+    response earlier = decode_response(first->bytes);
     reply made{earlier.type, std::move(earlier.text)};
     if (made.type != reply_type::forgotten && earlier.request_hash != hash_of_body(asked)) {
-      made = {reply_type::rejected, "the idempotency key " + base::quoted(asked.idempotency_key) +
-                                        " was used for another request"};
+      made = {reply_type::key_reused, "the idempotency key " + base::quoted(asked.idempotency_key) +
+                                          " was used for another request"};
     }
     // A delayed attempt of this request must not be executed after the key has expired.
     if (first->expires < asked.expires)
-      keep_answer(own_answer_name(asked), asked, made, asked.expires);
+      keep_response(own_response_name(asked), asked, made, asked.expires);
     return made;
   }
 
   const reply made = asked.type == operation::erase ? erase(current) : change(asked, current);
   if (made.type == reply_type::undecodable) return made;
-  // Store the answer even if it is an error. Otherwise a repeat of the request might succeed after
-  // the caller was told that it has failed.
-  keep_answer(answer_name(asked), asked, made,
-              has_key ? std::max(asked.expires, time_ + options_.idempotency_time) : asked.expires);
+  // Store the response even if it is an error. Otherwise a repeat of the request might succeed
+  // after the caller was told that it has failed.
+  keep_response(
+      response_name(asked), asked, made,
+      has_key ? std::max(asked.expires, time_ + options_.idempotency_time) : asked.expires);
   return made;
 }
 
-std::optional<stored_answer> holder::find_answer(const std::string& name) const {
-  const auto added = std::ranges::find(new_answers_, name, &stored_answer::name);
-  if (added != new_answers_.end()) return *added;
-  const auto found = found_answers_.find(name);
-  if (found == found_answers_.end()) return std::nullopt;
-  return stored_answer{name, has_erased_ ? "" : found->second.bytes, found->second.expires};
+std::optional<stored_response> holder::find_response(const std::string& name) const {
+  const auto added = std::ranges::find(new_responses_, name, &stored_response::name);
+  if (added != new_responses_.end()) return *added;
+  const auto found = found_responses_.find(name);
+  if (found == found_responses_.end()) return std::nullopt;
+  return stored_response{name, has_erased_ ? "" : found->second.bytes, found->second.expires};
 }
 
-void holder::keep_answer(std::string name, const request& asked, const reply& made,
-                         store_time expires) {
-  new_answers_.push_back(
-      {std::move(name), encode(answer{made.type, made.text, hash_of_body(asked)}), expires});
+void holder::keep_response(std::string name, const request& asked, const reply& made,
+                           store_time expires) {
+  new_responses_.push_back(
+      {std::move(name), encode(response{made.type, made.text, hash_of_body(asked)}), expires});
   deadline_ = std::min(deadline_, asked.expires);
 }
 
-reply holder::read(std::string_view body) const {
-  if (!object_) return {reply_type::undecodable, decoding_error_};
-  reply made{reply_type::answered};
+reply holder::read(std::string_view body) {
+  if (!ensure_object()) return {reply_type::undecodable, decoding_error_};
+  reply made{reply_type::succeeded};
   const result<> ran = base::run_catching([&] { made.text = object_->read(body); });
   return ran ? made : reply{reply_type::rejected, ran.message};
 }
 
 reply holder::change(const request& asked, pass& current) {
-  if (!object_) return {reply_type::undecodable, decoding_error_};
-  reply made{reply_type::answered};
+  if (!ensure_object()) return {reply_type::undecodable, decoding_error_};
+  reply made{reply_type::succeeded};
   const result<> ran = base::run_catching([&] { made.text = object_->change(asked.body); });
   if (!ran) made = {reply_type::rejected, ran.message.substr(0, options_.request_max)};
   if (made.text.size() > options_.request_max)
-    made = too_large("the answer", made.text.size(), "request_max", options_.request_max);
+    made = too_large("the response", made.text.size(), "request_max", options_.request_max);
   current.has_changes = !current.is_careful;
-  if (made.type == reply_type::answered && current.is_careful)
+  if (made.type == reply_type::succeeded && current.is_careful)
     made = encode_state(current).value_or(made);
 
-  if (made.type == reply_type::answered) return made;
+  if (made.type == reply_type::succeeded) return made;
   current.must_rerun = !current.is_careful;
-  if (current.is_careful) make_object();
+  if (current.is_careful) discard_object();
   return made;
 }
 
 reply holder::erase(pass& current) {
   unsaved_.emplace();
-  make_object();
+  discard_object();
   current.has_changes = false;
-  // The answers lose their content, but keep their names. Otherwise a repeat of an old change would
-  // be applied to the new, empty tenant.
+  // The responses lose their content, but keep their names. Otherwise a repeat of an old change
+  // would be applied to the new, empty tenant.
   has_erased_ = true;
-  for (stored_answer& each : new_answers_)
+  for (stored_response& each : new_responses_)
     each.bytes.clear();
-  return {reply_type::answered};
+  return {reply_type::succeeded};
 }
 
 std::optional<reply> holder::encode_state(pass& current) {
@@ -242,21 +249,27 @@ std::optional<reply> holder::encode_state(pass& current) {
   return std::nullopt;
 }
 
-void holder::make_object() {
+void holder::discard_object() {
   object_.reset();
+  decoding_error_.clear();
+}
+
+bool holder::ensure_object() {
+  if (object_ || !decoding_error_.empty()) return object_ != nullptr;
   const result<> ran = base::run_catching([&] { object_ = factory_(known_.key, state()); });
-  if (object_) return;
+  if (object_) return true;
   decoding_error_ = "the state store has a record that can't be decoded, for " +
                     base::quoted(known_.key) + ": " +
                     (ran ? "the tenant_factory has returned null" : ran.message);
+  return false;
 }
 
 // --- The end of a batch ---
 
 holder::need holder::finish_batch() {
-  wanted_answers_ = std::vector<std::string>();
-  found_answers_.clear();
-  new_answers_ = std::vector<stored_answer>();
+  wanted_responses_ = std::vector<std::string>();
+  found_responses_.clear();
+  new_responses_ = std::vector<stored_response>();
   unsaved_.reset();
   return need::nothing;
 }
@@ -268,7 +281,7 @@ holder::need holder::refuse_all(const std::string& text) {
 
 /// Fails the batch. The memory may now differ from the store, so the next batch loads again.
 holder::need holder::fail_and_unload(notice::kind why, const std::string& text) {
-  is_stale_ = true;
+  is_loaded_ = false;
   notices_.push_back({why, "the state store fails for " + base::quoted(known_.key) + ": " + text});
   return refuse_all(notices_.back().text);
 }

@@ -71,9 +71,9 @@ class holder {
   holder(std::string key, const tenants_options& options, const tenant_factory& make, base::rng rng)
       : options_(options), factory_(make), rng_(rng), known_{std::move(key)} {}
 
-  /// Answers a read-only request from memory, while no other requests are being processed. Returns
+  /// Executes a read from memory, while no other requests are being processed. Returns
   /// nothing if the tenant has to be loaded first, or the lease has ended.
-  std::optional<reply> read_at_once(std::string_view body, const member_snapshot& now) const;
+  std::optional<reply> read_at_once(std::string_view body, const member_snapshot& now);
 
   /// Begins to process these requests, which share one save. This and loaded() run the
   /// application's code.
@@ -83,12 +83,17 @@ class holder {
   /// Reports whether the store has accepted write(), and ends the batch.
   void saved(const result<bool>& was_made, const member_snapshot& now);
 
+  /// Destroys the application's object. It is created again when a request needs it.
+  void discard_object();
+
   /// What has to be loaded. It is valid until loaded().
-  state_query query() const { return {known_.key, object_ ? known_.version : 0, wanted_answers_}; }
+  state_query query() const {
+    return {known_.key, is_loaded_ ? known_.version : 0, wanted_responses_};
+  }
   /// What has to be saved. It is valid until saved().
   state_write write() const {
-    return {known_.key,   known_.version, new_version_, state(),
-            new_answers_, has_erased_,    deadline_};
+    return {known_.key,     known_.version, new_version_, state(),
+            new_responses_, has_erased_,    deadline_};
   }
   /// The record that was loaded or saved last.
   const record_version& known() const { return known_; }
@@ -117,20 +122,21 @@ class holder {
   need run_batch(const member_snapshot& now);
   /// Executes the requests of the batch, and fills `replies_`.
   void run(pass& current);
-  /// Handles a change: returns its stored answer if it is a repeat, refuses it, or executes it.
+  /// Handles a change: returns its stored response if it is a repeat, refuses it, or executes it.
   reply serve(const request& asked, pass& current);
-  /// The answer of that name, from this batch or from its load.
-  std::optional<stored_answer> find_answer(const std::string& name) const;
-  /// Adds the answer to the next save.
-  void keep_answer(std::string name, const request& asked, const reply& made, store_time expires);
+  /// The response of that name, from this batch or from its load.
+  std::optional<stored_response> find_response(const std::string& name) const;
+  /// Adds the response to the next save.
+  void keep_response(std::string name, const request& asked, const reply& made, store_time expires);
   /// These three apply one request to the application's tenant object.
-  reply read(std::string_view body) const;
+  reply read(std::string_view body);
   reply change(const request& asked, pass& current);
   reply erase(pass& current);
   /// Encodes the tenant object into `unsaved_`. If that fails, returns the error reply.
   std::optional<reply> encode_state(pass& current);
-  /// Creates the application's tenant object from state(). If that fails, it is null.
-  void make_object();
+  /// Creates the application's tenant object from state(), unless it exists. Returns false if the
+  /// state can't be decoded. An erasure never calls it, so it works even if the factory crashes.
+  bool ensure_object();
   need finish_batch();
   /// Ends the batch by telling all its callers to try again.
   need refuse_all(const std::string& text);
@@ -143,25 +149,26 @@ class holder {
 
   record_version known_;  ///< The version that was loaded or saved last.
   std::string stored_;    ///< The state that `known_` identifies.
-  /// The application's object for this tenant. Null if the tenant has to be loaded.
-  std::unique_ptr<tenant> object_;
-  /// A save has failed, so `object_` may have changes that the store lacks. The next batch destroys
-  /// it, because saved() must not run the application's code.
-  bool is_stale_ = false;
-  std::string decoding_error_;  ///< Why the last attempt to make `object_` has failed.
+  /// False if the next batch has to load the tenant. After a failed save, `object_` may have
+  /// changes that the store lacks. The next batch destroys it, because saved() must not run the
+  /// application's code.
+  bool is_loaded_ = false;
+  std::unique_ptr<tenant> object_;  ///< The application's object, or null until it is needed.
+  std::string decoding_error_;      ///< Why the factory has failed for state(), if it has.
   /// member_snapshot::reloads from before the last load, and from the start of this batch.
   std::uint64_t reloads_ = 0;
   std::uint64_t reloads_at_begin_ = 0;
-  /// The last save was refused, perhaps because an answer existed. So all are looked for next time.
+  /// The last save was refused, perhaps because a response existed. So all are looked for next
+  /// time.
   bool was_refused_ = false;
 
   std::vector<request> batch_;  ///< The requests being processed, which share one save.
   store_time time_{};           ///< The time of the batch's load, or else an estimate.
-  std::vector<std::string> wanted_answers_;
-  std::map<std::string, stored_answer> found_answers_;  ///< By name.
+  std::vector<std::string> wanted_responses_;
+  std::map<std::string, stored_response> found_responses_;  ///< By name.
   // The next save.
   std::optional<std::string> unsaved_;
-  std::vector<stored_answer> new_answers_;
+  std::vector<stored_response> new_responses_;
   bool has_erased_ = false;
   store_time deadline_{};
   std::int64_t new_version_ = 0;

@@ -5,14 +5,14 @@
 #include <lifering/cluster/monitor.hpp>
 #include <map>
 #include <unordered_set>
+#include <variant>
 #include <vector>
 
-#include "base/bytes.hpp"
 #include "base/system/clock_and_seed.hpp"
-#include "base/text.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread.hpp"
 #include "net/stream_port.hpp"
+#include "tenants/channel.hpp"
 
 namespace lifering::tenants_detail {
 namespace {
@@ -20,15 +20,15 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr int default_port_offset = 2000;
-constexpr std::size_t length_size = 4;
-/// The largest frame on a connection that is not authenticated yet.
-constexpr std::size_t first_frame_max = 512;
 /// The limit for accepted connections. A further one evicts the one that was quiet for longest.
 constexpr std::size_t accepted_max = 4096;
-/// Each connection may buffer this many bytes in each direction. More has to fit into the limit for
-/// all connections, which is `shared_bytes_min` plus a few of the largest messages.
+/// Each connection may buffer this many bytes in each direction. More has to fit into that
+/// direction's limit for all connections, which is `shared_bytes_min` plus a few of the largest
+/// messages.
 constexpr std::size_t own_bytes_max = 64 << 10;
 constexpr std::size_t shared_bytes_min = 64 << 20;
+/// A reply with a text up to this size is sent even if the buffers are full.
+constexpr std::size_t small_reply_max = 256;
 
 constexpr base::duration check_interval = 1s;
 /// For how long a peer may leave what we have sent unconfirmed.
@@ -36,7 +36,7 @@ constexpr base::duration silence_max = 3s;
 /// A dialer closes a connection that has brought nothing for this long, and its peer does so after
 /// twice the time.
 constexpr base::duration idle_max = 60s;
-/// For how long a peer may leave our replies unread.
+/// The time limit of a write. It also bounds the backlog that a slow link can build up.
 constexpr base::duration write_time_max = 20s;
 /// For this long after a connection has failed, requests for its address fail at once.
 constexpr base::duration redial_pause = 50ms;
@@ -51,15 +51,20 @@ std::span<std::uint8_t> as_bytes(std::string& text) {
 
 class links::driver {
  public:
-  /// A request for `address`, or else a reply for the connection `number`.
-  struct outgoing {
+  struct outgoing_request {
     std::string address;
-    std::uint64_t number;
-    std::string message;
+    request asked;
   };
+  struct outgoing_reply {
+    link_id to;
+    reply made;
+  };
+  using outgoing = std::variant<outgoing_request, outgoing_reply>;
 
   driver(cluster& members, const tenants_options& options, listener& events)
       : events_(events),
+        envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
+                  options.name),
         shared_bytes_max_(shared_bytes_min + 4 * std::max(options.request_max, options.state_max)),
         mask_(monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                     : base::signal_mask::of_library()),
@@ -111,44 +116,44 @@ class links::driver {
   /// One connection with its buffers.
   struct link final : net::connection_user, std::enable_shared_from_this<link> {
     link(driver& parent, std::unique_ptr<net::connection> made, link_id number, std::string dialed)
-        : owner(parent), stream(std::move(made)), id(number), address(std::move(dialed)) {}
+        : owner(parent),
+          stream(std::move(made)),
+          id(number),
+          address(std::move(dialed)),
+          protocol(parent.envelope_, is_dialed() ? channel::side::dialer : channel::side::acceptor,
+                   is_dialed() ? address : parent.address_,
+                   envelope::random_bytes(channel::challenge_size)) {}
 
     bool is_dialed() const { return !address.empty(); }
-    std::size_t unsent() const { return output.size() + in_flight.size(); }
+    std::size_t unsent() const { return protocol.unsent_bytes() + in_flight.size(); }
+    std::size_t unparsed() const { return protocol.partial_frame_bytes(); }
 
     void connected(std::error_code error) override {
       if (is_closed) return;
       if (error) return owner.close(*this, error.message());
       is_connected = true;
-      awaited_since = base::boot_time();
       read();
       write();
     }
 
-    void read() {
-      if (filled == 0 && input.size() > own_bytes_max) input = std::string();
-      input.resize(std::max(input.size(), filled + read_size));
-      stream->read_some(as_bytes(input).subspan(filled), shared_from_this());
-    }
+    void read() { stream->read_some(as_bytes(input), shared_from_this()); }
 
     void read_completed(std::error_code error, std::size_t size) override {
       if (is_closed) return;
       if (error) return owner.close(*this, "the connection was closed");
-      if (size >= read_size && is_authenticated)
-        read_size = std::min(4 * read_size, own_bytes_max / 2);
-      filled += size;
       heard_at = base::boot_time();
       awaited_since = base::never;
       owes_receipt = !is_dialed();
-      if (owner.take_frames(*this)) read();
-    }
-
-    void add_frame(std::string_view message) {
-      base::append_big_endian(output, message.size(), length_size);
-      output += message;
+      owner.receive(*this, {input.data(), size});
+      if (is_closed) return;
+      if (size == input.size() && protocol.is_authenticated())
+        input.resize(std::min(4 * size, own_bytes_max / 2));
+      write();
+      read();
     }
 
     void write() {
+      std::string& output = protocol.output();
       if (output.empty() || !in_flight.empty() || !is_connected || is_closed) return;
       const std::size_t taken = stream->try_write(as_bytes(output));
       if (taken == output.size()) return recycle(output);
@@ -172,25 +177,22 @@ class links::driver {
     const std::unique_ptr<net::connection> stream;
     const link_id id;
     const std::string address;  ///< Where we have dialed. Empty if we have accepted.
+    channel protocol;
     bool is_connected = !is_dialed();
-    bool is_authenticated = false;  ///< It has brought an authentic message.
     bool is_closed = false;
     bool owes_receipt = false;  ///< We have read bytes that we have yet to confirm.
     const base::time_point began = base::boot_time();
     base::time_point heard_at = began;
-    base::time_point awaited_since = base::never;  ///< When we sent the first unconfirmed request.
+    base::time_point awaited_since = base::never;  ///< When we sent the unconfirmed heartbeat.
     base::time_point writing_since = base::never;
     std::unordered_set<std::uint64_t> unanswered;  ///< The numbers of our requests.
 
-    std::string input;
-    std::size_t filled = 0;  ///< The bytes of `input` that have arrived.
-    std::size_t read_size = 256;
-    std::string output;
+    std::string input = std::string(256, '\0');  ///< The read buffer, which grows when it fills.
     std::string in_flight;  ///< The bytes of the asynchronous write in progress.
   };
   using link_ptr = std::shared_ptr<link>;
 
-  /// The connections to an address that have failed since its last reply.
+  /// The connections to an address that have failed since its last handshake.
   struct failures {
     base::time_point first{};
     base::time_point last{};
@@ -200,7 +202,7 @@ class links::driver {
   void on_accepted(std::unique_ptr<net::connection> accepted, const endpoint&) {
     std::vector<link*> strangers;
     for (const auto& [id, each] : accepted_) {
-      if (!each->is_authenticated) strangers.push_back(each.get());
+      if (!each->protocol.is_authenticated()) strangers.push_back(each.get());
     }
     if (std::ssize(strangers) >= net::stream_port::unauthenticated_max) close(*strangers[0], "");
     if (accepted_.size() >= accepted_max) {
@@ -212,74 +214,85 @@ class links::driver {
     made->read();
   }
 
-  /// Passes the complete frames to the listener. Returns whether to go on reading.
-  bool take_frames(link& from) {
-    std::string_view rest(from.input.data(), from.filled);
-    while (rest.size() >= length_size) {
-      const auto size =
-          static_cast<std::size_t>(base::read_big_endian(rest.substr(0, length_size)));
-      if (size > first_frame_max && !from.is_authenticated) return refuse(from, "");
-      if (size > rest.size() - length_size) break;
-      const std::string_view frame = rest.substr(length_size, size);
-      rest.remove_prefix(length_size + size);
-      if (!frame.empty() && !take_message(from, frame)) return refuse(from, frame);
+  /// Passes the messages that these bytes complete to the listener.
+  void receive(link& from, std::string_view bytes) {
+    const auto messages = from.protocol.receive(bytes);
+    if (!messages) return reject(from, messages.message);
+    if (from.is_dialed() && from.protocol.is_authenticated()) failures_.erase(from.address);
+    for (const std::string& each : messages.value) {
+      if (!deliver(from, each)) return reject(from, "it has sent a malformed message");
     }
-    if (rest.size() != from.filled) std::ranges::copy(rest, from.input.begin());
-    from.filled = rest.size();
-    if (from.filled <= own_bytes_max / 2 || buffered_bytes() <= shared_bytes_max_) return true;
-    close(from, "its reply is too large for our buffers");
-    return false;
+    if (!has_room(from, 0, &link::unparsed)) close(from, "our receive buffer is full");
   }
 
-  bool take_message(link& from, std::string_view message) {
-    if (!from.is_dialed()) return from.is_authenticated = events_.on_request(from.id, message);
-    const std::optional<std::uint64_t> number = events_.on_reply(from.address, message);
-    if (!number) return false;
-    from.unanswered.erase(*number);
-    if (!std::exchange(from.is_authenticated, true)) failures_.erase(from.address);
+  /// Returns false if the message is malformed.
+  bool deliver(link& from, std::string_view message) {
+    if (from.is_dialed()) {
+      reply got;
+      if (!decode(message, got)) return false;
+      from.unanswered.erase(got.number);
+      events_.on_reply(from.address, std::move(got));
+    } else {
+      request asked;
+      if (!decode(message, asked)) return false;
+      events_.on_request(from.id, std::move(asked));
+    }
     return true;
   }
 
-  /// Gives up a connection that has brought junk, and returns false.
-  bool refuse(link& from, std::string_view junk) {
-    if (from.is_dialed()) {
-      close(from,
-            junk.empty() ? "it speaks another protocol" : base::escaped(junk.substr(0, 200), ""));
-    } else if (junk.empty()) {
-      close(from, "");
-    } else {
-      // Closing now could discard the explanation. The connection counts as unauthenticated, so it
-      // is closed soon.
-      from.add_frame(bad_message_text);
-      from.write();
-    }
-    return false;
+  void reject(link& from, const std::string& reason) {
+    events_.on_bad_message();
+    close(from, reason);
+  }
+
+  /// Whether `size` more bytes fit into the buffer whose content `buffered` measures.
+  bool has_room(const link& at, std::size_t size, std::size_t (link::*buffered)() const) const {
+    if ((at.*buffered)() + size <= own_bytes_max) return true;
+    for (const link_ptr& each : all_links())
+      size += (*each.*buffered)();
+    return size <= shared_bytes_max_;
   }
 
   void empty_outbox() {
     base::unique_lock lock(mutex_);
-    const std::vector<outgoing> messages = std::exchange(outbox_, {});
+    std::vector<outgoing> messages = std::exchange(outbox_, {});
     lock.unlock();
     std::vector<link_ptr> used;
-    for (const outgoing& each : messages) {
-      const link_ptr to =
-          each.address.empty() ? find_accepted(each.number) : find_or_dial(each.address);
-      // A message that finds no room is lost like any other, and its caller asks again.
-      const std::size_t size = each.message.size();
-      if (to &&
-          (to->unsent() + size <= own_bytes_max || buffered_bytes() + size <= shared_bytes_max_)) {
-        to->add_frame(each.message);
-        if (std::ranges::count(used, to) == 0) used.push_back(to);
-        if (!to->is_dialed()) continue;
-        to->unanswered.insert(each.number);
-        if (to->awaited_since == base::never) to->awaited_since = base::boot_time();
-      } else if (!each.address.empty()) {
-        events_.on_failure(each.address, each.number,
-                           to ? "too many bytes wait to be sent" : failures_[each.address].reason);
-      }
+    for (outgoing& each : messages) {
+      const link_ptr to = std::visit([this](auto& message) { return enqueue(message); }, each);
+      if (to && std::ranges::count(used, to) == 0) used.push_back(to);
     }
     for (const link_ptr& each : used)
       each->write();
+  }
+
+  /// These two return the connection that has something to write, or null.
+  link_ptr enqueue(const outgoing_request& message) {
+    const auto& [address, asked] = message;
+    const link_ptr to = find_or_dial(address);
+    if (!to || !has_room(*to, asked.body.size(), &link::unsent)) {
+      events_.on_failure(address, asked.number,
+                         to ? "our send buffer is full" : failures_[address].reason);
+      return to;
+    }
+    to->protocol.send(encode(asked));
+    to->unanswered.insert(asked.number);
+    return to;
+  }
+
+  link_ptr enqueue(outgoing_reply& message) {
+    const link_ptr to = find_accepted(message.to);
+    if (!to) return nullptr;  // The caller sees that the connection is closed, and retries.
+    reply& made = message.made;
+    // The substitute is always sent. It is small, and `write_time_max` limits how many pile up.
+    if (made.text.size() > small_reply_max && !has_room(*to, made.text.size(), &link::unsent)) {
+      made.type = reply_type::retry;
+      made.text = "the response of " + std::to_string(made.text.size()) +
+                  " bytes does not fit into its holder's send buffer of " +
+                  std::to_string(shared_bytes_max_) + " bytes";
+    }
+    to->protocol.send(encode(made));
+    return to;
   }
 
   link_ptr find_accepted(link_id id) const {
@@ -300,7 +313,6 @@ class links::driver {
     }
     const auto made = std::make_shared<link>(*this, std::move(stream), 0, address);
     dialed_.emplace(address, made);
-    made->add_frame(events_.first_message());
     made->stream->connect(made);
     return made;
   }
@@ -322,28 +334,35 @@ class links::driver {
     return all;
   }
 
-  std::size_t buffered_bytes() const {
-    std::size_t bytes = 0;
-    for (const link_ptr& each : all_links())
-      bytes += each->filled + each->unsent();
-    return bytes;
+  /// Why the connection must be closed at `time`, or null.
+  static const char* expiry_of(const link& checked, base::time_point time) {
+    using port = net::stream_port;
+    const bool is_unresponsive =
+        (checked.is_connected ? time - silence_max >= checked.awaited_since
+                              : time >= checked.began + port::connect_timeout) ||
+        (!checked.protocol.is_authenticated() &&
+         time >= checked.began + port::authentication_timeout) ||
+        time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
+    if (is_unresponsive) return "it is unresponsive: frozen, partitioned, or behind a firewall";
+    return time - write_time_max >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
 
-  /// Sends the receipts, and closes the connections whose time is over. That is judged by the time
-  /// of the previous check, because an answer may have arrived while our own thread was delayed.
+  /// Sends heartbeats, and closes the connections that have expired. That is judged by the time of
+  /// the previous check, because data may have arrived while our own thread was delayed.
   void check_links() {
     const base::time_point before = std::exchange(checked_at_, base::boot_time());
     for (const link_ptr& each : all_links()) {
-      const bool is_stranger = !each->is_dialed() && !each->is_authenticated;
-      const bool is_silent = each->is_connected
-                                 ? before - silence_max >= each->awaited_since
-                                 : before >= each->began + net::stream_port::connect_timeout;
-      if (is_silent || before >= each->heard_at + (each->is_dialed() ? 1 : 2) * idle_max ||
-          (!each->is_dialed() && before - write_time_max >= each->writing_since) ||
-          (is_stranger && before >= each->began + net::stream_port::authentication_timeout)) {
-        close(*each, "it doesn't answer; it is frozen, cut off, or behind a firewall");
-      } else if (std::exchange(each->owes_receipt, false) && !is_stranger && each->unsent() == 0) {
-        each->add_frame({});
+      if (const char* reason = expiry_of(*each, before)) {
+        close(*each, reason);
+        continue;
+      }
+      const bool must_probe = !each->unanswered.empty() && each->awaited_since == base::never;
+      if (must_probe) each->awaited_since = checked_at_;
+      const bool must_confirm = std::exchange(each->owes_receipt, false);
+      // Unsent bytes serve as a heartbeat too.
+      if ((must_probe || must_confirm) && each->protocol.is_authenticated() &&
+          each->unsent() == 0) {
+        each->protocol.send({});
         each->write();
       }
     }
@@ -379,6 +398,7 @@ class links::driver {
   }
 
   listener& events_;
+  const envelope envelope_;
   const std::size_t shared_bytes_max_;
   const base::signal_mask mask_;
   asio::io_context io_{1};
@@ -424,12 +444,12 @@ void links::stop() {
   driver_->stop();
 }
 
-void links::send(const std::string& address, std::uint64_t number, std::string message) {
-  driver_->add({address, number, std::move(message)});
+void links::send(std::string address, request asked) {
+  driver_->add(driver::outgoing_request{std::move(address), std::move(asked)});
 }
 
-void links::reply(link_id to, std::string message) {
-  driver_->add({"", to, std::move(message)});
+void links::respond(link_id to, reply made) {
+  driver_->add(driver::outgoing_reply{to, std::move(made)});
 }
 
 }  // namespace lifering::tenants_detail

@@ -1,26 +1,21 @@
-// The connections on which members carry the tenants' messages, on the streams of lib/net.
+// The connections that carry requests and replies between members, on the streams of lib/net.
 //
-// A member dials a holder when it first has a request for it, and gets the replies on the same
-// connection. A frame is a length of 4 bytes, big-endian, and a sealed message. Each message is
-// authenticated by itself and may be lost or repeated, so there is no handshake, and a connection
-// has no state that is worth keeping.
+// A member dials a holder when it first has a request for it, and receives the replies on the same
+// connection. channel.hpp defines the bytes. The number and the lifetime of unauthenticated
+// connections are limited.
 //
-// Until a connection has brought an authentic message, it may send only a small frame, and the
-// number and the lifetime of such connections are limited. So a dialer begins with a short request
-// that asks for nothing, and doesn't wait for the reply.
-//
-// A proxy accepts connections and bytes for a dead peer. So a member confirms what it reads by an
-// empty frame, once a second, and a dialer gives a connection up that stays silent.
+// Callers don't resend on a live connection, so every request must end with a reply or a reported
+// failure. A proxy accepts connections and bytes for a dead peer. So a dialer that awaits replies
+// sends a heartbeat every second, the acceptor confirms what it reads, and the dialer closes a
+// connection that stays silent.
 #pragma once
 
-#include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <lifering/tenants.hpp>
 #include <memory>
-#include <optional>
 #include <string>
-#include <string_view>
+
+#include "tenants/format.hpp"
 
 namespace lifering::tenants_detail {
 
@@ -33,11 +28,9 @@ class links {
   /// Its functions are called on the thread of the connections, and must not block.
   class listener {
    public:
-    /// Returns whether the message is authentic. If so, reply() should follow.
-    virtual bool on_request(link_id from, std::string_view message) = 0;
-    /// Returns the number of the request that is answered, or nothing if the message is no reply.
-    virtual std::optional<std::uint64_t> on_reply(const std::string& address,
-                                                  std::string_view message) = 0;
+    /// A call of respond() must follow.
+    virtual void on_request(link_id from, request asked) = 0;
+    virtual void on_reply(const std::string& address, reply got) = 0;
     /// No reply will come to that request.
     virtual void on_failure(const std::string& address, std::uint64_t number,
                             const std::string& reason) = 0;
@@ -45,8 +38,8 @@ class links {
     virtual void on_unreachable(const std::string& address, const std::string& reason) = 0;
     /// Connections to our own port fail.
     virtual void on_port_trouble(const std::string& text) = 0;
-    /// An authentic request that asks for nothing.
-    virtual std::string first_message() const = 0;
+    /// A connection was closed because it delivered bytes that no member has sent on it.
+    virtual void on_bad_message() = 0;
 
    protected:
     ~listener() = default;
@@ -64,17 +57,14 @@ class links {
   /// Gives the last replies a moment, closes everything, and ends the thread.
   void stop();
 
-  void send(const std::string& address, std::uint64_t number, std::string message);
-  void reply(link_id to, std::string message);
+  /// Ends with listener::on_reply() or listener::on_failure().
+  void send(std::string address, request asked);
+  /// If the reply doesn't fit into the send buffer, the caller is told to retry instead.
+  void respond(link_id to, reply made);
 
  private:
   class driver;
   const std::unique_ptr<driver> driver_;
 };
-
-/// The reply to something that is no authentic message.
-inline constexpr const char* bad_message_text =
-    "this is no message of a member; check that both have the same cluster id, keys and "
-    "tenants_options::name, and that the transport keeps every byte\n";
 
 }  // namespace lifering::tenants_detail

@@ -23,14 +23,14 @@ class shared_leases final : public lease_store {
       : store_(std::move(store)),
         group_("tenants-" + std::to_string(crc32(cluster + ' ' + name))) {}
 
-  /// Returns the id of the group's state store. If it has none yet, that becomes `ours`.
-  result<std::string> state_store_id(const std::string& ours, milliseconds timeout) {
+  /// Returns the id of the group's state store. If there is none, registers `if_none`.
+  result<std::string> state_store_id(const std::string& if_none, milliseconds timeout) {
     result<std::string> id;
     const result<> ran = base::run_catching([&] {
       const std::string key = "state-store";
       auto found = base::value_or_throw(get(group_, {key}, timeout));
       if (found.empty()) {
-        base::value_or_throw(write(group_, {key, "", ours}, timeout));
+        base::value_or_throw(write(group_, {key, "", if_none}, timeout));
         found = base::value_or_throw(get(group_, {key}, timeout));
       }
       id.value = found.at(0).value;

@@ -13,21 +13,36 @@ namespace {
 using namespace std::chrono_literals;
 using base::boot_time;
 
-/// How often we unload tenants that don't fit, and update our health report.
+/// How often we call scheduler::clean_up(), and update our health report.
 constexpr milliseconds housekeeping_interval{250};
 /// For how long the status mentions an error.
 constexpr milliseconds trouble_shown_for{10'000};
-/// A tenant whose function has run for this long is reported. That is checked every
-/// `hung_check_interval`.
-constexpr milliseconds hung_after{30'000};
-constexpr milliseconds hung_check_interval{2000};
-/// The most requests of one tenant that are processed together and share one save.
-constexpr std::size_t batch_max = 256;
 constexpr const char* stopped_text = "this member has stopped serving tenants";
 constexpr const char* unchecked_text = "the state store has not answered yet";
 
-std::uint64_t steady_of(time_point now) {
-  return static_cast<std::uint64_t>(now.time_since_epoch() / 1ms);
+thread_local bool is_running_tenant = false;
+
+/// Marks the calling thread as running a tenant's function, until the end of the scope.
+struct tenant_function_scope {
+  tenant_function_scope() { is_running_tenant = true; }
+  ~tenant_function_scope() { is_running_tenant = false; }
+};
+
+class guard_permit final : public permit {
+ public:
+  explicit guard_permit(guard held) : held_(std::move(held)) {}
+  bool is_valid() const override { return held_->valid(); }
+
+ private:
+  const guard held_;
+};
+
+/// Returns the result of a call of the state store, or its exception as an error.
+template <class Call>
+std::invoke_result_t<Call> result_of_store(Call call) {
+  std::invoke_result_t<Call> returned;
+  const result<> ran = base::run_catching([&] { returned.value = base::value_or_throw(call()); });
+  return {ran, std::move(returned.value)};
 }
 
 }  // namespace
@@ -37,27 +52,142 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
     : cluster_(members),
       options_(std::move(options)),
       factory_(std::move(make)),
-      envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
-                options_.name),
+      states_(std::move(states)),
       callbacks_(extension(members).callbacks()),
-      store_(states, options_),
-      watch_(members, std::move(states), options_, std::bind_front(&shell::take_notice, this)),
+      watch_(members, states_, options_,
+             [this](const holder::notice& found, const record_version& known) {
+               const base::unique_lock lock(mutex_);
+               take_notice(found, known);
+             }),
       caller_(id_, options_.queue_max),
+      scheduler_(id_, options_, factory_, base::rng(base::random_seed())),
       log_(base::logger(
           [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
           log_level::debug)) {}
 
+// --- Running the state machines ---
+
+void shell::drive(auto input) {
+  base::unique_lock lock(mutex_);
+  input(boot_time());
+  caller::effects of_caller = std::exchange(caller_.out(), {});
+  scheduler::effects of_scheduler = std::exchange(scheduler_.out(), {});
+  for (const auto& [found, known] : of_scheduler.notices)
+    take_notice(found, known);
+  // Call the result handlers under the lock. They only post the application's callbacks, and this
+  // way stop() can't miss a request that has ended but whose callback isn't posted yet.
+  for (auto& [number, outcome] : of_caller.results) {
+    status_.timeouts += outcome.error == errc::timed_out;
+    if (outcome.error == errc::timed_out && caller_.has_frequent_timeouts())
+      note_trouble(trouble_kind::timeouts, "requests are timing out; " + outcome.message);
+    result_handlers_.extract(number).mapped()(std::move(outcome));
+  }
+
+  const time_point deadline = caller_.next_deadline();
+  const bool wakes_timer = deadline < timer_deadline_;
+  if (wakes_timer) timer_deadline_ = deadline;
+  const time_point call_at = scheduler_.next_call_at();
+  const bool wakes_store =
+      std::exchange(store_deadline_, call_at) != call_at && call_at != base::never;
+  if (is_stopped_ && scheduler_.is_idle()) became_idle_.notify_all();
+  lock.unlock();
+
+  if (wakes_timer) timer_wakeup_.notify_one();
+  if (wakes_store) store_wakeup_.notify_one();
+  perform(of_scheduler);
+  perform(of_caller);
+}
+
+void shell::perform(caller::effects& effects) {
+  for (auto& [address, asked] : effects.attempts)
+    address.empty() ? serve(this_member, std::move(asked))
+                    : links_->send(std::move(address), std::move(asked));
+}
+
+void shell::perform(scheduler::effects& effects) {
+  for (unsigned i = 0; i < effects.new_workers; ++i)
+    workers_.post([this] { run_tasks(); });
+  for (const std::string& key : effects.served_keys)
+    call_on_request(key);
+  for (auto& [to, made] : effects.replies)
+    respond(to, std::move(made));
+  effects.ended_permits.clear();
+  for (const std::string& key : effects.keys_to_unload)
+    static_cast<void>(keys_->deactivate(key));
+}
+
+void shell::run_timers() {
+  for (time_point next_housekeeping{}; !is_stopped_;) {
+    drive([this](time_point now) LIFERING_REQUIRES(mutex_) { caller_.advance(now); });
+    if (boot_time() >= next_housekeeping) {
+      next_housekeeping = boot_time() + housekeeping_interval;
+      drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
+        check_workers(now);
+        scheduler_.clean_up(now);
+      });
+      report();
+    }
+    base::unique_lock lock(mutex_);
+    timer_deadline_ = std::min(caller_.next_deadline(), next_housekeeping);
+    if (!is_stopped_) timer_wakeup_.wait_for(lock, timer_deadline_ - boot_time());
+    timer_deadline_ = {};
+  }
+}
+
+void shell::run_tasks() {
+  for (;;) {
+    resident* task = nullptr;
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) { task = scheduler_.next_task(now); });
+    if (task == nullptr) return;
+    {
+      const tenant_function_scope scope;
+      task->run(snapshot());
+    }
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) { scheduler_.finish_task(*task, now); });
+  }
+}
+
+void shell::run_store_calls() {
+  base::unique_lock lock(mutex_);
+  while (!is_drained_) {
+    if (const time_point call_at = scheduler_.next_call_at(), now = boot_time(); now < call_at) {
+      store_wakeup_.wait_for(lock, std::min<base::duration>(call_at - now, 1h));
+      continue;
+    }
+    lock.unlock();
+    std::optional<scheduler::store_call> call;
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      store_deadline_ = base::never;  // This thread will be busy, so the next call needs another.
+      call = scheduler_.next_call(now);
+    });
+    if (call) call_store(*call);
+    lock.lock();
+  }
+}
+
+void shell::call_store(const scheduler::store_call& call) {
+  if (!call.writes.empty()) {
+    const auto were_made = result_of_store(
+        [&] { return states_->save(options_.name, call.writes, options_.store_timeout); });
+    return drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      scheduler_.saved(call, were_made, snapshot(), now);
+    });
+  }
+  auto found = result_of_store(
+      [&] { return states_->load(options_.name, call.queries, options_.store_timeout); });
+  if (!found.value.empty()) watch_.set_time(found.value.front().time);
+  drive([&](time_point now)
+            LIFERING_REQUIRES(mutex_) { scheduler_.loaded(call, std::move(found), now); });
+}
+
+// --- Starting and stopping ---
+
 void shell::start(std::shared_ptr<lease_store> leases) {
   // A tenant is loaded by its first request, and every acknowledged change is already stored. So
-  // there is no `release` handler, and a move waits only for the running requests.
-  const auto acquire = [this](const tenure& held) {
-    held.state() = std::make_shared<held_tenant>(
-        holder(held.key(), options_, factory_, base::rng(base::random_seed())), residents_,
-        steady_of(boot_time()));
-  };
+  // ownership needs no handlers, and a move waits only for the running requests.
   const auto shared = std::make_shared<shared_leases>(
       std::move(leases), monitor(cluster_).settings().cluster, options_.name);
-  keys_.emplace(cluster_, shared, ownership_handlers{.acquire = acquire},
+  keys_.emplace(cluster_, shared, ownership_handlers{},
                 ownership_options{.name = options_.name,
                                   .shard_bits = options_.shard_bits,
                                   .lease = options_.lease,
@@ -65,16 +195,18 @@ void shell::start(std::shared_ptr<lease_store> leases) {
                                   .is_default_ring = options_.is_default_ring});
   try {
     keys_->abstain(true);
-    if (!options_.send || !options_.bind.empty()) {
-      links_.emplace(cluster_, options_, static_cast<links::listener&>(*this));
-      cluster_.update({.services = {{port_service_, links_->address()}}});
-      links_->start();
-    }
+    links_.emplace(cluster_, options_, static_cast<links::listener&>(*this));
+    cluster_.update({.services = {{port_service_, links_->address()}}});
+    links_->start();
     extension(cluster_).attach(*this, options_.name + " store");
     report();
-    store_.start();
+    const base::signal_mask mask = base::signal_mask::of_this_thread();
+    while (store_threads_.size() < options_.store_threads)
+      store_threads_.push_back(
+          base::start_thread("lifering-state", mask, [this] { run_store_calls(); }));
     watch_.start(shared, *keys_);
-    timer_thread_ = base::start_thread("lifering-tenant", base::signal_mask::of_this_thread(),
+    // This reference also keeps a forked child from destroying threads that it doesn't have.
+    timer_thread_ = base::start_thread("lifering-tenant", mask,
                                        [self = shared_from_this()] { self->run_timers(); });
   } catch (...) {
     stop();
@@ -96,55 +228,31 @@ void shell::stop() {
   callbacks_->flush();
   extension(cluster_).detach(*this);
   keys_.reset();
-  for (unsigned left = 0; (left = running_batches_) != 0;)
-    running_batches_.wait(left);
-  store_.stop();
+
+  base::unique_lock lock(mutex_);
+  became_idle_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return scheduler_.is_idle(); });
+  is_drained_ = true;
+  lock.unlock();
+  store_wakeup_.notify_all();
+  store_threads_.clear();
+  workers_.finish(0, std::chrono::years{1});
   if (links_) {
     links_->stop();
     static_cast<void>(base::run_catching([&] {
       cluster_.update({.services = {{port_service_, ""}}});
     }));
   }
-  workers_.finish();
   callbacks_->flush();
 }
 
 // --- Our own requests ---
 
-/// Passes an input to the state machine `caller_`, and performs the resulting effects.
-void shell::drive(auto input) {
-  base::unique_lock lock(mutex_);
-  input(boot_time());
-  if (caller_.next_deadline() < timer_deadline_) {
-    timer_deadline_ = caller_.next_deadline();
-    timer_wakeup_.notify_one();
-  }
-  caller::effects effects = std::exchange(caller_.out(), {});
-  // Call the result handlers under the lock. They only post the application's callbacks, and this
-  // way stop() can't miss a request that has ended but whose callback isn't posted yet.
-  for (auto& [number, outcome] : effects.results) {
-    status_.timeouts += outcome.error == errc::timed_out;
-    result_handlers_.extract(number).mapped()(std::move(outcome));
-  }
-  lock.unlock();
-
-  for (caller::attempt& each : effects.attempts) {
-    if (!each.address.empty()) {
-      send(each);
-      continue;
-    }
-    const std::uint64_t number = each.asked.number;
-    const auto done = [this, number](reply got) {
-      got.new_ticket = own_ticket(boot_time());
-      handle_reply(number, "", std::move(got));
-    };
-    serve(std::move(each.asked), done, number);
-  }
+bool shell::is_in_tenant_function() {
+  return is_running_tenant;
 }
 
 std::function<void()> shell::begin(request asked, milliseconds timeout, result_handler done) {
   std::uint64_t number = 0;
-  asked.wants_port = !options_.send;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     if (is_stopped_) return done({{errc::stopped, stopped_text}, {}});
     caller_.take_ticket("", own_ticket(now), now);
@@ -160,77 +268,120 @@ void shell::end(std::uint64_t number, const result<>& error) {
   drive([&](time_point) LIFERING_REQUIRES(mutex_) { caller_.end(number, {error, {}}); });
 }
 
-void shell::handle_reply(std::uint64_t number, const std::string& address, reply got) {
-  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    caller_.handle_reply(number, address, std::move(got), now);
-    // The application's `send` may be called only on the timer thread.
-    if (!options_.send) caller_.hurry(number, now);
-  });
-}
-
-void shell::send(const caller::attempt& made) {
-  if (!options_.send)
-    return links_->send(made.address, made.asked.number, envelope_.seal(made.asked));
-  const auto take_reply = [weak = weak_from_this(), address = made.address,
-                           number = made.asked.number](std::string_view bytes) {
-    const auto self = weak.lock();
-    if (!self) return;
-    auto got = self->envelope_.open<reply>(bytes);
-    if (!got) {
-      got = {reply_type::retry,
-             "no valid reply from " + address + ": " + base::escaped(bytes.substr(0, 200), "")};
-    }
-    self->handle_reply(number, address, *std::move(got));
-  };
-  const auto call = [&] { options_.send(made.address, envelope_.seal(made.asked), take_reply); };
-  if (const result<> sent = base::run_catching(call); !sent) take_reply(sent.message);
-}
-
-void shell::run_timers() {
-  for (time_point next_housekeeping{}, next_hung_check{}; !is_stopped_;) {
-    drive([this](time_point now) LIFERING_REQUIRES(mutex_) { caller_.advance(now); });
-    if (boot_time() >= next_housekeeping) {
-      next_housekeeping = boot_time() + housekeeping_interval;
-      for (const std::string& key : residents_->choose_to_unload(options_.memory_max))
-        static_cast<void>(keys_->deactivate(key));
-      if (boot_time() >= next_hung_check) {
-        next_hung_check = boot_time() + hung_check_interval;
-        report_hung_tenant();
-      }
-      report();
-    }
-    base::unique_lock lock(mutex_);
-    timer_deadline_ = std::min(caller_.next_deadline(), next_housekeeping);
-    if (!is_stopped_) timer_wakeup_.wait_for(lock, timer_deadline_ - boot_time());
-    timer_deadline_ = {};
+std::optional<reply> shell::read_at_once(std::string_view key, std::string_view body) {
+  if (is_stopped_) return std::nullopt;
+  const guard held = keys_->enter(key, 0ms).value.guard;
+  if (!held) return std::nullopt;
+  base::unique_lock lock(mutex_);
+  resident& tenant = resident_of(*held);
+  if (!scheduler_.begin_read(tenant, boot_time())) return std::nullopt;
+  lock.unlock();
+  std::optional<reply> made;
+  if (held->valid()) {
+    const tenant_function_scope scope;
+    made = tenant.machine.read_at_once(body, snapshot());
   }
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) { scheduler_.end_read(tenant, now); });
+  if (made) call_on_request(held->key());
+  return made;
+}
+
+// --- The requests that we are asked to serve ---
+
+void shell::serve(origin_id from, request asked) {
+  if (is_stopped_)
+    return respond(from, {reply_type::retry, stopped_text, {}, asked.caller, asked.number});
+  const std::string key = asked.key;
+  // If we hold no tenants, wait only briefly for another holder, so that the caller learns why.
+  keys_->enter(
+      key, watch_.may_serve() ? holder_check_interval - 100ms : 50ms,
+      [self = shared_from_this(), from, asked = std::move(asked)](result<entry> entered) mutable {
+        self->admit_or_refuse(from, std::move(asked), std::move(entered));
+      });
+}
+
+void shell::admit_or_refuse(origin_id from, request asked, result<entry> entered) {
+  guard& held = entered.value.guard;
+  if (held && !is_stopped_ && watch_.may_serve()) {
+    return drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      resident& tenant = resident_of(*held);
+      scheduler_.admit(tenant, std::move(asked), from,
+                       std::make_unique<guard_permit>(std::move(held)), now);
+    });
+  }
+  if (from == this_member && entered.error == errc::stopped) return end(asked.number, entered);
+  reply made = refusal_for(entered);
+  made.caller = asked.caller;
+  made.number = asked.number;
+  respond(from, std::move(made));
+}
+
+reply shell::refusal_for(const result<entry>& entered) {
+  if (is_stopped_) return {reply_type::retry, stopped_text};
+  if (const auto& other = entered.value.holder) {
+    const auto port = other->services.find(port_service_);
+    if (port != other->services.end()) return {reply_type::redirect, port->second};
+    return {reply_type::retry,
+            "its holder " + base::quoted(other->name) + " has not advertised its port"};
+  }
+  const std::string standing = watch_.trouble();
+  return {reply_type::retry, !standing.empty() ? standing
+                             : entered         ? unchecked_text
+                                               : entered.message};
+}
+
+void shell::respond(origin_id to, reply made) {
+  made.new_ticket = own_ticket(boot_time());
+  to == this_member ? on_reply("", std::move(made)) : links_->respond(to, std::move(made));
+}
+
+resident& shell::resident_of(const tenure& held) {
+  if (!held.state().has_value()) {
+    const auto close = [weak = weak_from_this()](resident* tenant) {
+      if (const auto self = weak.lock()) {
+        self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
+          self->scheduler_.close(*tenant, now);
+        });
+      }
+    };
+    held.state() = std::shared_ptr<resident>(&scheduler_.open(held.key()), close);
+  }
+  return *held.get<std::shared_ptr<resident>>();
+}
+
+member_snapshot shell::snapshot() const {
+  return {.clocks = own_ticket(boot_time()),
+          .is_held = !is_stopped_ && watch_.may_serve(),
+          .reloads = watch_.reloads(),
+          .read_steady = [] { return steady_of(boot_time()); }};
+}
+
+ticket shell::own_ticket(time_point now) const {
+  return {id_, steady_of(now), watch_.time_at(now)};
+}
+
+void shell::call_on_request(const std::string& key) const {
+  if (options_.on_request) static_cast<void>(base::run_catching([&] { options_.on_request(key); }));
 }
 
 // --- Our connections ---
 
-bool shell::on_request(links::link_id from, std::string_view message) {
-  auto asked = open_request(message);
-  if (!asked) return false;
-  auto answer = [this, from, id = asked->caller, number = asked->number](reply made) {
-    links_->reply(from, seal_reply(std::move(made), id, number));
-  };
+void shell::on_request(links::link_id from, request asked) {
   // Even a read goes to a worker, because a slow one would hold up all connections.
-  serve(*std::move(asked), std::move(answer), 0);
-  return true;
+  serve(from, std::move(asked));
 }
 
-std::optional<std::uint64_t> shell::on_reply(const std::string& address, std::string_view message) {
-  auto got = envelope_.open<reply>(message);
-  if (!got) return std::nullopt;
-  const std::uint64_t number = got->number;
-  handle_reply(number, address, *std::move(got));
-  return number;
+void shell::on_reply(const std::string& address, reply got) {
+  const std::uint64_t number = got.number;
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    caller_.handle_reply(number, address, std::move(got), now);
+  });
 }
 
 void shell::on_failure(const std::string& address, std::uint64_t number,
                        const std::string& reason) {
-  handle_reply(number, address,
-               {reply_type::retry, "can't reach its holder at " + address + ": " + reason});
+  drive([&](time_point now)
+            LIFERING_REQUIRES(mutex_) { caller_.handle_failure(number, address, reason, now); });
 }
 
 void shell::on_unreachable(const std::string& address, const std::string& reason) {
@@ -252,227 +403,29 @@ void shell::on_port_trouble(const std::string& text) {
   note_trouble(trouble_kind::port, text);
 }
 
-std::string shell::first_message() const {
-  return envelope_.seal(request{operation::unknown, "-"});
-}
-
-// --- The requests that we are asked to serve ---
-
-auto shell::run_machine(held_tenant& state, const guard& held, auto input) const {
-  const member_snapshot now = snapshot_for(held);
-  state.resident.begin_use(now.clocks.steady);
-  auto outcome = input(now);
-  state.resident.end_use();
-  return outcome;
-}
-
-std::optional<request> shell::open_request(std::string_view message) {
-  auto asked = envelope_.open<request>(message);
-  if (asked) return asked;
+void shell::on_bad_message() {
   const base::unique_lock lock(mutex_);
   ++status_.bad_messages;
-  return std::nullopt;
-}
-
-std::string shell::seal_reply(reply made, std::uint64_t caller_id, std::uint64_t number) const {
-  made.new_ticket = own_ticket(boot_time());
-  made.caller = caller_id;
-  made.number = number;
-  return envelope_.seal(made);
-}
-
-void shell::receive(std::string_view message,
-                    std::shared_ptr<async_detail::completion<std::string>> done) {
-  auto asked = open_request(message);
-  if (!asked) return done->complete(bad_message_text);
-  auto answer = [this, done = std::move(done), id = asked->caller, number = asked->number](
-                    reply made) { done->complete(seal_reply(std::move(made), id, number)); };
-  if (asked->type == operation::read && has_valid_ticket(*asked, id_, steady_of(boot_time()))) {
-    if (auto made = read_at_once(asked->key, asked->body)) return answer(*std::move(made));
-  }
-  serve(*std::move(asked), std::move(answer), 0);
-}
-
-std::optional<reply> shell::read_at_once(std::string_view key, std::string_view body) {
-  if (is_stopped_) return std::nullopt;
-  const guard held = keys_->enter(key, 0ms).value.guard;
-  if (!held) return std::nullopt;
-  const held_tenant_ptr& state = held->get<held_tenant_ptr>();
-  if (const base::unique_lock lock(state->mutex); std::exchange(state->is_busy, true))
-    return std::nullopt;
-  auto made = run_machine(*state, held,
-                          [&](const auto& now) { return state->machine.read_at_once(body, now); });
-  start_next_batch(state);
-  if (made) call_on_request(held->key());
-  return made;
-}
-
-void shell::serve(request asked, reply_handler done, std::uint64_t own_number) {
-  if (is_stopped_) return done({reply_type::retry, stopped_text});
-  if (asked.type == operation::unknown)
-    return done({reply_type::retry,
-                 "its holder has an earlier version of lifering, which lacks this operation"});
-  const std::string key = asked.key;
-  // If we hold no tenants, wait only briefly for another holder, so that the caller learns why.
-  keys_->enter(key, watch_.may_serve() ? attempt_timeout - 100ms : 50ms,
-               [self = shared_from_this(), own_number, asked = std::move(asked),
-                done = std::move(done)](result<entry> entered) mutable {
-                 auto& [held, other] = entered.value;
-                 if (self->is_stopped_) return done({reply_type::retry, stopped_text});
-                 if (held) return self->admit({std::move(asked), std::move(done), std::move(held)});
-                 if (own_number != 0 && entered.error == errc::stopped)
-                   return self->end(own_number, entered);
-                 if (!other) return done({reply_type::retry, self->explain(entered.message)});
-                 done(self->redirect_to(*other, asked.wants_port));
-               });
-}
-
-reply shell::redirect_to(const member& other, bool wants_port) const {
-  const auto port = other.services.find(port_service_);
-  if (wants_port && port != other.services.end()) return {reply_type::redirect, port->second};
-  if (!wants_port && !other.service.empty()) return {reply_type::redirect, other.service};
-  return {reply_type::retry, "its holder " + base::quoted(other.name) + " has no address; set " +
-                                 (wants_port ? "tenants_options::bind" : "options::service") +
-                                 " there"};
-}
-
-void shell::admit(admitted_request entered) {
-  if (!watch_.may_serve()) return entered.done({reply_type::retry, explain(unchecked_text)});
-  if (!has_valid_ticket(entered.asked, id_, steady_of(boot_time())))
-    return entered.done({reply_type::needs_ticket});
-  const held_tenant_ptr state = entered.held->get<held_tenant_ptr>();
-  base::unique_lock lock(state->mutex);
-  if (state->queued_bytes >= options_.queue_max) {
-    lock.unlock();
-    return entered.done({reply_type::retry, "its queue at the holder has reached queue_max"});
-  }
-  if (!state->request_ids.emplace(entered.asked.caller, entered.asked.number).second) {
-    lock.unlock();
-    return entered.done({reply_type::in_progress});
-  }
-  state->queued_bytes += queued_size_of(entered.asked);
-  state->queue.push_back(std::move(entered));
-  if (state->queue.size() == state->expected) state->batch_gathered.notify_one();
-  if (std::exchange(state->is_busy, true)) return;
-  lock.unlock();
-  start_next_batch(state);
-}
-
-/// Starts the next batch if a request is waiting, and otherwise marks the tenant as idle.
-void shell::start_next_batch(const held_tenant_ptr& state) {
-  base::unique_lock lock(state->mutex);
-  state->is_busy = !state->queue.empty();
-  if (!state->is_busy) return;
-  lock.unlock();
-  ++running_batches_;
-  workers_.post([this, state] { begin_batch(state); });
-}
-
-void shell::begin_batch(const held_tenant_ptr& state) {
-  std::vector<request> requests;
-  base::unique_lock lock(state->mutex);
-  // Wait briefly for more requests, so that they share one save. Clients that have just got their
-  // answers often send again at once, and would otherwise have to wait for the following save.
-  state->batch_gathered.wait_for(
-      lock, state->gather_until - boot_time(),
-      [&]() LIFERING_REQUIRES(state->mutex) { return state->queue.size() >= state->expected; });
-  for (; !state->queue.empty() && requests.size() < batch_max; state->queue.pop_front()) {
-    state->queued_bytes -= queued_size_of(state->queue.front().asked);
-    requests.push_back(std::move(state->batch.emplace_back(std::move(state->queue.front())).asked));
-  }
-  lock.unlock();
-  proceed(state, run_machine(*state, state->batch[0].held, [&](const auto& now) {
-            return state->machine.begin(std::move(requests), now);
-          }));
-}
-
-void shell::proceed(const held_tenant_ptr& state, holder::need next) {
-  for (const holder::notice& each : std::exchange(state->machine.notices(), {}))
-    take_notice(each, state->machine.known());
-  if (next == holder::need::nothing) return end_batch(state);
-
-  const auto loaded = [this, state](result<state_record> found) {
-    state->has_load_failed = !found;
-    if (found) watch_.set_time(found.value.time);
-    workers_.post([this, state, found = std::move(found)]() mutable {
-      proceed(state, run_machine(*state, state->batch[0].held, [&](const auto& now) {
-                return state->machine.loaded(std::move(found), now);
-              }));
-    });
-  };
-  const auto saved = [this, state, began = boot_time()](const result<state_record>& written) {
-    state->has_save_failed = !written;
-    state->gather_until = boot_time() + std::min<base::duration>((boot_time() - began) / 2, 2ms);
-    state->machine.saved({written, written.value.version != 0}, snapshot_for(state->batch[0].held));
-    proceed(state, holder::need::nothing);
-  };
-  if (next == holder::need::save)
-    return store_.add({{}, state->machine.write(), state->has_save_failed, saved});
-  store_.add({state->machine.query(), {}, state->has_load_failed, loaded});
-}
-
-void shell::end_batch(const held_tenant_ptr& state) {
-  state->resident.set_state_size(state->machine.size());
-  std::vector<admitted_request> batch = std::exchange(state->batch, {});
-  std::vector<request> requests = std::exchange(state->machine.batch(), {});
-  std::vector<reply> replies = std::exchange(state->machine.replies(), {});
-  base::unique_lock lock(state->mutex);
-  state->expected = std::min(batch.size() + state->queue.size(), batch_max);
-  for (; batch.size() > replies.size(); batch.pop_back()) {
-    batch.back().asked = std::move(requests[batch.size() - 1]);
-    state->queued_bytes += queued_size_of(batch.back().asked);
-    state->queue.push_front(std::move(batch.back()));
-  }
-  for (const admitted_request& each : batch)
-    state->request_ids.erase({each.asked.caller, each.asked.number});
-  lock.unlock();
-  // Start the next batch, or mark the tenant as idle, before sending the replies. A client that
-  // reads right after its change then finds the tenant idle, and is answered at once.
-  start_next_batch(state);
-  for (std::size_t i = 0; i < batch.size(); ++i) {
-    if (is_final(replies[i].type)) call_on_request(batch[i].held->key());
-    batch[i].done(std::move(replies[i]));
-  }
-  batch.clear();
-  if (--running_batches_ == 0 && is_stopped_) running_batches_.notify_all();
-}
-
-member_snapshot shell::snapshot_for(const guard& held) const {
-  return {.clocks = own_ticket(boot_time()),
-          .is_held = held->valid() && !is_stopped_ && watch_.may_serve(),
-          .reloads = watch_.reloads(),
-          .read_steady = [] { return steady_of(boot_time()); }};
-}
-
-ticket shell::own_ticket(time_point now) const {
-  return {id_, steady_of(now), watch_.time_at(now)};
-}
-
-std::string shell::explain(const std::string& otherwise) {
-  const std::string standing = watch_.trouble();
-  return standing.empty() ? otherwise : standing;
-}
-
-void shell::call_on_request(const std::string& key) const {
-  if (options_.on_request) static_cast<void>(base::run_catching([&] { options_.on_request(key); }));
 }
 
 // --- What the operator sees ---
 
-void shell::report_hung_tenant() {
-  const time_point now = boot_time();
-  const auto key = residents_->running_since(steady_of(std::max(now - hung_after, time_point{})));
-  if (!key) return;
-  const base::unique_lock lock(mutex_);
-  note_trouble(trouble_kind::hung,
-               "a function of the tenant " + base::quoted(*key) + " has not returned for 30 s");
+void shell::check_workers(time_point now) {
+  if (scheduler_.are_workers_exhausted(now)) {
+    note_trouble(trouble_kind::workers,
+                 "all worker threads are busy, and requests are waiting; threads_max is " +
+                     std::to_string(options_.threads_max));
+  }
+  if (const auto key = scheduler_.hung_tenant(now)) {
+    note_trouble(trouble_kind::hung,
+                 "a function of the tenant " + base::quoted(*key) + " has not returned for 30 s");
+  }
 }
 
 void shell::take_notice(const holder::notice& found, const record_version& known) {
   using enum holder::notice::kind;
   const bool is_new_loss = watch_.take_notice(found, known);
   if (found.type == loaded) return;
-  const base::unique_lock lock(mutex_);
   if (found.type == saved) {
     ++status_.saves;
     failing_key_.clear();
@@ -504,7 +457,7 @@ void shell::note_trouble(trouble_kind kind, const std::string& text) {
   // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
   // "a record that can't be decoded", "this member takes no tenants",
   // "can't reach the tenants of", "turned away by the allow list",
-  // "has not returned for"
+  // "has not returned for", "all worker threads are busy", "requests are timing out"
   log_(kind, is_grave ? log_level::error : log_level::warning, now,
        [&] { return options_.name + ": " + text; });
   if (kind == trouble_kind::conflict) return;  // The next load resolves a conflict.
@@ -520,7 +473,7 @@ std::pair<std::string, bool> shell::trouble(time_point now) {
                                       : note_trouble(kind, start + text);
                        };
   set(trouble_kind::standing, "", standing);
-  set(trouble_kind::removal, "the state store fails for expired answers: ", removal);
+  set(trouble_kind::removal, "the state store fails for expired responses: ", removal);
   for (std::size_t i = 0; i < troubles_.size(); ++i) {
     if (now < troubles_[i].until)
       return {troubles_[i].text, i < static_cast<std::size_t>(trouble_kind::hung)};
@@ -565,7 +518,7 @@ void shell::add_metrics(std::vector<metric>& all) {
   add("undecodable", "Loads of a record that could not be decoded.", status_.undecodable);
   add("rollbacks", "Times that the state store has lost acknowledged writes.", status_.rollbacks);
   add("timeouts", "Requests through this member that have timed out.", status_.timeouts);
-  add("bad_messages", "Received messages that no member has sent.", status_.bad_messages);
+  add("bad_messages", "Connections closed because of an invalid message.", status_.bad_messages);
 }
 
 }  // namespace lifering::tenants_detail

@@ -2,6 +2,7 @@
 // whether it should leave them to the others. It uses no thread and no clock.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <optional>
 #include <string>
@@ -32,12 +33,18 @@ class store_standing {
   bool must_compare(const state_group& found) const {
     return found.cluster == cluster_ && (found.id != accepted_.id || is_in_doubt_ || !may_serve());
   }
+  /// The id to register if the lease store has none. After the lease store was wiped, that is the
+  /// id that we last saw there, so a member that was rejected never registers its own store.
+  std::string id_to_register(const state_group& found) const {
+    return group_id_.empty() ? std::to_string(found.id) : group_id_;
+  }
   /// The lease store has lost writes, and so perhaps the id.
   void doubt() { is_in_doubt_ = true; }
 
   /// Takes what the state store has for the group, and the id from the lease store if
   /// must_compare(). Returns whether the tenants in memory must be loaded again.
   bool opened(const state_group& found, const std::optional<result<std::string>>& group_id) {
+    if (group_id && *group_id) group_id_ = group_id->value;
     if (found.cluster != cluster_) {
       objection_ = "the state store has these tenants for the cluster " +
                    base::quoted(found.cluster) + ", and ours is " + base::quoted(cluster_) +
@@ -74,7 +81,7 @@ class store_standing {
   }
   /// Reports that a peer has answered that the store works for it.
   void peer_works() { has_working_peer_ = true; }
-  /// Our answer to a peer that asks.
+  /// What we tell a peer that asks.
   bool works(base::time_point now) const {
     return may_serve() && error_.empty() && now < checked_at_ + success_counts_for;
   }
@@ -90,7 +97,10 @@ class store_standing {
     return (has_stepped_aside_ ? "this member leaves its tenants to the others, because " : "") +
            ("the state store fails for this member: " + error_);
   }
-  std::chrono::milliseconds pause() const {
+  /// The pause before the next check. If the last one, which took `elapsed`, has left expired rows,
+  /// cleanup continues sooner. But it leaves the store to the requests for 80 % of the time.
+  base::duration pause(bool has_expired_rows, base::duration elapsed) const {
+    if (has_expired_rows) return std::min<base::duration>(4 * elapsed, interval);
     return error_.empty() && (accepted_.id != 0 || !objection_.empty()) ? interval : retry_interval;
   }
 
@@ -98,6 +108,7 @@ class store_standing {
   const std::string cluster_;
   state_group accepted_;   ///< What the store had when we last found it right. The id is 0 before.
   std::string objection_;  ///< Why the store is the wrong one.
+  std::string group_id_;   ///< The id that the lease store last had, or empty.
   bool is_in_doubt_ = false;
   std::string error_;              ///< Of the last check.
   base::time_point checked_at_{};  ///< When the last check began.

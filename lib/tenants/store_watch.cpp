@@ -72,7 +72,7 @@ void store_watch::run() {
     lock.lock();
     removal_error_ = removed.message;
     if (does_peer_work) standing_.peer_works();
-    const base::duration pause = has_more ? base::duration{} : standing_.pause();
+    const base::duration pause = standing_.pause(has_more, base::boot_time() - began);
     if (stop_wakeup_.wait_for(lock, pause,
                               [this]() LIFERING_REQUIRES(mutex_) { return is_stopped_; }))
       return;
@@ -91,10 +91,10 @@ void store_watch::check() {
   if (std::exchange(lease_rollbacks_, lease_rollbacks) != lease_rollbacks) standing_.doubt();
   std::optional<result<std::string>> group_id;
   if (standing_.must_compare(found)) {
+    const std::string if_none = standing_.id_to_register(found);
     lock.unlock();
-    group_id =
-        leases_->state_store_id(std::to_string(found.id),
-                                std::max(options_.store_timeout, std::chrono::milliseconds(1000)));
+    group_id = leases_->state_store_id(
+        if_none, std::max(options_.store_timeout, std::chrono::milliseconds(1000)));
     lock.lock();
   }
   if (standing_.opened(found, group_id)) reload_all();

@@ -1,5 +1,5 @@
 // The thread that looks after the state store as a whole. It checks that the store is the group's
-// and answers, reads its clock, notices that it has gone back, and removes what has expired.
+// and works, reads its clock, notices that it has gone back, and removes what has expired.
 #pragma once
 
 #include <atomic>
@@ -31,7 +31,7 @@ class store_watch {
   /// See store_standing. may_serve() takes no lock.
   bool may_serve() const { return may_serve_; }
   std::string trouble();
-  /// The error of the last removal of expired answers, if any.
+  /// The error of the last removal of expired responses, if any.
   std::string removal_error();
 
   /// An estimate of the store's clock, or 0 if the store has never answered. Takes no lock.

@@ -19,7 +19,7 @@ struct arguments {
   std::string_view body;
   const request_options& options;
 
-  /// The answer, if it needs no waiting.
+  /// The response, if it needs no waiting.
   std::optional<result<std::string>> try_at_once() const {
     using outcome = result<std::string>;
     const auto too_large = [](const char* part, std::size_t size, std::size_t limit) {
@@ -27,6 +27,13 @@ struct arguments {
                                                    " bytes; the limit is " + std::to_string(limit)},
                      {}};
     };
+    if (shell::is_in_tenant_function()) {
+      return outcome{
+          {errc::would_deadlock, "a tenant's function must not call lifering::tenants; access " +
+                                     base::quoted(key) +
+                                     " before the request, and pass the result in the request"},
+          {}};
+    }
     if (key.empty()) return outcome{{errc::empty_key, "a tenant's key must not be empty"}, {}};
     if (key.size() > key_max) return too_large("the tenant's key", key.size(), key_max);
     if (body.size() > driver.options().request_max)
@@ -153,15 +160,6 @@ pending_call tenants::erase(std::string_view key, callback<result<>> done) {
 pending_call tenants::erase(std::string_view key, const request_options& options,
                             callback<result<>> done) {
   return tenants_detail::arguments{*shell_, operation::erase, key, "", options}.call(done);
-}
-
-std::string tenants::receive(std::string_view message) {
-  return base::wait_for_result<std::string>([&](auto done) { shell_->receive(message, done); });
-}
-
-pending_call tenants::receive(std::string_view message, callback<std::string> done) {
-  return base::answer_later(
-      shell_->callbacks(), done, [&](auto to) { shell_->receive(message, to); }, "canceled\n");
 }
 
 tenants_status tenants::status() const {

@@ -68,8 +68,8 @@ result<std::vector<state_record>> memory_state_store::load(const std::string& gr
     const tenant_data& data = found->second;
     record.version = data.version;
     if (data.version != each.known_version) record.state = data.state;
-    for (const std::string& name : each.answer_names) {
-      if (data.answers.contains(name)) record.answers.push_back(data.answers.at(name));
+    for (const std::string& name : each.response_names) {
+      if (data.responses.contains(name)) record.responses.push_back(data.responses.at(name));
     }
   }
   return {{}, records};
@@ -83,21 +83,21 @@ result<std::vector<bool>> memory_state_store::save(const std::string& group,
   std::vector<bool> made;
   for (const state_write& each : writes) {
     tenant_data& data = contents_.tenants[{group, std::string(each.key)}];
-    const auto exists = [&](const stored_answer& added) {
-      return data.answers.contains(added.name);
+    const auto exists = [&](const stored_response& added) {
+      return data.responses.contains(added.name);
     };
     made.push_back(each.old_version == data.version && now() < each.deadline &&
-                   std::ranges::none_of(each.answers, exists));
+                   std::ranges::none_of(each.responses, exists));
     if (!made.back()) continue;
     data.version = each.new_version;
     data.state = each.state;
     data.written = now();
-    if (each.blanks_answers) {
-      for (auto& [name, earlier] : data.answers)
+    if (each.blanks_responses) {
+      for (auto& [name, earlier] : data.responses)
         earlier.bytes.clear();
     }
-    for (const stored_answer& added : each.answers)
-      data.answers.emplace(added.name, added);
+    for (const stored_response& added : each.responses)
+      data.responses.emplace(added.name, added);
   }
   return {{}, made};
 }
@@ -107,11 +107,11 @@ result<bool> memory_state_store::remove_expired(std::chrono::milliseconds) {
   if (!is_up_) return {outage(), {}};
   const store_time time = now();
   for (auto& [name, data] : contents_.tenants) {
-    std::erase_if(data.answers, [&](const auto& each) { return each.second.expires <= time; });
+    std::erase_if(data.responses, [&](const auto& each) { return each.second.expires <= time; });
     if (data.state.empty() && data.written + empty_record_time <= time) data.version = 0;
   }
   std::erase_if(contents_.tenants, [](const auto& each) {
-    return each.second.version == 0 && each.second.answers.empty();
+    return each.second.version == 0 && each.second.responses.empty();
   });
   return {{}, false};
 }
@@ -125,7 +125,7 @@ struct checked_client {
   state_record load(std::string_view key, const std::vector<std::string>& names = {}) const {
     const state_query query{key, 0, names};
     state_record found = store->load(group, {&query, 1}, timeout).or_throw().at(0);
-    std::ranges::sort(found.answers, {}, &stored_answer::name);
+    std::ranges::sort(found.responses, {}, &stored_response::name);
     return found;
   }
   bool has(std::string_view key, std::int64_t version, std::string_view state) const {
@@ -223,24 +223,24 @@ void check_records(const auto& check) {
   });
 }
 
-void check_answers(const auto& check) {
+void check_responses(const auto& check) {
   using namespace std::chrono_literals;
-  using answers = std::vector<stored_answer>;
-  check("answers must be stored if and only if their write is made", [](client a, client b) {
-    const answers first{{"a", "1", a.in(10min)},
-                        {std::string("a\0\xff", 3), {"\0", 1}, a.in(11min)}};
-    const answers second{{"b", "2", a.in(10min)}};
+  using responses = std::vector<stored_response>;
+  check("responses must be stored if and only if their write is made", [](client a, client b) {
+    const responses first{{"a", "1", a.in(10min)},
+                          {std::string("a\0\xff", 3), {"\0", 1}, a.in(11min)}};
+    const responses second{{"b", "2", a.in(10min)}};
     const checked_client other{b.store, b.group + 'k'};
     return a.save({"k", 0, 1, "s", first}) && !a.save({"k", 0, 2, "s", second}) &&
-           b.load("k", {"a", "b", first[1].name}).answers == first &&
-           b.load("k", {"a"}).answers.size() == 1 && b.load("l", {"a"}).answers.empty() &&
-           other.load("k", {"a"}).answers.empty();
+           b.load("k", {"a", "b", first[1].name}).responses == first &&
+           b.load("k", {"a"}).responses.size() == 1 && b.load("l", {"a"}).responses.empty() &&
+           other.load("k", {"a"}).responses.empty();
   });
-  check("a write must be refused if one of its answers exists", [](client a, client b) {
-    const answers first{{"a", "1", a.in(10min)}},
+  check("a write must be refused if one of its responses exists", [](client a, client b) {
+    const responses first{{"a", "1", a.in(10min)}},
         both{{"b", "2", a.in(10min)}, {"a", "3", a.in(10min)}};
     return a.save({"k", 0, 1, "s", first}) && !b.save({"k", 1, 2, "t", both}) &&
-           a.has("k", 1, "s") && a.load("k", {"a", "b"}).answers == first &&
+           a.has("k", 1, "s") && a.load("k", {"a", "b"}).responses == first &&
            b.save({"l", 0, 1, "t", both});
   });
   check("a write must be refused from its deadline on", [](client a, client b) {
@@ -248,23 +248,24 @@ void check_answers(const auto& check) {
            b.save({"k", 0, 1, "s", {}, false, a.in(10min)}) &&
            !b.save({"k", 1, 2, "t", {}, false, a.in(0s)}) && a.has("k", 1, "s");
   });
-  check("a write must blank only the earlier answers of its tenant, and only if it is made",
+  check("a write must blank only the earlier responses of its tenant, and only if it is made",
         [](client a, client b) {
-          const answers first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
-          const answers blanked{{"a", "", first[0].expires}, second[0]};
+          const responses first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
+          const responses blanked{{"a", "", first[0].expires}, second[0]};
           return a.save({"k", 0, 1, "s", first}) && a.save({"l", 0, 1, "s", first}) &&
                  !a.save({"l", 7, 8, "", second, true}) && a.save({"k", 1, 2, "", second, true}) &&
-                 b.load("k", {"a", "b"}).answers == blanked && b.load("l", {"a"}).answers == first;
+                 b.load("k", {"a", "b"}).responses == blanked &&
+                 b.load("l", {"a"}).responses == first;
         });
-  check("thousands of answers must be blanked too, and none that comes later",
+  check("thousands of responses must be blanked too, and none that comes later",
         [](client a, client b) {
-          answers many(4500, {"", "1", a.in(10min)});
+          responses many(4500, {"", "1", a.in(10min)});
           for (std::size_t i = 0; i < many.size(); ++i)
             many[i].name = std::to_string(1000 + i);
-          const answers later{{"later", "2", a.in(10min)}};
-          const answers expected{{many.back().name, "", many.back().expires}, later[0]};
+          const responses later{{"later", "2", a.in(10min)}};
+          const responses expected{{many.back().name, "", many.back().expires}, later[0]};
           const auto is_blanked = [&] {
-            return b.load("k", {expected[0].name, "later"}).answers == expected;
+            return b.load("k", {expected[0].name, "later"}).responses == expected;
           };
           if (!a.save({"k", 0, 1, "s", many}) || !a.save({"k", 1, 2, "", {}, true}) ||
               !a.save({"k", 2, 3, "t", later}) || !is_blanked())
@@ -273,11 +274,11 @@ void check_answers(const auto& check) {
           return is_blanked();
         });
   check("what has expired must be removed, and nothing else", [](client a, client b) {
-    const answers both{{"a", "1", a.in(0s)}, {"b", "2", a.in(10min)}};
+    const responses both{{"a", "1", a.in(0s)}, {"b", "2", a.in(10min)}};
     const store_time kept_until = a.in(state_store::empty_record_time);
     if (!a.save({"k", 0, 1, "s", both}) || !a.save({"empty", 0, 1, ""})) return false;
     b.remove_expired();
-    return a.load("k", {"a", "b"}).answers == answers{both[1]} && a.has("k", 1, "s") &&
+    return a.load("k", {"a", "b"}).responses == responses{both[1]} && a.has("k", 1, "s") &&
            (a.has("empty", 1, "") || a.in(0s) >= kept_until);
   });
   check("a group must keep what its first member has stored, and tell the time",
@@ -308,7 +309,7 @@ std::vector<std::string> check_state_store(
     if (!ran) faults.push_back(rule + ", but a call has failed: " + ran.message);
   };
   check_records(check);
-  check_answers(check);
+  check_responses(check);
   return faults;
 }
 

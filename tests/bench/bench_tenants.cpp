@@ -4,7 +4,7 @@
 //     bench_tenants CONNECTION IP SEED
 //
 // For each line "change|keyed|read TENANTS SECONDS" it prints the requests a second. A keyed change
-// has an idempotency key of 36 bytes, and an answer of 300. For "holds" it prints whether this
+// has an idempotency key of 36 bytes, and a response of 300. For "holds" it prints whether this
 // member holds the first tenant.
 #include <atomic>
 #include <iostream>

@@ -1,5 +1,5 @@
-// Any bytes as a message between the members of a group of tenants, and as a stored answer. What is
-// accepted must survive being encoded and decoded again, and a holder must bear it.
+// Any bytes as a message between the members of a group of tenants, and as a stored response. What
+// is accepted must survive being encoded and decoded again, and a holder must bear it.
 #include "fuzz/fuzz_target.hpp"
 #include "tenants/holder.hpp"
 
@@ -30,8 +30,8 @@ void run(bytes_view input) {
   const std::string_view bytes = as_text(input);
   round_trip<sealed_message>(bytes);
   round_trip<reply>(bytes);
-  const answer kept = decode_answer(bytes);
-  LIFERING_CHECK(is_final(kept.type) && decode_answer(encode(kept)) == kept);
+  const response kept = decode_response(bytes);
+  LIFERING_CHECK(is_final(kept.type) && decode_response(encode(kept)) == kept);
 
   const auto asked = round_trip<request>(bytes);
   if (!asked) return;
@@ -41,9 +41,9 @@ void run(bytes_view input) {
   const member_snapshot now{{asked->holder}, true};
   machine.begin({*asked, *asked}, now);
   state_record found{1, "state"};
-  if (asked->is_repeat) found.answers.push_back({answer_name(*asked), asked->body});
+  if (asked->is_repeat) found.responses.push_back({response_name(*asked), asked->body});
   if (machine.loaded({{}, found}, now) == holder::need::save)
-    LIFERING_CHECK(machine.write().answers.size() == 1);
+    LIFERING_CHECK(machine.write().responses.size() == 1);
 }
 
 }  // namespace lifering::fuzz

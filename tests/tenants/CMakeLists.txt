@@ -5,11 +5,14 @@ if(NOT TARGET lifering::tenants)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp simulator.cpp
+  lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp scheduler_test.cpp simulator.cpp
     LAYERS base ring swim wire tenants_machine)
 endif()
 
-lifering_test(tenants SOURCES links_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
+lifering_test(tenants SOURCES port_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
+
+lifering_test(tenants_links SOURCES links_test.cpp LAYERS base tenants tenants_machine
+  LINKS lifering::ownership $<$<BOOL:${BUILD_SHARED_LIBS}>:lifering_net_carriers> WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres)

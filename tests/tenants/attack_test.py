@@ -3,8 +3,8 @@
     attack_test.py PROGRAM [CHANGES [SEED]]       goes on until each fault has struck and that many changes are acknowledged
 
 Processes are killed, frozen and restarted. The database crashes and stalls, and the leases are wiped. Messages between members pass
-a proxy that loses, delays, repeats, swaps, damages and invents both requests and replies. Each client adds a product of its own, so
-it knows which quantity every answer must have. Half of the clients repeat a request that fails, with an idempotency key.
+a proxy that loses, delays, repeats, swaps, damages and invents frames in both directions. Each client adds a product of its own, so
+it knows which quantity every response must have. Half of the clients repeat a request that fails, with an idempotency key.
 """
 import asyncio
 import collections
@@ -49,9 +49,9 @@ async def ask(host, line, body=b"", headers=""):
         return None, b""
     try:
         writer.write(f"{line} HTTP/1.1\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body)
-        head, answer = await read_message(reader)
+        head, response = await read_message(reader)
         idle[host].append((reader, writer))
-        return int(head[9:12]), answer
+        return int(head[9:12]), response
     except BROKEN:
         writer.close()
         return 0, b""
@@ -124,11 +124,11 @@ class Client:
         headers = f"Idempotency-Key: {secrets.token_hex(6)}\r\n" if self.has_keys else ""
         self.most[tenant] += 1
         while True:
-            status, answer = await ask(random.choice(HOSTS), f"POST /{tenant}", self.product, headers)
+            status, response = await ask(random.choice(HOSTS), f"POST /{tenant}", self.product, headers)
             if status == 200:
                 counts["acknowledged"] += 1
                 self.least[tenant] += 1
-                return self.judge(tenant, int(answer), "a change")
+                return self.judge(tenant, int(response), "a change")
             counts["failed"] += status is not None
             if status is not None and not self.has_keys:  # It may still be applied, so the client goes on with another product.
                 self.product, self.least, self.most = self.retire()
@@ -228,11 +228,11 @@ async def main():
     start(HOSTS[0])
     for tenant in TENANTS:
         deadline = time.monotonic() + servers.PATIENCE
-        while (answer := await ask(HOSTS[0], f"GET /{tenant}"))[0] != 200:
-            assert time.monotonic() < deadline, answer
+        while (response := await ask(HOSTS[0], f"GET /{tenant}"))[0] != 200:
+            assert time.monotonic() < deadline, response
             await asyncio.sleep(0.05)
         for each in clients:
-            each.look_at(tenant, answer[1])
+            each.look_at(tenant, response[1])
 
 
 def check_the_judge():

@@ -1,4 +1,4 @@
-"""Runs each statement of the guide's tenant-data.md beside a running member.
+"""Runs each statement of the guide's tenant-data.md beside a running member, and backs up and restores under load.
 
     data_page_test.py ONE_MEMBER PostgreSQL|SQLite
 """
@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
@@ -18,15 +19,37 @@ import servers
 PROGRAM, KIND = os.path.abspath(sys.argv[1]), sys.argv[2]
 unused = {section.partition("\n")[0]: [text for kinds, text in re.findall(r"```sql\n-- (.*?)\n(.*?)```", section, re.S) if KIND in kinds]
           for section in (ROOT / "examples/guide/tenant-data.md").read_text().split("\n## ")}
+BACK_UP, RESTORE, REPAIR = (unused[heading].pop(0) for heading in ("Back up", "Restore", "Repair"))
 ACME, ODD = '{"balance": 5}', '{"balance": 7, "note": "\\"ü\\", \\\\"}'
 
 
 def run(statements):
-    return subprocess.check_output(client, input=statements, text=True)
+    return subprocess.check_output(client, input=statements, text=True, timeout=servers.PATIENCE)
 
 
 def follow(heading):
     return run(unused[heading].pop(0))
+
+
+def connect_to(new_address):
+    global address, client
+    address = os.environ["DATABASE"] = new_address
+    client = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", address] if KIND == "PostgreSQL" else ["sqlite3", "-bail", "-cmd", ".timeout 60000", address]
+
+
+@contextlib.contextmanager
+def steady_writes(comes_to):
+    is_over = threading.Event()
+
+    def write():
+        while not is_over.is_set():
+            comes_to("set busy {}", "{}")
+    (writer := threading.Thread(target=write, daemon=True)).start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        writer.join()
 
 
 @contextlib.contextmanager
@@ -46,12 +69,10 @@ with contextlib.ExitStack() as cleanup:
     os.chdir(cleanup.enter_context(tempfile.TemporaryDirectory()))
     if KIND == "PostgreSQL":
         server = servers.Postgres(cleanup)
-        address = os.environ["DATABASE"] = server.address
+        connect_to(server.address)
         os.environ["PATH"] = f"{server.programs}:{os.environ['PATH']}"
-        client = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", address]
     elif shutil.which("sqlite3"):
-        address = os.path.abspath("tenants.db")
-        client = ["sqlite3", "-bail", "-cmd", ".timeout 60000", address]
+        connect_to(os.path.abspath("tenants.db"))
     else:
         sys.exit("SKIPPED: sqlite3 is not installed")
 
@@ -67,7 +88,14 @@ with contextlib.ExitStack() as cleanup:
         comes_to("erase gone", "")
         assert (listed := follow("List and query")) == "acme|5\no'dd,\\|7\n", listed
         follow("Export")
-        follow("Back up")
+        # The ballast makes the backup take long enough for writes to arrive during it.
+        run("INSERT INTO lifering_tenants (tenant_group, key, state) VALUES ('ballast', " +
+            ("'k', repeat('x', 30000000)::bytea)" if KIND == "PostgreSQL" else "x'00', zeroblob(30000000))"))
+        with steady_writes(comes_to):
+            run(BACK_UP)
+        run("DELETE FROM lifering_tenants WHERE tenant_group = 'ballast'")
+        comes_to("erase busy", "")
+        run(BACK_UP)
 
         # The import meets a changed tenant, an erased one, and one that is in memory as new.
         set_state("acme", "{}")
@@ -83,21 +111,38 @@ with contextlib.ExitStack() as cleanup:
         set_state("acme", "broken")
         run("UPDATE lifering_tenants_groups SET edition = 77")
         comes_to("read acme", ".*this is no JSON")
-        follow("Repair")
+        run(REPAIR)
         has("acme", '{"balance": 0}')
 
-        follow("Restore")
+        with steady_writes(comes_to):
+            # PostgreSQL may choose the restore as the victim of a deadlock. The page says to run it again.
+            servers.wait_until(lambda: run(RESTORE + "SELECT count(*) FROM lifering_tenants WHERE length(key) = 3;").split()[-1] == "0", "the restore has succeeded")
+        comes_to("erase busy", "")
         has("acme", ACME)
         has("new", "")
+
+        # A restore undoes an edit, although no write of the member is lost. The edition must not repeat.
+        run(BACK_UP)
+        run(REPAIR)
+        has("acme", '{"balance": 0}')
+        edition = run("SELECT edition FROM lifering_tenants_groups")
+        run(RESTORE)
+        assert run("SELECT edition FROM lifering_tenants_groups") != edition
+        has("acme", ACME)
         set_state("new", "{1}")
 
         # An empty record goes when its time has come, and no other does.
         comes_to("erase gone", "")
         past = "now()" if KIND == "PostgreSQL" else "1"
-        run(f"UPDATE lifering_tenants SET expires_at = {past} WHERE expires_at IS NOT NULL; UPDATE lifering_tenants_answers SET expires_at = {past}")
-        counts = "SELECT count(*) FROM lifering_tenants; SELECT count(*) FROM lifering_tenants_answers"
+        run(f"UPDATE lifering_tenants SET expires_at = {past} WHERE expires_at IS NOT NULL; UPDATE lifering_tenants_responses SET expires_at = {past}")
+        counts = "SELECT count(*) FROM lifering_tenants; SELECT count(*) FROM lifering_tenants_responses"
         servers.eventually(lambda: run(counts) == "3\n0\n", lambda: run(counts))
 
+    # The rest runs on a new, empty database, to which the tenants move.
+    if KIND == "PostgreSQL":
+        run("CREATE DATABASE moved")
+    connect_to(address + " dbname=moved" if KIND == "PostgreSQL" else os.path.abspath("moved.db"))
+    run(RESTORE)
     if KIND == "PostgreSQL":
         run("CREATE ROLE shop LOGIN")
         follow("The tables")

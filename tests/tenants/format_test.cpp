@@ -1,6 +1,7 @@
-// The formats of tenants.proto: frozen bytes, and those of an imitated later version.
+// The formats of tenants.proto and of a connection: fixed bytes, those of an imitated later
+// version, and those of an attacker.
 #include "support/catch.hpp"
-#include "tenants/envelope.hpp"
+#include "tenants/channel.hpp"
 
 namespace lifering_test::formats {
 namespace {
@@ -22,8 +23,7 @@ const std::string frozen_request =
     "\x39\x02\0\0\0\0\0\0\x80"
     "\x40\xac\x02"
     "\x48\x09"
-    "\x50\x01"
-    "\x58\x01"s;
+    "\x50\x01"s;
 const std::string frozen_reply =
     "\x08\x01"
     "\x12\x02ok"
@@ -32,7 +32,7 @@ const std::string frozen_reply =
     "\x29\x02\0\0\0\0\0\0\0"
     "\x30\x05"
     "\x38\x09"s;
-const std::string frozen_answer =
+const std::string frozen_response =
     "\x08\x02"
     "\x12\x02no"
     "\x19\x03\0\0\0\x01\0\0\0"s;
@@ -41,10 +41,10 @@ const std::string frozen_envelope =
     "\x12\x01n"
     "\x1a\x01z"s;
 
-const request some_request{operation::change,     "acme", "\0\xff"s,       "k",  1,   7,
-                           0x8000'0000'0000'0002, 300,    store_time(9ms), true, true};
-const reply some_reply{reply_type::answered, "ok", {2, 5, store_time(9ms)}, 1, 7};
-const answer some_answer{reply_type::rejected, "no", 0x1'0000'0003};
+const request some_request{operation::change,     "acme", "\0\xff"s,       "k", 1, 7,
+                           0x8000'0000'0000'0002, 300,    store_time(9ms), true};
+const reply some_reply{reply_type::succeeded, "ok", {2, 5, store_time(9ms)}, 1, 7};
+const response some_response{reply_type::rejected, "no", 0x1'0000'0003};
 const sealed_message some_envelope{"i", "n", "z"};
 
 template <class Value>
@@ -57,27 +57,27 @@ Value decoded(const std::string& bytes) {
 TEST_CASE("The formats are frozen, and a later version may add fields") {
   CHECK(encode(some_request) == frozen_request);
   CHECK(encode(some_reply) == frozen_reply);
-  CHECK(encode(some_answer) == frozen_answer);
+  CHECK(encode(some_response) == frozen_response);
   CHECK(encode(some_envelope) == frozen_envelope);
   for (const std::string& later : {""s,
                                    "\xf8\x01\x05"
                                    "\x82\x02\x03new"s}) {
     CHECK(decoded<request>(frozen_request + later) == some_request);
     CHECK(decoded<reply>(frozen_reply + later) == some_reply);
-    CHECK(decode_answer(frozen_answer + later) == some_answer);
+    CHECK(decode_response(frozen_response + later) == some_response);
     CHECK(decoded<sealed_message>(frozen_envelope + later) == some_envelope);
   }
-  CHECK(answer_name(some_request) == "key:k");
-  CHECK(own_answer_name(some_request) == "request:1:7");
+  CHECK(response_name(some_request) == "key:k");
+  CHECK(own_response_name(some_request) == "request:1:7");
 }
 
 TEST_CASE("An operation or outcome of a later version is never taken for one of ours") {
   for (const std::string& later : {"\x08\x63"s, "\x08\x82\x02"s, "\x08\0"s}) {
     CHECK(decoded<request>(frozen_request + later).type == operation::unknown);
     CHECK(decoded<reply>(frozen_reply + later).type == reply_type::retry);
-    CHECK(decode_answer(frozen_answer + later).type == reply_type::forgotten);
+    CHECK(decode_response(frozen_response + later).type == reply_type::forgotten);
   }
-  CHECK(decode_answer("\xff").type == reply_type::forgotten);
+  CHECK(decode_response("\xff").type == reply_type::forgotten);
 }
 
 TEST_CASE("A request with a key that no member would send is malformed") {
@@ -87,26 +87,121 @@ TEST_CASE("A request with a key that no member would send is malformed") {
   CHECK_FALSE(decode(encode(request{.key = "k", .idempotency_key = std::string(256, 'k')}), got));
 }
 
-TEST_CASE("A sealed message is frozen, and opens only unchanged, in its group and direction") {
-  const envelope ours(nullptr, "shop", "tenants");
-  // Made with libsodium alone: a key of zeros, and the associated data "4:shoptenants<".
-  const std::string frozen =
-      "\x12\x18" + std::string(24, 'n') +
-      "\x1a\x2e\xa8\x9e\x0c\x00\x7f\x51\x3b\xae\xec\xf0\x28\x0a\xd0\xe2\x6e\xa7"
-      "\xb0\xd2\x17\xd2\xe2\xa1\x87\x08\xf0\x05\x31\xe8\x1e\x29\xc1\xcc\x58\xbe"
-      "\xc3\x98\xd9\x7c\x65\xea\x8e\xb3\x65\xc7\xfe\x7d"s;
-  CHECK(ours.open<reply>(frozen) == some_reply);
+using messages = std::vector<std::string>;
 
-  const std::string sealed = ours.seal(some_request);
-  CHECK(sealed != ours.seal(some_request));
-  CHECK(ours.open<request>(sealed) == some_request);
-  CHECK_FALSE(ours.open<reply>(sealed));
-  CHECK_FALSE(envelope(nullptr, "shopt", "enants").open<request>(sealed));
-  for (std::size_t i = 0; i < sealed.size(); ++i) {
-    std::string damaged = sealed;
-    damaged[i] ^= 1;
-    CHECK_FALSE(ours.open<request>(damaged));
+/// Both ends of a connection.
+struct connection {
+  explicit connection(char challenge = 'a', const std::string& dialed = "10.0.0.1:9946")
+      : dialer(sealer, channel::side::dialer, dialed, std::string(16, 'd')),
+        acceptor(sealer, channel::side::acceptor, "10.0.0.1:9946", std::string(16, challenge)) {}
+
+  static std::string take_output(channel& from) { return std::exchange(from.output(), {}); }
+  /// Returns all that the dialer has sent.
+  std::string shake_hands() {
+    const std::string greeting = take_output(dialer);
+    REQUIRE(acceptor.receive(greeting));
+    REQUIRE(dialer.receive(take_output(acceptor)));
+    const std::string proof = take_output(dialer);
+    REQUIRE(acceptor.receive(proof));
+    return greeting + proof;
   }
+  std::string frame_of(const std::string& message) {
+    dialer.send(message);
+    return take_output(dialer);
+  }
+
+  const envelope sealer{nullptr, "shop", "tenants"};
+  channel dialer, acceptor;
+};
+
+TEST_CASE("The bytes of a connection are stable") {
+  connection ends;
+  CHECK(ends.dialer.output() == "\0\0\0\x14LRT1dddddddddddddddd"s);
+  // Made with libsodium alone, and a key of zeros.
+  const std::string nonce = "\x12\x18" + std::string(24, 'n');
+  const std::string from_acceptor =
+      "\0\0\0\x14LRT1aaaaaaaaaaaaaaaa\0\0\0\x2c"s + nonce +
+      "\x1a\x10\x71\x21\x23\x21\xf9\xb8\xc1\x3c\xb2\x9b\xb8\xf6\x8b\x47\xc9\x55\0\0\0\x2e"s +
+      nonce + "\x1a\x12\xcf\xf4\x59\xf8\x2b\xe8\x85\x95\xa1\x00\xd3\x03\x7c\x9c\x4f\x7c\x07\x35"s;
+  CHECK(ends.dialer.receive(from_acceptor).or_throw() == messages{"ok"});
+}
+
+TEST_CASE("Messages wait for the handshake, and arrive however the bytes are split") {
+  connection ends;
+  ends.dialer.send("first");
+  CHECK(ends.dialer.unsent_bytes() == 24 + 5);
+  CHECK(ends.acceptor.output() == "");
+  REQUIRE(ends.acceptor.receive(connection::take_output(ends.dialer)));
+  CHECK_FALSE(ends.acceptor.is_authenticated());
+  REQUIRE(ends.dialer.receive(connection::take_output(ends.acceptor)));
+  CHECK(ends.dialer.unsent_bytes() == ends.dialer.output().size());
+  ends.dialer.send("");
+  ends.dialer.send(std::string(1000, 'x'));
+  CHECK(ends.dialer.output().find("first") == std::string::npos);
+  messages all;
+  for (const char each : ends.dialer.output()) {
+    for (const std::string& message : ends.acceptor.receive({&each, 1}).or_throw())
+      all.push_back(message);
+  }
+  CHECK(all == messages{"first", std::string(1000, 'x')});
+  CHECK(ends.acceptor.partial_frame_bytes() == 0);
+}
+
+TEST_CASE("A recording authenticates no other connection") {
+  const std::string recording = connection().shake_hands();
+  connection same_challenge, fresh('b');
+  CHECK(same_challenge.acceptor.receive(recording));
+  CHECK(same_challenge.acceptor.is_authenticated());
+  CHECK(fresh.acceptor.receive(recording).error == errc::wrong_key);
+  CHECK_FALSE(fresh.acceptor.is_authenticated());
+}
+
+TEST_CASE("A proof is valid only for its address, direction, cluster and group") {
+  connection relayed('a', "10.0.0.2:9946");
+  REQUIRE(relayed.acceptor.receive(relayed.dialer.output()));
+  const std::string greeting_and_proof = relayed.acceptor.output();
+  CHECK(connection().dialer.receive(greeting_and_proof));
+  CHECK_FALSE(relayed.dialer.receive(greeting_and_proof));
+  CHECK_FALSE(relayed.acceptor.receive(greeting_and_proof.substr(24)));
+  const envelope other(nullptr, "shopt", "enants");
+  CHECK_FALSE(channel(other, channel::side::dialer, "10.0.0.1:9946", std::string(16, 'd'))
+                  .receive(greeting_and_proof));
+}
+
+TEST_CASE("With an encryption key, a message without that key is rejected") {
+  const auto envelope_with = [](char digit) {
+    const auto keys = std::make_shared<keyring>();
+    keys->add(std::string(64, digit));
+    return envelope(keys, "shop", "tenants");
+  };
+  const envelope ours = envelope_with('1');
+  CHECK(ours.open(envelope_with('1').seal("text", ""), "") == "text");
+  CHECK_FALSE(ours.open(envelope_with('2').seal("text", ""), ""));
+  CHECK_FALSE(ours.open(envelope(nullptr, "shop", "tenants").seal("text", ""), ""));
+  CHECK(ours.seal("text", "") != ours.seal("text", ""));
+}
+
+TEST_CASE("A frame that is dropped, duplicated or damaged fails the connection") {
+  connection ends;
+  ends.shake_hands();
+  const std::string first = ends.frame_of("1"), second = ends.frame_of("2");
+  const auto is_accepted = [&](const std::string& bytes) {
+    return bool(channel(ends.acceptor).receive(bytes));
+  };
+  CHECK(is_accepted(first + second));
+  CHECK_FALSE(is_accepted(second));
+  CHECK_FALSE(is_accepted(first + first));
+  for (std::size_t i = 4; i < first.size(); ++i) {
+    std::string damaged = first;
+    damaged[i] ^= 1;
+    CHECK_FALSE(is_accepted(damaged));
+  }
+}
+
+TEST_CASE("A peer may send only small frames until it is authenticated") {
+  CHECK(connection().acceptor.receive("\0\0\2\0LRT1"s + std::string(508, 'x')));
+  CHECK(connection().acceptor.receive("\0\0\2\1"s).error == errc::not_a_member);
+  CHECK(connection().acceptor.receive("\0\0\0\4LRT2"s).error == errc::not_a_member);
 }
 
 }  // namespace

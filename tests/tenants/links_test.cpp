@@ -1,155 +1,272 @@
-// The tenants' own port, on real sockets: its address, strangers, and peers that fall silent.
+// The connections between members, on real sockets. Each request must end with a reply or a
+// failure.
+#include "tenants/links.hpp"
+
 #include <asio.hpp>
-#include <future>
-#include <lifering/cluster/keyring.hpp>
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/detail/extension.hpp>
-#include <lifering/tenants/testing.hpp>
+#include <atomic>
 #include <lifering/testing.hpp>
 #include <list>
+#include <mutex>
+#include <thread>
 
-#include "notebook.hpp"
 #include "support/catch.hpp"
-#include "support/own_host.hpp"
+#include "tenants/channel.hpp"
 
-namespace lifering_test::ports {
+namespace lifering_test::connections {
 namespace {
 
 using namespace lifering;
-using namespace std::chrono_literals;
+using namespace lifering::tenants_detail;
 using asio::ip::tcp;
 using testing::eventually;
 
-const request_options patiently{.timeout = 120s};
+/// Just above the limit for all buffers of one direction.
+constexpr std::size_t too_many_bytes = (64 << 20) + 4 * 1024 + 1;
 
-struct two_members {
-  /// The first member holds all tenants, and later ones forward every request.
-  tenants& add(tenants_options given = {}, options settings = {}) {
-    settings.name = std::to_string(members.size());
-    settings.cluster = "ports";
-    settings.level = log_level::error;
-    if (settings.bind == options().bind) settings.bind = "127.0.0.1:0";
-    if (!members.empty()) {
-      settings.seeds = {members.front().self().address.to_string()};
-      settings.weight = 0;
+request numbered(std::uint64_t number, std::string body = "") {
+  return {operation::read, "acme", std::move(body), "", 1, number};
+}
+
+/// One member's connections, and a record of their events.
+struct peer final : links::listener {
+  struct events {
+    std::vector<std::pair<links::link_id, request>> requests;
+    std::vector<reply> replies;
+    std::map<std::uint64_t, std::string> failures;
+    int bad_messages = 0;
+    std::string unreachable;
+  };
+
+  explicit peer(const std::string& group = "tenants")
+      : port(member.start(), {.name = group, .request_max = 1024, .state_max = 1024}, *this) {
+    port.start();
+  }
+
+  events seen() {
+    const std::lock_guard lock(mutex);
+    return recorded;
+  }
+  /// Waits until there are this many requests, and returns the connection of the last.
+  links::link_id await_requests(std::size_t count) {
+    REQUIRE(eventually([&] { return seen().requests.size() >= count; }));
+    return seen().requests.back().first;
+  }
+  std::string await_failure(std::uint64_t number) {
+    REQUIRE(eventually([&] { return seen().failures.contains(number); }));
+    return seen().failures.at(number);
+  }
+
+  void on_request(links::link_id from, request asked) override {
+    if (asked.body == "slow") {
+      is_handling_slow_request = true;
+      std::this_thread::sleep_for(std::chrono::milliseconds(100));
     }
-    given.lease = 500ms;
-    given.shard_bits = 4;
-    return books.emplace_back(members.emplace_back(settings).start(), leases, states, make, given);
+    const std::lock_guard lock(mutex);
+    recorded.requests.emplace_back(from, std::move(asked));
   }
-  std::string port() const { return members.front().self().services.at("lifering.port.tenants"); }
-  tcp::socket connect() {
-    tcp::socket made(io);
-    made.connect({asio::ip::make_address("127.0.0.1"), endpoint::parse(port())->port});
-    return made;
+  void on_reply(const std::string&, reply got) override {
+    const std::lock_guard lock(mutex);
+    recorded.replies.push_back(std::move(got));
   }
+  void on_failure(const std::string&, std::uint64_t number, const std::string& reason) override {
+    const std::lock_guard lock(mutex);
+    recorded.failures[number] = reason;
+  }
+  void on_bad_message() override {
+    const std::lock_guard lock(mutex);
+    ++recorded.bad_messages;
+  }
+  void on_unreachable(const std::string& address, const std::string&) override {
+    const std::lock_guard lock(mutex);
+    recorded.unreachable = address;
+  }
+  void on_port_trouble(const std::string&) override {}
 
-  asio::io_context io;
-  tenant_factory make = make_tenant<notebook>;
-  std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
-  std::shared_ptr<state_store> states = std::make_shared<testing::memory_state_store>();
-  std::list<cluster> members;
-  std::list<tenants> books;
+  std::mutex mutex;
+  events recorded;
+  std::atomic<bool> is_handling_slow_request = false;
+  cluster member{
+      {.name = "peer", .cluster = "links", .bind = "127.0.0.1:0", .level = log_level::error}};
+  links port;
 };
 
-bool comes_to_be_closed(tcp::socket& link) {
-  link.non_blocking(true);
-  return eventually([&] {
-    std::array<char, 512> bytes{};
+/// One end of a connection that the test operates by hand.
+struct raw_end {
+  /// Dials.
+  raw_end(asio::io_context& io, const std::string& address)
+      : socket(io), protocol(sealer, channel::side::dialer, address, "challenge") {
+    socket.connect({asio::ip::make_address("127.0.0.1"), endpoint::parse(address)->port});
+  }
+  /// Accepts.
+  raw_end(tcp::acceptor& door, const std::string& address)
+      : socket(door.accept()), protocol(sealer, channel::side::acceptor, address, "challenge") {}
+
+  void write(const std::string& bytes) {
+    written += bytes;
+    std::error_code ignored;
+    asio::write(socket, asio::buffer(bytes), ignored);
+  }
+  /// Blocks until bytes arrive. Returns false if the connection is closed instead.
+  bool read() {
+    std::array<char, 4096> bytes{};
     std::error_code error;
-    link.read_some(asio::buffer(bytes), error);
-    return error && error != asio::error::would_block;
-  });
+    const std::size_t size = socket.read_some(asio::buffer(bytes), error);
+    static_cast<void>(protocol.receive({bytes.data(), size}));
+    return !error;
+  }
+  void send(const std::string& message) {
+    protocol.send(message);
+    do {
+      write(std::exchange(protocol.output(), {}));
+    } while (protocol.unsent_bytes() != 0 && read());
+  }
+  bool comes_to_be_closed() {
+    socket.non_blocking(true);
+    return eventually([&] {
+      std::array<char, 4096> bytes{};
+      std::error_code error;
+      socket.read_some(asio::buffer(bytes), error);
+      return error && error != asio::error::would_block;
+    });
+  }
+
+  const envelope sealer{nullptr, "links", "tenants"};
+  tcp::socket socket;
+  channel protocol;
+  std::string written;
+};
+
+TEST_CASE("Requests share a connection, and only the unanswered ones fail when it closes") {
+  peer a, b;
+  const std::string large(8 << 20, 'x');
+  a.port.send(b.port.address(), numbered(1, large));
+  a.port.send(b.port.address(), numbered(2));
+  const links::link_id link = b.await_requests(2);
+  CHECK((b.seen().requests.at(0) == std::pair(link, numbered(1, large))));
+  b.port.respond(link, {reply_type::succeeded, large, {}, 1, 1});
+  b.port.respond(link + 1, {});
+  REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
+  CHECK((a.seen().replies.at(0).text == large));
+
+  // A reply from just before the stop is still delivered.
+  a.port.send(b.port.address(), numbered(3));
+  CHECK(b.await_requests(3) == link);
+  b.port.respond(link, {reply_type::succeeded, "last", {}, 1, 3});
+  b.port.stop();
+  CHECK(a.await_failure(2) == "the connection was closed");
+  CHECK(a.seen().failures.size() == 1);
+  CHECK(a.seen().replies.back().text == "last");
 }
 
-TEST_CASE("The port is the gossip port plus 2000, and an error names the option") {
-  two_members all;
-  all.add({}, {.bind = own_host() + ":7946"});
-  CHECK(all.port() == own_host() + ":9946");
-  cluster& member = all.members.front();
-  CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.name = "second"}),
-                    Catch::Matchers::ContainsSubstring("tenants_options::bind"));
-  const tenants second(member, all.leases, all.states, all.make,
-                       {.bind = own_host() + ":0", .name = "second"});
-  all.books.clear();
-  CHECK_FALSE(member.self().services.contains("lifering.port.tenants"));
+TEST_CASE("A request that can't be sent fails with the reason") {
+  peer a, other_group("other");
+  a.port.send("nowhere", numbered(1));
+  CHECK(a.await_failure(1) == to_string(errc::invalid_address));
+  a.port.send(other_group.port.address(), numbered(2));
+  CHECK(a.await_failure(2).starts_with("authentication failed; check that both members"));
+  CHECK(a.seen().bad_messages == 1);
+  CHECK(other_group.seen().requests.empty());
 }
 
-TEST_CASE("Large requests and answers pass, and a read that hangs delays no other tenant") {
-  struct sleeper final : tenant {
-    explicit sleeper(std::shared_future<void> given) : woken(std::move(given)) {}
-    std::string change(std::string_view) override { return ""; }
-    std::string read(std::string_view) const override { return woken.wait(), "awake"; }
-    std::string encode() const override { return ""; }
-    std::shared_future<void> woken;
-  };
-  two_members all;
-  std::promise<void> alarm;
-  all.make = [woken = alarm.get_future().share()](
-                 const std::string& key, std::string_view stored) -> std::unique_ptr<tenant> {
-    return key == "sleeper" ? std::make_unique<sleeper>(woken) : make_tenant<notebook>(key, stored);
-  };
-  const tenants_options large{.request_max = 8 << 20, .state_max = 8 << 20, .queue_max = 16 << 20};
-  all.add(large);
-  tenants& b = all.add(large);
-  CHECK(b.change("sleeper", "", patiently));
-  b.read("sleeper", "", patiently, [](const auto&) {});
-  const std::string text(3 << 20, 'x');
-  CHECK(b.change("acme", text, patiently));
-  CHECK((b.read("acme", "", patiently).value == text));
-  alarm.set_value();
+TEST_CASE("An address that keeps refusing connections is dialed again, and then reported") {
+  peer a;
+  a.port.send("127.0.0.1:1", numbered(1));
+  CHECK(a.await_failure(1).ends_with("refused"));
+  CHECK(a.seen().unreachable == "");
+  CHECK(eventually([&] {
+    a.port.send("127.0.0.1:1", numbered(2));
+    return a.seen().unreachable == "127.0.0.1:1";
+  }));
 }
 
-TEST_CASE("Strangers get little room, and can't keep members out") {
-  const auto keys = std::make_shared<keyring>();
-  keys->add(std::string(64, '1'));
-  two_members all;
-  tenants& a = all.add({}, {.keys = keys});
-  tcp::socket greedy = all.connect(), forger = all.connect();
-  asio::write(greedy, asio::buffer("\0\0\2\1", 4));
-  CHECK(comes_to_be_closed(greedy));
-  asio::write(forger, asio::buffer("\0\0\0\4junk", 8));
-  std::string explanation(30, ' ');
-  asio::read(forger, asio::buffer(explanation));
-  CHECK(explanation.substr(4).starts_with("this is no message"));
-  CHECK(a.status().bad_messages == 1);
+TEST_CASE("flush() and stop() wait for a running call of the listener") {
+  peer a, b;
+  a.port.send(b.port.address(), numbered(1, "slow"));
+  REQUIRE(eventually([&] { return b.is_handling_slow_request.load(); }));
+  GENERATE(true, false) ? b.port.flush() : b.port.stop();
+  CHECK(b.seen().requests.size() == 1);
+}
 
-  std::list<tcp::socket> crowd;
+TEST_CASE("A message that doesn't fit into the send buffer is reported to its caller") {
+  peer a, b;
+  a.port.send(b.port.address(), numbered(1, std::string(too_many_bytes, 'x')));
+  CHECK(a.await_failure(1) == "our send buffer is full");
+  a.port.send(b.port.address(), numbered(2));
+  b.port.respond(b.await_requests(1),
+                 {reply_type::succeeded, std::string(too_many_bytes, 'x'), {}, 1, 2});
+  REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
+  CHECK(a.seen().replies.at(0) == reply{reply_type::retry,
+                                        "the response of 67112961 bytes does not fit into its "
+                                        "holder's send buffer of 67112960 bytes",
+                                        {},
+                                        1,
+                                        2});
+}
+
+TEST_CASE("A recorded connection can't be replayed") {
+  asio::io_context io;
+  peer a;
+  raw_end member(io, a.port.address()), outsider(io, a.port.address());
+  member.send(encode(numbered(1)));
+  a.await_requests(1);
+  outsider.write(member.written);
+  CHECK(outsider.comes_to_be_closed());
+  CHECK(a.seen().bad_messages == 1);
+  CHECK(a.seen().requests.size() == 1);
+}
+
+TEST_CASE("The 129th unauthenticated connection evicts the oldest, and never a member's") {
+  asio::io_context io;
+  peer a;
+  raw_end member(io, a.port.address());
+  member.send(encode(numbered(1)));
+  a.await_requests(1);
   const auto began = std::chrono::steady_clock::now();
+  std::list<raw_end> crowd;
   while (crowd.size() < 129)
-    crowd.push_back(all.connect());
-  CHECK(comes_to_be_closed(forger));
-  CHECK(comes_to_be_closed(crowd.front()));
-  CHECK(std::chrono::steady_clock::now() < began + 19s);  // So it wasn't their timeout.
-  CHECK(all.add({}, {.keys = keys}).change("acme", "1", patiently));
+    crowd.emplace_back(io, a.port.address());
+  CHECK(crowd.front().comes_to_be_closed());
+  CHECK(std::chrono::steady_clock::now() < began + std::chrono::seconds(19));  // Not its timeout.
+  std::next(crowd.begin())->send(encode(numbered(2)));
+  member.send(encode(numbered(3)));
+  a.await_requests(3);
 }
 
-TEST_CASE("The port follows the allow list, and says whom it turns away") {
-  two_members all;
-  tenants& a = all.add({}, {.allow = {"10.0.0.0/8"}});
-  tcp::socket link = all.connect();
-  CHECK(comes_to_be_closed(link));
-  CHECK(eventually([&] {
-    return a.status().trouble.starts_with("connections from 127.0.0.1 are turned away");
-  }));
+TEST_CASE(
+    "A connection is closed after a malformed message, or a frame beyond the receive buffer") {
+  asio::io_context io;
+  peer a;
+  raw_end member(io, a.port.address());
+  member.send(encode(numbered(1)));
+  a.await_requests(1);
+  const bool is_malformed = GENERATE(true, false);
+  is_malformed ? member.send("\xff") : member.write(std::string(too_many_bytes, '\x7f'));
+  CHECK(member.comes_to_be_closed());
+  CHECK(a.seen().bad_messages == (is_malformed ? 1 : 0));
 }
 
-TEST_CASE("A proxy that accepts for a silent peer is dialed again, and reported", "[long]") {
-  two_members all;
-  tcp::acceptor proxy(all.io, {asio::ip::make_address("127.0.0.1"), 0});
-  const std::string address = "127.0.0.1:" + std::to_string(proxy.local_endpoint().port());
-  all.add({.advertise = address});
-  all.add().read("acme", "", patiently, [](const auto&) {});
-  tcp::socket first = proxy.accept();
-  CHECK(comes_to_be_closed(first));
-  const tcp::socket second = proxy.accept();
-  CHECK(eventually([&] {
-    const component_report report =
-        extension(all.members.back()).component_reports()["tenants store"];
-    return report.degraded && report.summary.starts_with("can't reach the tenants of \"0\" at " +
-                                                         address + ": it doesn't answer");
-  }));
+TEST_CASE("Heartbeats keep a connection alive while a request takes longer than silence may") {
+  peer a, b;
+  // A machine that stalls for seconds can break the connection, so this may need another attempt.
+  std::uint64_t number = 0;
+  do {
+    a.port.send(b.port.address(), numbered(++number));
+    std::this_thread::sleep_for(std::chrono::milliseconds(6500));
+  } while (a.seen().failures.contains(number) && number < 5);
+  CHECK_FALSE(a.seen().failures.contains(number));
+}
+
+TEST_CASE("A request fails if its holder receives it, and then becomes unresponsive") {
+  asio::io_context io;
+  tcp::acceptor door(io, {asio::ip::make_address("127.0.0.1"), 0});
+  const std::string address = "127.0.0.1:" + std::to_string(door.local_endpoint().port());
+  peer a;
+  a.port.send(address, numbered(1));
+  raw_end holder(door, address);
+  while (!holder.protocol.is_authenticated() && holder.read())
+    holder.write(std::exchange(holder.protocol.output(), {}));
+  CHECK(a.await_failure(1).starts_with("it is unresponsive"));
 }
 
 }  // namespace
-}  // namespace lifering_test::ports
+}  // namespace lifering_test::connections

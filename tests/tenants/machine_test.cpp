@@ -5,7 +5,6 @@
 #include "simulator.hpp"
 #include "support/catch.hpp"
 #include "support/sanitized.hpp"
-#include "tenants/residents.hpp"
 #include "tenants/rollback_watch.hpp"
 #include "tenants/store_standing.hpp"
 
@@ -13,6 +12,8 @@ namespace lifering_test::tenancy {
 namespace {
 
 using namespace std::chrono_literals;
+
+constexpr auto fault_count = static_cast<std::uint64_t>(fault::count_);
 
 /// LIFERING_SEED replays one run, and LIFERING_RUNS asks for more.
 void run_stories(story scenario, std::uint64_t runs) {
@@ -42,16 +43,17 @@ TEST_CASE("Nothing brings an erased tenant back") {
 }
 
 TEST_CASE("Each rule is needed", "[long]") {
+  if (is_sanitized) return;  // It would take a minute, and tests the checker rather than the code.
   const std::pair<rule, std::string> controls[] = {
       {rule::conditional_save, "an acknowledged change is lost"},
       {rule::load_after_failure, "a read shows what was not stored"},
-      {rule::stored_answers, "a change was applied twice"},
-      {rule::unique_answers, "a change was applied twice"},
+      {rule::stored_responses, "a change was applied twice"},
+      {rule::unique_responses, "a change was applied twice"},
       {rule::expiry, "a change was applied twice"},
       {rule::deadline, "a change that timed out has overtaken a later one"},
       {rule::lease_after_save, "the history is not linearizable"},
       {rule::lease_for_reads, "the history is not linearizable"},
-      {rule::reply_names_request, "a change has a wrong answer"}};
+      {rule::reply_names_request, "a change has a wrong response"}};
   for (const auto& [broken, verdict] : controls) {
     std::uint64_t seed = 1;
     while (seed < 100 && simulator({seed, broken}).run() != verdict)
@@ -61,7 +63,24 @@ TEST_CASE("Each rule is needed", "[long]") {
   }
 }
 
-/// A holder with a store that answers at once, and a caller that always has a ticket.
+TEST_CASE("After any fault has ended, the load from before is served again within 45 s", "[long]") {
+  const char* const given = std::getenv("LIFERING_RUNS");
+  const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : fault_count;
+  for (std::uint64_t seed = 1; seed <= runs; ++seed) {
+    INFO("seed " << seed << ", fault " << seed % fault_count);
+    simulator world({seed});
+    CHECK(world.run_overload(static_cast<fault>(seed % fault_count)) == "");
+    report_trace(world.trace.value(), seed);
+  }
+}
+
+TEST_CASE("An overload outlasts its cause if requests are resent after silence", "[long]") {
+  if (is_sanitized) return;
+  CHECK(simulator({1, rule::no_resend}).run_overload(fault::slow_links) ==
+        "the overload has outlasted its cause");
+}
+
+/// A holder with a store that responds immediately, and a caller that always has a ticket.
 struct holder_fixture {
   explicit holder_fixture(tenants_options given = {}) : options(std::move(given)) { move(); }
 
@@ -81,7 +100,7 @@ struct holder_fixture {
     if (prepare(std::move(batch))) {
       const state_write write = machine->write();
       written_bytes = write.state.size();
-      for (const stored_answer& each : write.answers)
+      for (const stored_response& each : write.responses)
         written_bytes += each.name.size() + each.bytes.size();
       machine->saved({{}, store.save(write)}, now);
     }
@@ -158,12 +177,12 @@ TEST_CASE("A state beyond a lowered limit may be read, but not grow") {
   CHECK(at.read().text.size() == 2000);
 }
 
-TEST_CASE("An idempotency key gets its first answer for a day, at any holder") {
+TEST_CASE("An idempotency key gets its first response for a day, at any holder") {
   holder_fixture at;
   CHECK(at.ask("a", "k").text == "1");
   CHECK(at.store.state == "a");
   at.move();
-  CHECK(at.ask("b", "k").type == reply_type::rejected);
+  CHECK(at.ask("b", "k").type == reply_type::key_reused);
   at.wait(24h - 1ms);
   const request last = at.change("a", "k");
   CHECK(at.run({last})[0].text == "1");
@@ -172,13 +191,13 @@ TEST_CASE("An idempotency key gets its first answer for a day, at any holder") {
   CHECK(at.ask("a", "k").text == "2");
 }
 
-TEST_CASE("A change writes its state and its own answer, whatever was answered before") {
+TEST_CASE("A change writes its state and its own response, whatever was answered before") {
   holder_fixture at;
   for (int round = 0; round < 40; ++round) {
     std::vector<request> burst;
     while (burst.size() < 50)
       burst.push_back(at.change("a", burst.size() % 2 == 0 ? "" : std::to_string(at.last_number)));
-    REQUIRE(at.run(burst).back().type == reply_type::answered);
+    REQUIRE(at.run(burst).back().type == reply_type::succeeded);
   }
   const std::size_t loads = at.loads;
   CHECK(at.ask("a").text == "2001");
@@ -186,7 +205,7 @@ TEST_CASE("A change writes its state and its own answer, whatever was answered b
   CHECK(at.loads == loads);
 }
 
-TEST_CASE("A repeat gets the first answer, also in the same batch or without the hint") {
+TEST_CASE("A repeat gets the first response, also in the same batch or without the hint") {
   holder_fixture at;
   const request first = at.change("a");
   CHECK(at.run({first, first, at.change("b", "k"), at.change("b", "k")})[3].text == "2");
@@ -198,22 +217,22 @@ TEST_CASE("A repeat gets the first answer, also in the same batch or without the
   CHECK(at.read().text == "ab");
 }
 
-TEST_CASE("An erasure removes state and answers, and a repeat doesn't bring them back") {
+TEST_CASE("An erasure removes state and responses, and a repeat doesn't bring them back") {
   holder_fixture at;
   const request old = at.change("secret");
   at.run({old});
   at.ask("throw", "k");
   const request erasure = at.change("", "erase");
   const auto got = at.run({at.change("mute", "m"), erasure, at.change("throw", "k")});
-  CHECK(got[1].type == reply_type::answered);
+  CHECK(got[1].type == reply_type::succeeded);
   CHECK(got[2].type == reply_type::forgotten);
   CHECK(at.store.state == "");
-  for (const auto& [name, each] : at.store.answers)
+  for (const auto& [name, each] : at.store.responses)
     CHECK(each.bytes.empty() == (name != "key:erase"));
   CHECK(at.repeat(old).type == reply_type::forgotten);
   CHECK(at.ask("mute", "m").type == reply_type::forgotten);
   CHECK(at.ask("new").text == "3");
-  CHECK(at.ask("", "erase").type == reply_type::answered);
+  CHECK(at.ask("", "erase").type == reply_type::succeeded);
   CHECK(at.read().text == "new");
 }
 
@@ -226,7 +245,7 @@ TEST_CASE("An erased tenant, and one that was only rejected, leave nothing after
     CHECK(at.store.version != 0);
     at.wait(1ms);
     CHECK(at.store.version == 0);
-    CHECK(at.store.answers.empty());
+    CHECK(at.store.responses.empty());
     CHECK(at.ask("b").text == "1");
     CHECK_FALSE(at.has_noticed(holder::notice::kind::rollback));
   }
@@ -255,10 +274,26 @@ TEST_CASE("A state that can't be decoded is changed only by an erasure or a repa
   CHECK(at.has_noticed(holder::notice::kind::undecodable));
   CHECK(at.store.state == "v2");
   if (GENERATE(true, false))
-    CHECK(at.ask("").type == reply_type::answered);
+    CHECK(at.ask("").type == reply_type::succeeded);
   else
     at.store.state = "";
   CHECK(at.ask("a", "k").text == "1");
+}
+
+TEST_CASE("An erasure never calls the factory") {
+  holder_fixture at;
+  at.ask("a");
+  int calls = 0;
+  at.make = [&](const std::string& key, std::string_view stored) {
+    ++calls;
+    return make_tenant<notebook>(key, stored);
+  };
+  if (GENERATE(true, false)) at.move();
+  CHECK(at.ask("").type == reply_type::succeeded);
+  CHECK(at.store.state == "");
+  CHECK(calls == 0);
+  CHECK(at.ask("b").text == "1");
+  CHECK(calls == 1);
 }
 
 TEST_CASE("Slow changes are saved after 50 ms, and not begun after their deadline") {
@@ -279,7 +314,7 @@ TEST_CASE("Slow changes are saved after 50 ms, and not begun after their deadlin
   const auto got = at.run(batch);
   CHECK(got.size() == 4);
   CHECK(got.at(1).type == reply_type::needs_ticket);
-  CHECK(at.store.answers.size() == 3);
+  CHECK(at.store.responses.size() == 3);
   CHECK(at.machine->batch() == batch);
 }
 
@@ -298,7 +333,7 @@ TEST_CASE("The watch notices a loss without an error, although other tenants are
   CHECK(losses == 1);
 }
 
-TEST_CASE("The watch keeps the last save from before an error, until the store answers again") {
+TEST_CASE("The watch keeps the last save from before an error, until the store works again") {
   rollback_watch watch;
   watch.saved({"long before", 11});
   watch.saved({"before", 22});
@@ -356,6 +391,22 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
   CHECK(standing.abstains());
 }
 
+TEST_CASE("After a wipe of the lease store, a member registers the id that it last saw there") {
+  store_standing standing("shop");
+  CHECK(standing.id_to_register({"shop", 6}) == "6");
+  standing.opened({"shop", 6}, result<std::string>{{}, "5"});
+  standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
+  CHECK(standing.id_to_register({"shop", 6}) == "5");
+}
+
+TEST_CASE("Cleanup of a backlog takes a fifth of the time, and doesn't delay the checks") {
+  store_standing standing("shop");
+  standing.opened({"shop", 5}, result<std::string>{{}, "5"});
+  CHECK(standing.pause(false, 10ms) == 2s);
+  CHECK(standing.pause(true, 10ms) == 40ms);
+  CHECK(standing.pause(true, 3s) == 2s);
+}
+
 TEST_CASE("A member steps aside only while the store fails for it alone") {
   store_standing standing("shop");
   standing.opened({"shop", 5}, result<std::string>{{}, "5"});
@@ -381,36 +432,15 @@ TEST_CASE("A member steps aside only while the store fails for it alone") {
   CHECK_FALSE(standing.abstains());
 }
 
-TEST_CASE("The tenants that were used least recently are unloaded, and one that hangs is named") {
-  using keys = std::vector<std::string>;
-  const auto all = std::make_shared<residents>();
-  std::list<residents::entry> entries;
-  for (const char* key : {"a", "b", "c", "d", "e"})
-    entries.emplace_back(all, key, entries.size()).set_state_size(462);  // So it counts as 4000.
-  entries.front().begin_use(10);
-  entries.front().end_use();
-  std::next(entries.begin())->begin_use(1);
-  CHECK(all->choose_to_unload(20'000) == keys{});
-  CHECK(all->choose_to_unload(19'999) == keys{"c"});
-  CHECK(all->choose_to_unload(16'000) == keys{});
-  CHECK(all->choose_to_unload(13'000) == keys{"d", "e"});
-  entries.back().set_state_size(1'000'000);
-  entries.pop_back();
-  entries.pop_front();
-  CHECK(all->choose_to_unload(4000) == keys{});
-  CHECK(all->running_since(10) == "b");
-  CHECK_FALSE(all->running_since(0));
-}
-
-TEST_CASE("An answer and a state may have exactly the size of their limits") {
+TEST_CASE("A response and a state may have exactly the size of their limits") {
   for (const std::size_t excess : {0U, 1U}) {
-    const reply_type expected = excess == 0 ? reply_type::answered : reply_type::too_large;
+    const reply_type expected = excess == 0 ? reply_type::succeeded : reply_type::too_large;
     CHECK(holder_fixture({.request_max = 100'000 - excess}).ask("talk").type == expected);
     CHECK(holder_fixture({.state_max = 1024}).ask(std::string(1024 + excess, 'x')).type ==
           expected);
   }
   CHECK(holder_fixture().ask("talk").text ==
-        "the answer would have 100000 bytes, and request_max is 65536");
+        "the response would have 100000 bytes, and request_max is 65536");
 }
 
 TEST_CASE("A request needs a ticket of this member that has not expired") {
@@ -422,7 +452,7 @@ TEST_CASE("A request needs a ticket of this member that has not expired") {
   };
   CHECK(reply_with([](request& given) { given.holder += 2; }) == reply_type::needs_ticket);
   CHECK(reply_with([](request& given) { given.deadline -= 15'000; }) == reply_type::needs_ticket);
-  CHECK(reply_with([](request& given) { given.deadline -= 14'999; }) == reply_type::answered);
+  CHECK(reply_with([](request& given) { given.deadline -= 14'999; }) == reply_type::succeeded);
 }
 
 TEST_CASE("A holder reports a record that is older than its last save, and a null tenant") {
@@ -457,27 +487,67 @@ std::string attempts_for(const reply& local, const std::optional<reply>& remote,
       got.number = number;
       calls.handle_reply(number, each.address, got, now);
     }
-    if (calls.out().results.empty()) now = calls.next_deadline();
+    if (calls.out().results.empty() && calls.out().attempts.empty()) now = calls.next_deadline();
   }
   const result<std::string>& outcome = calls.out().results[0].second;
   return text + (outcome ? outcome.value : outcome.message.substr(outcome.message.find(": ") + 2));
 }
 
-TEST_CASE("A caller repeats after silence, pauses after errors, and says why it has timed out") {
+TEST_CASE(
+    "A caller waits on a live connection, pauses after errors, and says why it has timed out") {
   const reply to_b{reply_type::redirect, "b"}, no_lease{reply_type::retry, "no lease"};
   const std::pair<std::string, std::string> cases[] = {
-      {attempts_for(to_b, reply{reply_type::answered, "yes"}, 1s), "0 0b yes"},
-      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 1000b b has not answered"},
-      {attempts_for(to_b, reply{reply_type::in_progress}, 2s),
-       "0 0b 1000 1000b it is busy or on the move"},
+      {attempts_for(to_b, reply{reply_type::succeeded, "yes"}, 1s), "0 0b yes"},
+      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 its holder at b has not responded"},
       {attempts_for(no_lease, std::nullopt, 201ms), "0 20 60 120 200 no lease"},
       {attempts_for(to_b, no_lease, 60ms), "0 0b 20 20b no lease"},
       {attempts_for(to_b, to_b, 21ms),
        "0 0b 0b 0b 0b 0b 0b 20 20b 20b 20b 20b 20b 20b the members disagree about its holder"},
-      {attempts_for(to_b, reply{reply_type::answered, "yes", {}, 2}, 20ms),
+      {attempts_for(to_b, reply{reply_type::succeeded, "yes", {}, 2}, 20ms),
        "0 0b b has sent the reply to another request"}};
   for (const auto& [actual, expected] : cases)
     CHECK(actual == expected);
+}
+
+TEST_CASE("A caller resends only after a connection has failed, or the holder has changed") {
+  caller calls(1, 1 << 20);
+  calls.begin({operation::change, "acme", "body"}, 1h, {});
+  time_point now{};
+  // The addresses to which the request goes, if this member names that holder.
+  const auto sent_after_lookup = [&](const std::string& holder_address) {
+    calls.advance(now += 1s);
+    calls.out() = {};
+    calls.handle_reply(1, "", {reply_type::redirect, holder_address}, now);
+    return calls.out().attempts.empty() ? "" : calls.out().attempts.at(0).address;
+  };
+  CHECK(sent_after_lookup("b") == "b");
+  CHECK(calls.out().attempts.back().asked.body == "");  // It only fetches a ticket.
+  calls.handle_reply(1, "b", {reply_type::needs_ticket, "", {7, 0, store_time(1s)}, 1, 1}, now);
+  CHECK(calls.out().attempts.back().asked.body == "body");
+  CHECK(sent_after_lookup("b") == "");
+  CHECK(sent_after_lookup("c") == "c");
+  CHECK(sent_after_lookup("b") == "");
+  calls.handle_failure(1, "b", "closed", now);
+  CHECK(sent_after_lookup("b") == "b");
+  CHECK(calls.out().attempts.back().asked.is_repeat);
+  CHECK(sent_after_lookup("c") == "");
+}
+
+TEST_CASE("Timeouts are frequent from the third on, if they are more than one in 20") {
+  caller calls(1, 1 << 20);
+  const auto end_requests = [&](int count, std::error_code error) {
+    for (int i = 0; i < count; ++i)
+      calls.end(calls.begin({operation::read, "acme"}, 1s, {}), {{error}, {}});
+    return calls.has_frequent_timeouts();
+  };
+  for (int round = 0; round < 10; ++round) {
+    CHECK_FALSE(end_requests(1, errc::timed_out));
+    end_requests(20, {});
+  }
+  CHECK_FALSE(end_requests(2, errc::timed_out));
+  CHECK(end_requests(1, errc::timed_out));
+  CHECK(end_requests(1000, errc::timed_out));
+  CHECK_FALSE(end_requests(60, {}));
 }
 
 TEST_CASE("Each reply that ends a request has the error code that the header names") {
@@ -485,7 +555,8 @@ TEST_CASE("Each reply that ends a request has the error code that the header nam
       {reply_type::rejected, make_error_code(std::errc::invalid_argument)},
       {reply_type::too_large, errc::message_too_large},
       {reply_type::undecodable, make_error_code(std::errc::bad_message)},
-      {reply_type::forgotten, errc::not_found}};
+      {reply_type::forgotten, errc::not_found},
+      {reply_type::key_reused, errc::idempotency_key_reused}};
   for (const auto& [type, code] : cases)
     CHECK(result_of({type, "why"}).error == code);
 }
@@ -513,7 +584,7 @@ TEST_CASE("A caller keeps a ticket for ten seconds, and translates its deadlines
     return calls.out().attempts.back().asked;
   };
   CHECK(attempt_at(20s).holder == 0);
-  calls.handle_reply(1, "", {reply_type::answered, "", {7, 500, store_time(100s)}},
+  calls.handle_reply(1, "", {reply_type::succeeded, "", {7, 500, store_time(100s)}},
                      time_point(20s));
   const request first = attempt_at(26'400ms);
   CHECK(std::tuple(first.holder, first.deadline, first.expires, first.is_repeat) ==
@@ -543,11 +614,15 @@ TEST_CASE("A request is allowed to crash two holders, but may be given back by a
         got = {reply_type::redirect, holder_address, {13, 0, store_time(1s)}};
       } else if (asked.holder == current) {
         ++current;
-        got.type = crashes ? reply_type::in_progress : reply_type::retry;
+        if (crashes) {
+          calls.handle_failure(1, address, "closed", now);
+          continue;
+        }
+        got.type = reply_type::retry;
       }
       calls.handle_reply(1, address, got, now);
     }
-    if (calls.out().results.empty()) now = calls.next_deadline();
+    if (calls.out().results.empty() && calls.out().attempts.empty()) now = calls.next_deadline();
   }
   CHECK(current == (crashes ? 13 : 20));
   if (crashes) CHECK(calls.out().results.at(0).second.error == errc::unreachable);

@@ -7,7 +7,7 @@
 
 namespace lifering_test {
 
-/// Some requests misbehave: "throw" after it has appended, "talk" answers with 100 KB and "mute"
+/// Some requests misbehave: "throw" after it has appended, "talk" responds with 100 KB and "mute"
 /// with nothing, and after "spoil" the state can't be encoded. A state that begins with "v2" can't
 /// be decoded.
 struct notebook final : lifering::tenant {

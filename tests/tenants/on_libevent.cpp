@@ -1,5 +1,6 @@
 // A whole durable service on an event loop, which attack_test.py runs and attacks. `POST /TENANT`
-// adds one of the product in its body, and answers with the quantity. `GET /TENANT` shows the cart.
+// adds one of the product in its body, and responds with the quantity. `GET /TENANT` shows the
+// cart.
 //
 //     on_libevent IP PORT PROXY      with DATABASE and lifering's variables in the environment
 //
@@ -82,8 +83,8 @@ int main(int, char** arguments) try {
   handler route = [&](evhttp_request* in) {
     const std::string tenant = evhttp_request_get_uri(in) + 1;
     const auto reply = [in](int status, auto text) { post([=] { respond(in, status, text); }); };   // +
-    const auto done = [reply](const lifering::result<std::string>& answer) {                        // +
-      reply(answer ? 200 : 503, answer ? answer.value : answer.message);                            // +
+    const auto done = [reply](const lifering::result<std::string>& response) {                        // +
+      reply(response ? 200 : 503, response ? response.value : response.message);                            // +
     };                                                                                              // +
     const char* key = evhttp_find_header(evhttp_request_get_input_headers(in), "Idempotency-Key");  // +
     if (evhttp_request_get_command(in) == EVHTTP_REQ_GET) carts.read(tenant, "", done);             // +

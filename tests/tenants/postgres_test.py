@@ -30,6 +30,10 @@ def transaction(statement):
         yield
 
 
+def index_entries_read():
+    return int(server.query("SELECT idx_tup_read FROM pg_stat_user_indexes WHERE indexrelname = 'lifering_tenants_responses_expiry'"))
+
+
 with contextlib.ExitStack() as cleanup:
     server = servers.Postgres(cleanup, "--default_transaction_isolation=serializable", "--synchronous_commit=off")
     server.query("CREATE ROLE guest LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
@@ -39,13 +43,30 @@ with contextlib.ExitStack() as cleanup:
     addresses = list(filter(None, [server.address, server.start_pgbouncer()]))
     for address in addresses:
         assert (faults := ask(address)) == "", faults
-    # The erasure of many answers has really emptied them, and has left no marker.
-    assert server.query("SELECT count(*) FROM lifering_tenants_answers WHERE name = '' OR length(name) = 4 AND answer <> ''") == "0"
+    # The erasure of many responses has really emptied them, and has finished.
+    assert server.query("SELECT count(*) FROM lifering_tenants_responses WHERE length(name) = 4 AND response <> ''") == "0"
+    assert server.query("SELECT count(*) FROM lifering_tenants_erasures") == "0"
 
     # The documented permissions are enough, and a save is durable although the server's default is not.
-    server.query("""GRANT SELECT, INSERT, UPDATE, DELETE ON lifering_tenants, lifering_tenants_answers TO guest;
+    server.query("""GRANT SELECT, INSERT, UPDATE, DELETE ON lifering_tenants, lifering_tenants_responses, lifering_tenants_erasures TO guest;
                     ALTER TABLE lifering_tenants ADD CHECK (current_setting('synchronous_commit') = 'on') NOT VALID""")
     expect("111", guest, "a", "b", "c")
+
+    # A pooled connection has the same settings as a direct one.
+    server.query("""ALTER TABLE lifering_tenants ADD CHECK (current_setting('transaction_isolation') = 'read committed'
+                    AND current_setting('enable_seqscan') = 'off' AND current_setting('statement_timeout') = '3s') NOT VALID""")
+    for address in addresses:
+        expect("111", address, "a", "b", "c")
+
+    # While a snapshot is open, deleted rows stay in the index. Only a client's first sweep may read them again.
+    server.query("""INSERT INTO lifering_tenants_responses SELECT 'test', 'old', int4send(i), '', now() - interval '1 h' + i * interval '1 ms', 1
+                    FROM generate_series(1, 20000) AS i""")
+    with transaction("TABLE lifering_tenants_groups"):
+        before = index_entries_read()
+        assert ask(server.address, "--sweep") == ""
+        assert server.query("SELECT count(*) FROM lifering_tenants_responses WHERE key = 'old'") == "0"
+        servers.wait_until(lambda: index_entries_read() >= before + 20000, "the statistics are up to date")
+        assert (read := index_entries_read() - before) < 5 * 20000, read
 
     with transaction("SELECT FROM lifering_tenants WHERE key = 'b' FOR UPDATE"):
         expect("101", guest, "a", "b", "c")

@@ -7,18 +7,28 @@
 namespace lifering_test::tenancy {
 namespace {
 
-constexpr std::uint64_t run_time = 300'000;
 constexpr std::uint64_t day = 24 * 3600'000;
+/// As in links.cpp, a connection fails if its peer is silent for `silence_max`, or if a message
+/// can't be written within `write_time_max`.
+constexpr std::uint64_t silence_max = 3000, write_time_max = 20'000;
+
+/// The ticket::steady of the member that is running a task, and what each function adds to it.
+std::uint64_t task_clock = 0, function_time = 0;
 
 /// It rejects every seventh change, after it has made it.
 struct log_tenant final : tenant {
   explicit log_tenant(std::string_view stored) : log(stored) {}
-  std::string change(std::string_view number) override {
+  std::string change(std::string_view request) override {
+    task_clock += function_time;
+    const std::string number(request.substr(0, request.find('.')));
     (log += number) += ' ';
-    if (std::stoul(std::string(number)) % 7 == 0) throw std::runtime_error("no");
+    if (std::stoul(number) % 7 == 0) throw std::runtime_error("no");
     return std::to_string(std::ranges::count(log, ' '));
   }
-  std::string read(std::string_view) const override { return log; }
+  std::string read(std::string_view) const override {
+    task_clock += function_time;
+    return log;
+  }
   std::string encode() const override { return log; }
   std::string log;
 };
@@ -28,6 +38,17 @@ Message passed_on(const Message& sent) {
   Message received;
   if (!decode(encode(sent), received)) throw std::logic_error("a message can't be decoded");
   return received;
+}
+
+/// A function that calls each of these, and returns their results.
+template <class Result>
+std::function<std::vector<Result>()> all_of(std::vector<std::function<Result()>> functions) {
+  return [functions = std::move(functions)] {
+    std::vector<Result> results;
+    for (const auto& each : functions)
+      results.push_back(each());
+    return results;
+  };
 }
 
 }  // namespace
@@ -54,11 +75,11 @@ std::string check(const std::vector<observation>& history, const std::string& lo
       continue;
     } else if (each.type == operation::change) {
       if (!places.contains(i)) return "an acknowledged change is lost";
-      if (each.answer != std::to_string(places[i] / 2)) return "a change has a wrong answer";
-    } else if (!log.starts_with(each.answer)) {
+      if (each.response != std::to_string(places[i] / 2)) return "a change has a wrong response";
+    } else if (!log.starts_with(each.response)) {
       return "a read shows what was not stored";
     } else if (!scenario.has_two_holders) {
-      places[i] = 2 * static_cast<std::size_t>(std::ranges::count(each.answer, ' ')) + 1;
+      places[i] = 2 * static_cast<std::size_t>(std::ranges::count(each.response, ' ')) + 1;
     }
   }
   for (const auto& [first, place] : places) {
@@ -79,16 +100,42 @@ simulator::simulator(story scenario)
     restart(each);
 }
 
+struct simulator::tenure_permit final : permit {
+  tenure_permit(const simulator& of, std::shared_ptr<tenure> given)
+      : world(of), held(std::move(given)) {}
+  bool is_valid() const override { return held->is_valid || world.are_all_permits_valid_; }
+  const simulator& world;
+  const std::shared_ptr<tenure> held;
+};
+
 std::string simulator::run() {
+  is_hostile_ = true;
+  conditions_.function_time = 0;
+  end_ = 300'000;
   for (int client = 0; client < 4; ++client)
     begin_operation();
   disturb();
-  for (; !events_.empty(); events_.erase(events_.begin())) {
-    store_.time += milliseconds(events_.begin()->first - now_);
-    now_ = events_.begin()->first;
-    events_.begin()->second();
+  run_events();
+  return check(history_, store_of("0").state, scenario_);
+}
+
+std::string simulator::run_overload(fault injected) {
+  const std::uint64_t fault_begins = 10'000, fault_ends = fault_begins + 1000 + rng_.below(39'000);
+  end_ = fault_ends + 70'000;
+  send_load();
+  after(fault_begins, [=, this] { inject(injected, fault_ends - fault_begins); });
+  after(fault_ends, [this] { conditions_ = {}; });
+  run_events();
+  for (const observation& each : history_) {
+    const bool is_served = !each.error || each.error == std::errc::invalid_argument;
+    const bool is_quick = is_served && each.ended < each.began + 1000;
+    if (each.began < fault_begins - 1000 && !is_quick)
+      return "the load is too high without a fault";
+    if ((each.began >= fault_ends + 45'000 && !is_served) ||
+        (each.began >= fault_ends + 65'000 && !is_quick))
+      return "the overload has outlasted its cause";
   }
-  return check(history_, store_.state, scenario_);
+  return "";
 }
 
 std::size_t simulator::successes() const {
@@ -106,9 +153,32 @@ void simulator::after(std::uint64_t delay, std::function<void()> event) {
 void simulator::at_member(member& where, std::uint64_t delay, std::function<void()> event) {
   after(delay, [this, &where, life = where.life, event = std::move(event)] {
     if (where.life != life) return;
-    now_ < where.paused_until ? at_member(where, where.paused_until - now_ + rng_.below(50), event)
-                              : event();
+    if (now_ < where.paused_until)
+      return at_member(where, where.paused_until - now_ + rng_.below(50), event);
+    event();
+    drive(where);
   });
+}
+
+void simulator::run_events() {
+  tick();
+  for (; !events_.empty(); events_.erase(events_.begin())) {
+    store_clock_ += milliseconds(events_.begin()->first - now_);
+    now_ = events_.begin()->first;
+    events_.begin()->second();
+  }
+}
+
+void simulator::tick() {
+  for (member& each : members_) {
+    if (now_ >= each.paused_until)
+      at_member(each, 0, [this, &each] { each.tenants->clean_up(time_at(each)); });
+    const bool is_silent = now_ < each.paused_until && now_ >= each.paused_since + silence_max;
+    for (member& dialer : members_) {
+      if (is_silent) disconnect(dialer, each);
+    }
+  }
+  if (now_ < end_) after(250, [this] { tick(); });
 }
 
 std::uint64_t simulator::some_delay() {
@@ -120,52 +190,77 @@ void simulator::restart(member& which) {
   const auto open = std::move(which.open);
   const std::uint64_t id = rng_.next() | 1;
   which = {.calls = std::make_unique<caller>(id, options_.queue_max),
-           .open = {},
-           .held = nullptr,
+           .tenants = std::make_unique<scheduler>(id, options_, make_, base::rng(rng_.next())),
            .id = id,
            .steady_offset = rng_.below(day),
            .life = which.life + 1,
-           .store_start = store_.time - milliseconds(now_)};
+           .store_start = store_clock_ - milliseconds(now_)};
   for (const auto& [number, done] : open)
     done({{errc::stopped, ""}, {}});
+  for (member& dialer : members_)
+    disconnect(dialer, which);
+}
+
+void simulator::pause(member& which, std::uint64_t time) {
+  which.paused_since = now_;
+  which.paused_until = now_ + time;
 }
 
 void simulator::disturb() {
-  if (now_ > run_time) return;
-  if (rng_.chance(1, 15)) store_.time += milliseconds(rng_.below(100'000));
-  store_.remove_expired();
-  members_[rng_.below(3)].store_start = store_.time - milliseconds(now_);
+  if (now_ > end_) return;
+  if (rng_.chance(1, 15)) store_clock_ += milliseconds(rng_.below(100'000));
+  store_of("0").remove_expired();
+  members_[rng_.below(3)].store_start = store_clock_ - milliseconds(now_);
 
   member& victim = members_[rng_.below(3)];
   const std::uint64_t kind = rng_.below(8);
   if (kind == 0) {
     restart(victim);
   } else if (kind == 1) {
-    victim.paused_until = now_ + rng_.below(6000);
+    pause(victim, rng_.below(6000));
   } else {
     // With `lease_for_reads` broken, the former holder goes on until it next hears of the move.
     for (member& each : members_) {
-      if (!each.held || (scenario_.has_two_holders && rng_.chance(3, 4))) continue;
-      each.held->is_valid = false;
-      if (scenario_.broken != rule::lease_for_reads || rng_.chance(1, 2)) each.held = nullptr;
+      if (each.held.empty() || (scenario_.has_two_holders && rng_.chance(3, 4))) continue;
+      each.held.at("0")->is_valid = false;
+      if (scenario_.broken != rule::lease_for_reads || rng_.chance(1, 2))
+        each.ending.push_back(std::move(each.held.extract("0").mapped()));
     }
     lease_at_ = rng_.below(3);
   }
   after(rng_.below(4000), [this] { disturb(); });
 }
 
+void simulator::inject(fault injected, std::uint64_t time) {
+  if (injected == fault::store_stall) conditions_.store_stalls_until = now_ + time;
+  if (injected == fault::store_outage) conditions_.is_store_down = true;
+  if (injected == fault::slow_store) conditions_.store_time = 3000;
+  if (injected == fault::hung_functions) conditions_.functions_hang_until = now_ + time;
+  if (injected == fault::slow_links) conditions_.link_bytes_per_millisecond = 2;
+  if (injected == fault::pause) pause(members_[0], time);
+  if (injected == fault::load_spike) conditions_.request_interval = 3;
+  if (injected == fault::crash) {
+    pause(members_[0], time + 1);
+    after(time, [this] { restart(members_[0]); });
+  }
+}
+
 time_point simulator::time_at(const member& at) const {
   return time_point(milliseconds(now_ + at.steady_offset));
 }
 
-member_snapshot simulator::seen_by(const member& at, bool is_held) const {
-  return {{at.id, now_ + at.steady_offset, at.store_start + milliseconds(now_)}, is_held};
+member_snapshot simulator::seen_by(const member& at) const {
+  return {{at.id, now_ + at.steady_offset, at.store_start + milliseconds(now_)}, true};
+}
+
+std::size_t simulator::index_of(const member& which) const {
+  return static_cast<std::size_t>(&which - members_.data());
 }
 
 // --- Clients ---
 
 void simulator::begin_operation() {
-  if (now_ > run_time) return;
+  if (now_ > end_) return;
   const std::uint64_t kind = rng_.below(100);
   history_.push_back({kind < 40                             ? operation::read
                       : kind > 97 && scenario_.has_erasures ? operation::erase
@@ -179,10 +274,9 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
   member& through = members_[rng_.below(3)];
   const std::string name = std::to_string(index);
   const std::uint64_t number =
-      through.calls->begin({history_[index].type, "acme", name, has_key ? name : ""},
+      through.calls->begin({history_[index].type, "0", name, has_key ? name : ""},
                            milliseconds(rng_.chance(1, 2) ? 500 : 8000), time_at(through));
   through.open[number] = [=, this](const result<std::string>& got) {
-    trace.add(now_, got.message, got.value);
     const bool is_final = got || got.error == std::errc::invalid_argument;
     if (!is_final && tries > 1) return after(1, [=, this] { ask(index, has_key, tries - 1); });
     // An earlier try may have ended otherwise than by its timeout.
@@ -190,148 +284,258 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
     history_[index] = {history_[index].type, history_[index].began, now_, error, got.value};
     after(1 + rng_.below(300), [this] { begin_operation(); });
   };
-  drive(through);
+  at_member(through, 0, [] {});
 }
 
-// --- Callers and the transport ---
+void simulator::send_load() {
+  if (now_ > end_) return;
+  const std::size_t index = history_.size();
+  history_.push_back({operation::change, now_});
+  member& through = members_[rng_.below(3)];
+  const request asked{operation::change, std::to_string(rng_.below(300)),
+                      std::to_string(index) + std::string(1000, '.')};
+  at_member(through, 0, [=, this, &through] {
+    const std::uint64_t number =
+        through.calls->begin(asked, request_options().timeout, time_at(through));
+    through.open[number] = [=, this](const result<std::string>& got) {
+      history_[index].ended = now_;
+      history_[index].error = got.error;
+    };
+  });
+  after(conditions_.request_interval, [this] { send_load(); });
+}
 
-void simulator::drive(member& from) {
-  from.calls->advance(time_at(from));
-  caller::effects effects = std::exchange(from.calls->out(), {});
-  for (auto& [number, outcome] : effects.results)
-    from.open.extract(number).mapped()(std::move(outcome));
-  for (caller::attempt& each : effects.attempts)
-    transmit(from, std::move(each));
-  if (const time_point due = from.calls->next_deadline(); due != base::never) {
-    at_member(from, static_cast<std::uint64_t>((due - time_at(from)) / milliseconds(1)),
-              [this, &from, due] {
-                if (from.calls->next_deadline() == due) drive(from);
-              });
+// --- The driver ---
+
+void simulator::drive(member& at) {
+  const time_point now = time_at(at);
+  std::erase_if(at.ending, [&](const std::shared_ptr<tenure>& each) {
+    if (each.use_count() == 1) at.tenants->close(each->tenant, now);
+    return each.use_count() == 1;
+  });
+  while (const auto call = at.tenants->next_call(now))
+    call_store(at, *call);
+  scheduler::effects of_scheduler = std::exchange(at.tenants->out(), {});
+  for (unsigned i = 0; i < of_scheduler.new_workers; ++i)
+    at_member(at, 0, [this, &at] { run_worker(at); });
+  for (auto& [to, made] : of_scheduler.replies)
+    send_reply(at, to, std::move(made));
+
+  at.calls->advance(now);
+  caller::effects of_caller = std::exchange(at.calls->out(), {});
+  for (auto& [number, outcome] : of_caller.results) {
+    trace.add(now_, outcome.message, outcome.value);
+    at.open.extract(number).mapped()(std::move(outcome));
+  }
+  for (const caller::attempt& each : of_caller.attempts)
+    send_request(at, each);
+
+  const time_point due = std::min(at.calls->next_deadline(), at.tenants->next_call_at());
+  if (due == base::never || (now < at.wakes_at && at.wakes_at <= due)) return;
+  at.wakes_at = due;
+  at_member(at, static_cast<std::uint64_t>((due - now) / milliseconds(1)), [] {});
+}
+
+// --- The transport ---
+
+void simulator::send_request(member& from, const caller::attempt& made) {
+  trace.add(now_, made.address, made.asked.number, made.asked.deadline);
+  if (made.address.empty())
+    return at_member(from, 1, [=, this, &from] { serve(from, this_member, made.asked); });
+
+  member& to = members_.at(std::stoul(made.address));
+  from.unanswered[index_of(to)].insert(made.asked.number);
+  if (scenario_.broken == rule::no_resend) {
+    at_member(from, 1000, [=, this, &from] {
+      from.calls->handle_failure(made.asked.number, made.address, "silence", time_at(from));
+    });
+  }
+  for (unsigned copies = is_hostile_ && rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
+    const origin_id connection = 3 * copies + index_of(from);
+    transmit(from, to, made.asked.body.size() + 100,
+             [=, this, &to] { serve(to, connection, passed_on(made.asked)); });
   }
 }
 
-void simulator::transmit(member& from, caller::attempt made) {
-  trace.add(now_, made.address, encode(made.asked));
-  const auto handle_reply = [this, &from, life = from.life, made](std::uint64_t delay,
-                                                                  const reply& got) {
-    trace.add(encode(got));
-    if (from.life != life) return;
-    at_member(from, delay, [this, &from, made, got] {
-      from.calls->handle_reply(made.asked.number, made.address, got, time_at(from));
-      drive(from);
-    });
-  };
-  if (made.address.empty())
+void simulator::send_reply(member& from, origin_id origin, reply made) {
+  trace.add(made.type, made.text, made.number);
+  made.new_ticket = seen_by(from).clocks;
+  const std::uint64_t number = made.number;
+  if (origin == this_member)
     return at_member(
-        from, 1, [=, this, &from] { serve(from, made.asked, std::bind_front(handle_reply, 1)); });
+        from, 1, [=, this, &from] { from.calls->handle_reply(number, "", made, time_at(from)); });
 
-  const auto send_back = [this, handle_reply, asked = made.asked](reply got) {
-    got.caller = asked.caller;
-    got.number = asked.number;
-    if (rng_.chance(1, 15)) std::swap(got, last_reply_);
-    if (rng_.chance(1, 15)) got = {reply_type::retry, "503"};
-    if (scenario_.broken == rule::reply_names_request)
-      std::tie(got.caller, got.number) = std::tie(asked.caller, asked.number);
-    if (rng_.chance(9, 10)) handle_reply(some_delay(), passed_on(got));
-  };
-  member& to = members_.at(std::stoul(made.address));
-  for (unsigned copies = rng_.chance(1, 10) ? 0 : rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
-    after(some_delay(), [=, this, &to] {
-      at_member(to, 0, [=, this, &to] { serve(to, passed_on(made.asked), send_back); });
-    });
+  member& to = members_[origin % 3];
+  if (is_hostile_ && rng_.chance(1, 15)) std::swap(made, last_reply_);
+  if (scenario_.broken == rule::reply_names_request)
+    std::tie(made.caller, made.number) = std::tie(to.id, number);
+  transmit(from, to, made.text.size() + 100, [=, this, &to, index = index_of(from)] {
+    to.unanswered[index].erase(number);
+    to.calls->handle_reply(number, std::to_string(index), passed_on(made), time_at(to));
+  });
+}
+
+void simulator::transmit(member& from, member& to, std::size_t size,
+                         std::function<void()> deliver) {
+  if (!is_hostile_) {
+    link& used = links_[index_of(from)][index_of(to)];
+    used.queue.push_back({size, now_, std::move(deliver)});
+    if (!std::exchange(used.is_transmitting, true)) transmit_next(from, to);
+  } else if (rng_.chance(9, 10)) {
+    after(some_delay(), [this, &to, deliver = std::move(deliver)] { at_member(to, 0, deliver); });
+  } else {
+    // The driver notices a lost message, but perhaps much later.
+    after(some_delay(), [this, &from, &to] { disconnect(from, to); });
+  }
+}
+
+void simulator::transmit_next(member& from, member& to) {
+  link& used = links_[index_of(from)][index_of(to)];
+  if (!used.queue.empty() && now_ > used.queue.front().sent_at + write_time_max)
+    disconnect(from, to);
+  used.is_transmitting = !used.queue.empty();
+  if (used.queue.empty()) return;
+  const link::message next = std::move(used.queue.front());
+  used.queue.pop_front();
+  after(next.size / conditions_.link_bytes_per_millisecond, [=, this, &from, &to] {
+    at_member(to, 1, next.deliver);
+    transmit_next(from, to);
+  });
+}
+
+/// Discards the unsent messages between the two, and fails their unanswered requests.
+void simulator::disconnect(member& one, member& other) {
+  for (const auto& [dialer, acceptor] : {std::pair(&one, &other), std::pair(&other, &one)}) {
+    links_[index_of(*dialer)][index_of(*acceptor)].queue.clear();
+    for (const std::uint64_t number : std::exchange(dialer->unanswered[index_of(*acceptor)], {})) {
+      at_member(*dialer, 1,
+                [this, number, at = dialer, address = std::to_string(index_of(*acceptor))] {
+                  at->calls->handle_failure(number, address, "closed", time_at(*at));
+                });
+    }
   }
 }
 
 // --- Holders and the store ---
 
-void simulator::serve(member& at, request asked, respond send) {
-  respond done = [this, &at, send = std::move(send)](reply made) {
-    made.new_ticket = seen_by(at, false).clocks;
-    send(std::move(made));
+void simulator::serve(member& at, origin_id from, request asked) {
+  const auto respond = [&](reply made) {
+    std::tie(made.caller, made.number) = std::tie(asked.caller, asked.number);
+    send_reply(at, from, std::move(made));
   };
-  if (!at.held && &at == &members_[lease_at_]) {
-    at.held =
-        std::make_shared<tenure>(tenure{holder("acme", options_, make_, base::rng(rng_.next()))});
+  const std::size_t holder_index = (std::stoul(asked.key) + lease_at_) % 3;
+  if (!at.held.contains(asked.key) && index_of(at) == holder_index)
+    at.held[asked.key] = std::make_shared<tenure>(tenure{at.tenants->open(asked.key)});
+  if (!at.held.contains(asked.key)) {
+    const bool is_wrong = is_hostile_ && rng_.chance(1, 10);
+    return respond({reply_type::redirect, std::to_string(is_wrong ? rng_.below(3) : holder_index)});
   }
-  if (!at.held)
-    return done(
-        {reply_type::redirect, std::to_string(rng_.chance(1, 10) ? rng_.below(3) : lease_at_)});
 
-  if (scenario_.broken == rule::stored_answers) asked.number = rng_.next();
-  if (scenario_.broken == rule::expiry) asked.expires = store_.time + std::chrono::minutes(1);
+  if (scenario_.broken == rule::expiry) asked.expires = store_clock_ + std::chrono::minutes(1);
   if (scenario_.broken == rule::deadline) asked.deadline = UINT64_MAX;
 
-  const auto held = at.held;
-  if (asked.type == operation::read && held->batch.empty() &&
-      has_valid_ticket(asked, at.id, now_ + at.steady_offset)) {
-    const bool is_held = held->is_valid || scenario_.broken == rule::lease_for_reads;
-    if (const auto made = held->machine.read_at_once("", seen_by(at, is_held))) return done(*made);
+  const std::shared_ptr<tenure>& held = at.held.at(asked.key);
+  if (asked.type == operation::read && has_valid_ticket(asked, at.id, now_ + at.steady_offset) &&
+      at.tenants->begin_read(held->tenant, time_at(at))) {
+    member_snapshot seen = seen_by(at);
+    seen.is_held = held->is_valid || scenario_.broken == rule::lease_for_reads;
+    const auto made = held->tenant.machine.read_at_once("", seen);
+    at.tenants->end_read(held->tenant, time_at(at));
+    if (made) return respond(*made);
   }
-  // The I/O driver always turns such a repeat away, but no guarantee may depend on that.
-  const bool is_queued = std::ranges::any_of(held->queue, [&](const auto& each) {
-    return each.first.caller == asked.caller && each.first.number == asked.number;
+  at.tenants->admit(held->tenant, std::move(asked), from,
+                    std::make_unique<tenure_permit>(*this, held), time_at(at));
+}
+
+void simulator::run_worker(member& at) {
+  resident* const task = at.tenants->next_task(time_at(at));
+  if (task == nullptr) return;
+  member_snapshot seen = seen_by(at);
+  seen.read_steady = [] { return task_clock; };
+  task_clock = seen.clocks.steady;
+  function_time = conditions_.function_time;
+  task->run(seen);
+  const std::uint64_t hang = std::max(conditions_.functions_hang_until, now_) - now_;
+  at_member(at, task_clock - seen.clocks.steady + hang, [this, &at, task] {
+    at.tenants->finish_task(*task, time_at(at));
+    run_worker(at);
   });
-  if (is_queued && rng_.chance(1, 2)) return done({reply_type::in_progress});
-  held->queue.emplace_back(std::move(asked), std::move(done));
-  if (held->batch.empty()) proceed(at, held, holder::need::nothing);
 }
 
-void simulator::proceed(member& at, const std::shared_ptr<tenure>& held, holder::need next) {
-  while (next == holder::need::nothing) {
-    for (std::size_t i = 0; i < held->batch.size(); ++i)
-      held->batch[i].second(held->machine.replies().at(i));
-    held->batch = std::exchange(held->queue, {});
-    if (held->batch.empty()) return;
-    std::vector<request> requests;
-    for (const auto& [asked, done] : held->batch)
-      requests.push_back(asked);
-    next = held->machine.begin(std::move(requests), seen_by(at, held->is_valid));
+model_store& simulator::store_of(const std::string& key) {
+  model_store& store = stores_[key];
+  store.time = store_clock_;
+  return store;
+}
+
+/// These two return the effect of the call on the store. It may come after the holder has moved on,
+/// so it has copies of the arguments.
+std::function<std::vector<bool>()> simulator::prepare_save(const scheduler::store_call& call) {
+  std::vector<std::function<bool()>> writes;
+  for (const state_write& write : call.writes) {
+    trace.add(write.state, write.new_version);
+    writes.push_back([this, write, key = std::string(write.key), state = std::string(write.state),
+                      responses = std::vector(write.responses.begin(), write.responses.end())] {
+      model_store& store = store_of(key);
+      state_write late = write;
+      late.state = state;
+      late.responses = responses;
+      if (scenario_.broken == rule::stored_responses) late.responses = {};
+      if (scenario_.broken == rule::conditional_save) late.old_version = store.version;
+      if (scenario_.broken == rule::unique_responses && late.old_version == store.version) {
+        for (const stored_response& each : responses)
+          store.responses.erase(each.name);
+      }
+      return store.save(late);
+    });
   }
-  call_store(at, held, next == holder::need::save);
+  return all_of(std::move(writes));
 }
 
-void simulator::call_store(member& at, const std::shared_ptr<tenure>& held, bool is_save) {
-  held->machine.notices().clear();
-  const auto seen = std::make_shared<std::optional<state_record>>();
-  const std::uint64_t delay = some_delay();
-  // The call may take effect after the holder has gone on, so it needs copies.
-  const state_write write = held->machine.write();
-  const state_query query = held->machine.query();
-  if (is_save) trace.add(write.state, write.new_version);
-  const auto take_effect = [=, this, state = std::string(write.state),
-                            answers = std::vector(write.answers.begin(), write.answers.end()),
-                            names =
-                                std::vector(query.answer_names.begin(), query.answer_names.end())] {
-    if (!is_save) return void(*seen = store_.load({"acme", query.known_version, names}));
-    state_write late = write;
-    late.state = state;
-    late.answers = answers;
-    if (scenario_.broken == rule::conditional_save) late.old_version = store_.version;
-    if (scenario_.broken == rule::unique_answers && late.old_version == store_.version) {
-      for (const stored_answer& each : answers)
-        store_.answers.erase(each.name);
-    }
-    *seen = state_record{store_.save(late) ? write.new_version : 0};
-  };
-  if (rng_.chance(29, 30)) after(delay, take_effect);
+std::function<std::vector<state_record>()> simulator::prepare_load(
+    const scheduler::store_call& call) {
+  std::vector<std::function<state_record()>> queries;
+  for (const state_query& query : call.queries) {
+    queries.push_back(
+        [this, key = std::string(query.key), known = query.known_version,
+         names = std::vector(query.response_names.begin(), query.response_names.end())] {
+          return store_of(key).load({key, known, names});
+        });
+  }
+  return all_of(std::move(queries));
+}
 
-  const bool fails = rng_.chance(1, 30);
-  at_member(at, std::min<std::uint64_t>(delay + some_delay(), 2000), [=, this, &at] {
-    const result<> ended = fails || !*seen ? result<>{errc::timed_out, "slow"} : result<>{};
-    const state_record found = seen->value_or(state_record{});
-    if (!is_save) {
-      if (ended) at.store_start = found.time - milliseconds(now_);
-      return proceed(at, held, held->machine.loaded({ended, found}, seen_by(at, held->is_valid)));
+void simulator::call_store(member& at, const scheduler::store_call& call) {
+  const std::uint64_t stall = std::max(conditions_.store_stalls_until, now_) - now_;
+  const std::uint64_t delay = is_hostile_ ? some_delay() : conditions_.store_time + stall;
+  const std::uint64_t returns_after = is_hostile_
+                                          ? std::min<std::uint64_t>(delay + some_delay(), 2000)
+                                          : std::min<std::uint64_t>(delay, 4000);
+  const auto found = std::make_shared<result<std::vector<state_record>>>();
+  const auto were_made = std::make_shared<result<std::vector<bool>>>();
+  found->error = were_made->error = errc::timed_out;
+  if (is_hostile_ ? rng_.chance(29, 30) : !conditions_.is_store_down) {
+    after(delay, [=, load = prepare_load(call), save = prepare_save(call)] {
+      *found = {{}, load()};
+      *were_made = {{}, save()};
+    });
+  }
+
+  const bool is_result_lost = is_hostile_ && rng_.chance(1, 30);
+  at_member(at, returns_after, [=, this, &at] {
+    if (is_result_lost) found->error = were_made->error = errc::timed_out;
+    if (call.writes.empty()) {
+      if (*found) at.store_start = found->value.at(0).time - milliseconds(now_);
+      return at.tenants->loaded(call, *found, time_at(at));
     }
-    const member_snapshot now =
-        seen_by(at, held->is_valid || scenario_.broken == rule::lease_after_save);
-    if (!ended && scenario_.broken == rule::load_after_failure) {
-      held->machine.saved({{}, true}, now);
-      std::ranges::fill(held->machine.replies(), reply{});
-    } else {
-      held->machine.saved({ended, found.version == write.new_version}, now);
+    const bool hides_failure = !*were_made && scenario_.broken == rule::load_after_failure;
+    if (hides_failure) *were_made = {{}, {true}};
+    are_all_permits_valid_ = scenario_.broken == rule::lease_after_save;
+    at.tenants->saved(call, *were_made, seen_by(at), time_at(at));
+    are_all_permits_valid_ = false;
+    for (auto& [to, made] : at.tenants->out().replies) {
+      if (hides_failure) made.type = reply_type::retry;
     }
-    proceed(at, held, holder::need::nothing);
   });
 }
 

@@ -1,23 +1,30 @@
-// Three members run the real `caller` and `holder` in virtual time, between a hostile transport, a
-// state store whose failed writes may land later and whose clock jumps, and clocks that are hours
-// apart. Members crash and pause, and the tenant moves. One seed replays a run.
+// Three members run the real `caller`, `scheduler` and `holder` in virtual time. One seed replays a
+// run. There are two kinds of runs:
 //
-// The tenant is a log to which each change appends its number. So the stored log is the only order
-// that a linearization could have, and check() needs no search.
+// run() checks safety. The transport loses, duplicates, reorders and swaps messages. The state
+// store's failed writes may land later, and its clock jumps. Members crash and pause, their clocks
+// are hours apart, and the tenant moves. The tenant is a log to which each change appends its
+// number. So the stored log is the only order that a linearization could have, and check() needs no
+// search.
+//
+// run_overload() checks recovery. Clients send at a constant rate, whether or not they are served.
+// Workers, links and the store have a limited capacity, and one fault interrupts the service.
 #pragma once
 
 #include <array>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "model_store.hpp"
 #include "support/trace.hpp"
 #include "tenants/caller.hpp"
-#include "tenants/holder.hpp"
+#include "tenants/scheduler.hpp"
 
 namespace lifering_test::tenancy {
 
@@ -29,13 +36,27 @@ enum class rule {
   none,
   conditional_save,
   load_after_failure,
-  stored_answers,
-  unique_answers,
+  stored_responses,
+  unique_responses,
   expiry,
   deadline,
   lease_after_save,
   lease_for_reads,
-  reply_names_request
+  reply_names_request,
+  no_resend
+};
+
+/// What run_overload() injects, for 1 to 40 s.
+enum class fault {
+  store_stall,
+  store_outage,
+  slow_store,
+  hung_functions,
+  slow_links,
+  pause,
+  crash,
+  load_spike,
+  count_
 };
 
 struct story {
@@ -51,7 +72,7 @@ struct observation {
   std::uint64_t began = 0;
   std::uint64_t ended = UINT64_MAX;
   std::error_code error = errc::stopped;
-  std::string answer{};  ///< The length of the log after a change; the log for a read.
+  std::string response{};  ///< The length of the log after a change; the log for a read.
 };
 
 /// Returns the first broken guarantee, or nothing. The number of a change is its index in
@@ -64,49 +85,98 @@ class simulator {
   explicit simulator(story scenario);
   /// Runs for five minutes of virtual time, and returns the verdict of check().
   std::string run();
+  /// Returns a message unless the cluster recovers from the fault. It must serve every request from
+  /// 45 s after the fault's end on, and from 65 s on as quickly as before.
+  std::string run_overload(fault injected);
   std::size_t successes() const;
 
   trace_checksum trace;  ///< Of all attempts, replies, results and saves.
 
  private:
-  using respond = std::function<void(reply)>;
   struct tenure {
-    holder machine;
+    resident& tenant;
     bool is_valid = true;
-    std::vector<std::pair<request, respond>> queue{}, batch{};
+  };
+  struct tenure_permit;
+  /// One direction between two members, which transmits one message at a time.
+  struct link {
+    struct message {
+      std::size_t size;
+      std::uint64_t sent_at;
+      std::function<void()> deliver;
+    };
+    std::deque<message> queue;
+    bool is_transmitting = false;
   };
   struct member {
-    std::unique_ptr<caller> calls;
-    std::map<std::uint64_t, std::function<void(result<std::string>)>> open;
-    std::shared_ptr<tenure> held;
-    std::uint64_t id = 0, steady_offset = 0, paused_until = 0, life = 0;
+    std::unique_ptr<caller> calls{};
+    std::unique_ptr<scheduler> tenants{};
+    std::map<std::uint64_t, std::function<void(result<std::string>)>> open{};
+    std::map<std::string, std::shared_ptr<tenure>> held{};
+    std::vector<std::shared_ptr<tenure>> ending{};        ///< Tenures that wait for their permits.
+    std::array<std::set<std::uint64_t>, 3> unanswered{};  ///< Its requests at each member.
+    std::uint64_t id = 0, steady_offset = 0, paused_since = 0, paused_until = 0, life = 0;
+    time_point wakes_at = base::never;
     store_time store_start{};  ///< What it takes for the store's time at the start of the run.
+  };
+  /// The capacities in run_overload(), of which the load uses about 40 %. Times are in
+  /// milliseconds.
+  struct conditions {
+    std::uint64_t request_interval = 16;
+    std::uint64_t function_time = 40;
+    std::uint64_t functions_hang_until = 0;
+    std::uint64_t store_time = 10;
+    std::uint64_t store_stalls_until = 0;
+    bool is_store_down = false;
+    std::uint64_t link_bytes_per_millisecond = 20;
   };
 
   void after(std::uint64_t delay, std::function<void()> event);
   void at_member(member& where, std::uint64_t delay, std::function<void()> event);
+  void run_events();
+  void tick();
   std::uint64_t some_delay();
   void restart(member& which);
+  void pause(member& which, std::uint64_t time);
   void disturb();
+  void inject(fault injected, std::uint64_t time);
+
   void begin_operation();
   void ask(std::size_t index, bool has_key, unsigned tries);
-  void drive(member& from);
-  void transmit(member& from, caller::attempt made);
-  void serve(member& at, request asked, respond send);
-  void proceed(member& at, const std::shared_ptr<tenure>& held, holder::need next);
-  void call_store(member& at, const std::shared_ptr<tenure>& held, bool is_save);
-  member_snapshot seen_by(const member& at, bool is_held) const;
+  void send_load();
+
+  void drive(member& at);
+  void send_request(member& from, const caller::attempt& made);
+  void send_reply(member& from, origin_id to, reply made);
+  void transmit(member& from, member& to, std::size_t size, std::function<void()> deliver);
+  void transmit_next(member& from, member& to);
+  void disconnect(member& one, member& other);
+
+  void serve(member& at, origin_id from, request asked);
+  void run_worker(member& at);
+  void call_store(member& at, const scheduler::store_call& call);
+  std::function<std::vector<bool>()> prepare_save(const scheduler::store_call& call);
+  std::function<std::vector<state_record>()> prepare_load(const scheduler::store_call& call);
+  model_store& store_of(const std::string& key);
+  member_snapshot seen_by(const member& at) const;
   time_point time_at(const member& at) const;
+  std::size_t index_of(const member& which) const;
 
   const story scenario_;
   base::rng rng_;
-  tenants_options options_;
+  tenants_options options_{.threads_max = 2};
   tenant_factory make_;
+  bool is_hostile_ = false;  ///< Whether this is run().
+  conditions conditions_;
+  bool are_all_permits_valid_ = false;  ///< The lie that breaks rule::lease_after_save.
   std::uint64_t now_ = 1;
+  std::uint64_t end_ = 0;  ///< When the last request begins.
   std::multimap<std::uint64_t, std::function<void()>> events_;
   std::array<member, 3> members_;
-  std::size_t lease_at_ = 0;
-  model_store store_;
+  std::array<std::array<link, 3>, 3> links_;
+  std::size_t lease_at_ = 0;  ///< The tenant "N" belongs to the member (N + lease_at_) % 3.
+  store_time store_clock_ = model_store().time;
+  std::map<std::string, model_store> stores_;
   reply last_reply_;
   std::vector<observation> history_;
 };

@@ -1,8 +1,8 @@
 // Uses the state store for PostgreSQL on behalf of postgres_test.py.
 //
 //     state_client CONNECTION            runs the conformance test, and prints its findings
-//     state_client CONNECTION KEY...     changes these keys in one save, and prints which it has
-//     made
+//     state_client CONNECTION KEY...     changes these keys in one save, and prints a 1 or 0 for
+//     each state_client CONNECTION --sweep    calls remove_expired() 20 times
 #include <iostream>
 #include <lifering/tenants/postgres.hpp>
 #include <lifering/tenants/testing.hpp>
@@ -16,6 +16,11 @@ int main(int argc, char** argv) try {
   }
   const auto store = connect();
   const std::chrono::seconds timeout(3);
+  if (argv[2] == std::string_view("--sweep")) {
+    for (int i = 0; i < 20; ++i)
+      store->remove_expired(std::chrono::seconds(60)).or_throw();
+    return 0;
+  }
   std::vector<lifering::state_write> writes;
   for (int i = 2; i < argc; ++i) {
     const lifering::state_query query{argv[i]};

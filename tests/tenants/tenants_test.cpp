@@ -3,17 +3,20 @@
 #include <asio/use_future.hpp>
 #include <atomic>
 #include <ctime>
+#include <filesystem>
+#include <fstream>
 #include <future>
 #include <latch>
 #include <lifering/asio.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
+#include <lifering/ring/hash.hpp>
 #include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
 #include <set>
-#include <shared_mutex>
+#include <thread>
 
 #include "notebook.hpp"
 #include "support/catch.hpp"
@@ -64,15 +67,9 @@ struct group {
     std::optional<tenants> books;
   };
 
-  ~group() {
-    const std::unique_lock lock(mutex);
-    reachable.clear();
-  }
-
   test_member& add(const std::string& name, tenants_options given = {},
                    std::shared_ptr<keyring> keys = nullptr) {
     options settings = network.options(name);
-    if (has_addresses) settings.service = name;
     settings.log = [this](log_level level, std::string_view line) {
       log.sink()(level, std::string(to_string(level)).append(" ").append(line));
     };
@@ -82,15 +79,7 @@ struct group {
     made.member.start();
     given.lease = 500ms;
     given.shard_bits = 4;
-    if (has_send)
-      given.send = [this](const std::string& to, const std::string& message, const auto& on_reply) {
-        if (intercept && intercept(message, on_reply)) return;
-        const std::shared_lock lock(mutex);
-        if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
-      };
     made.books.emplace(made.member, leases, own_states ? own_states : states, make, given);
-    const std::unique_lock lock(mutex);
-    reachable[name] = &*made.books;
     return made;
   }
 
@@ -105,16 +94,11 @@ struct group {
   }
 
   tenant_factory make = make_tenant<notebook>;
-  bool has_addresses = true;
-  bool has_send = false;  ///< New members send through `intercept` and receive().
   log_memory log;
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
   std::shared_ptr<hooked_store> states = std::make_shared<hooked_store>();
   std::shared_ptr<state_store> own_states;  ///< If set, new members get it instead of `states`.
-  std::function<bool(const std::string&, const tenants_options::reply_handler&)> intercept;
-  std::shared_mutex mutex;
-  std::map<std::string, tenants*> reachable;
   std::list<test_member> members;
 };
 
@@ -126,7 +110,6 @@ bool is_degraded(const cluster& member) {
 TEST_CASE("Any member takes any request, in each form, and a successor has every change") {
   std::atomic<int> counted = 0;
   group all;
-  all.has_send = GENERATE(false, true);
   auto& a = all.add("a", {.on_request = [&](const std::string&) { ++counted; }});
   CHECK(a.books->change("acme", "1", patient).or_throw() == "1");
   CHECK(counted >= 1);
@@ -134,14 +117,12 @@ TEST_CASE("Any member takes any request, in each form, and a successor has every
   const request_options keyed{"k", 120s};
   CHECK(async_change(b, "acme", "2", keyed, asio::use_future).get().or_throw() == "2");
   CHECK(a.books->change("acme", "2", keyed).or_throw() == "2");
+  CHECK(b.change("acme", "3", keyed).error == errc::idempotency_key_reused);
   CHECK(b.change("acme", "throw", patient).error == std::errc::invalid_argument);
   REQUIRE(a.member.leave(120s));
   CHECK(async_read(b, "acme", "", patient, asio::use_future).get().or_throw() == "12");
   CHECK(async_erase(b, "acme", patient, asio::use_future).get());
   CHECK(b.read("acme", "", patient).or_throw() == "");
-  CHECK(async_receive(b, "junk", asio::use_future).get().starts_with("this is no message"));
-  CHECK(to_prometheus(monitor(all.members.back().member).stats())
-            .find("tenants_bad_messages_total{group=\"tenants\"} 1") != std::string::npos);
 
   // The read of an idle tenant stays on its thread.
   CHECK(eventually([&] {
@@ -191,9 +172,9 @@ TEST_CASE("The options have the ranges that the header names") {
 }
 
 /// Whether a short read eventually times out for this reason.
-bool comes_to_fail(tenants& books, const std::string& reason) {
+bool comes_to_fail(tenants& books, const std::string& reason, const char* key = "acme") {
   return eventually(
-      [&] { return books.read("acme", "", {.timeout = 100ms}).message.ends_with(reason); });
+      [&] { return books.read(key, "", {.timeout = 100ms}).message.ends_with(reason); });
 }
 
 TEST_CASE("Each fault of the state store is counted, logged and reported while it lasts") {
@@ -212,10 +193,11 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   CHECK(books.status().trouble == "");
 
   all.states->memory.stop();
-  CHECK(comes_to_fail(books, "the store in memory was stopped"));
+  auto waiting = async_read(books, "acme", "", patient, asio::use_future);
   CHECK(is_logged("warning tenants: the state store fails for \"acme\""));
   CHECK(eventually([&] { return is_degraded(a.member); }));
   all.states->memory.start();
+  CHECK(waiting.get());
   CHECK(books.change("acme", "1", patient));
   CHECK(eventually([&] { return !is_degraded(a.member); }));
 
@@ -229,6 +211,8 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
         "unknown version");
   }));
   CHECK_FALSE(is_degraded(a.member));  // So a rollout can bring the version that reads it.
+  all.states->memory.stop();
+  CHECK(comes_to_fail(books, "the store in memory was stopped", "unloaded"));
   CHECK(eventually([&] {
     const tenants_status is = books.status();
     std::map<std::string, std::uint64_t> metrics;
@@ -251,49 +235,72 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   CHECK(extension(a.member).component_reports().empty());
 }
 
-TEST_CASE("A request that can't reach its holder says why") {
+TEST_CASE("A member whose requests are timing out is unhealthy, and the error has the reason") {
   std::latch gate(1);
-  std::atomic<bool> is_saving = false, send_throws = false;
+  std::atomic<bool> is_saving = false;
   group all;
-  all.has_send = true;
-  all.has_addresses = GENERATE(true, false);
   all.states->on_save = [&](const auto&) {
     is_saving = true;
     gate.wait();
   };
-  all.intercept = [&](const auto&, const auto&) {
-    if (send_throws) throw std::runtime_error("no route");
-    return false;
-  };
   tenants& a = *all.add("a", {.queue_max = 1024}).books;
   CHECK(a.read("acme", "", patient));
-  tenants& b = group::outsider(all.add("b"));
-  if (!all.has_addresses) {
-    CHECK(comes_to_fail(b, "its holder \"a\" has no address; set options::service there"));
-    return;
-  }
-  send_throws = true;
-  CHECK(comes_to_fail(b, "no valid reply from a: no route"));
-  send_throws = false;
+  auto& b = all.add("b");
+  group::outsider(b);
   a.change("acme", "1", patient, [](const auto&) {});
   CHECK(eventually([&] { return is_saving.load(); }));
-  CHECK(comes_to_fail(b, "its queue at the holder has reached queue_max"));
+  CHECK_FALSE(is_degraded(b.member));
+  CHECK(eventually([&] {
+    return comes_to_fail(*b.books, "its queue at the holder has reached queue_max") &&
+           is_degraded(b.member);
+  }));
+  CHECK(b.books->status().trouble.starts_with("requests are timing out; the request for \"acme\""));
   gate.count_down();
-  CHECK(b.read("acme", "", patient).or_throw() == "1");
+  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
 }
 
-TEST_CASE("A rollout can go from `send` to the members' own connections") {
+TEST_CASE("A member whose workers are exhausted is unhealthy") {
+  std::latch gate(1);
   group all;
-  all.has_send = true;
-  const bool has_port = GENERATE(true, false);
-  tenants& a = *all.add("a", {.bind = has_port ? "0.0.0.0:0" : ""}).books;
-  CHECK(a.change("acme", "1", patient));
-  all.has_send = false;
-  tenants& b = group::outsider(all.add("b"));
-  if (has_port)
-    CHECK(b.change("acme", "2", patient).or_throw() == "2");
-  else
-    CHECK(comes_to_fail(b, "its holder \"a\" has no address; set tenants_options::bind there"));
+  all.make = [&](const std::string& key, std::string_view stored) {
+    gate.wait();
+    return make_tenant<notebook>(key, stored);
+  };
+  auto& a = all.add("a", {.threads_max = 2});
+  for (const char* key : {"1", "2", "3"})
+    a.books->read(key, "", patient, [](const auto&) {});
+  CHECK(eventually([&] { return is_degraded(a.member); }));
+  CHECK(a.books->status().trouble ==
+        "all worker threads are busy, and requests are waiting; threads_max is 2");
+  gate.count_down();
+}
+
+TEST_CASE("A call from a tenant's function fails immediately") {
+  static tenants* target = nullptr;
+  static std::atomic<int> rejected, accepted;
+  struct intruder final : tenant {
+    static std::string intrude() {
+      ++(target->read("other", "").error == errc::would_deadlock ? rejected : accepted);
+      return "x";
+    }
+    explicit intruder(std::string_view) { intrude(); }
+    std::string change(std::string_view) override { return intrude(); }
+    std::string read(std::string_view) const override { return intrude(); }
+    std::string encode() const override { return intrude(); }
+  };
+  rejected = accepted = 0;
+  group all;
+  all.make = make_tenant<intruder>;
+  target = &*all.add("a").books;
+  CHECK(target->change("acme", "", patient));
+  // A callback is no tenant's function, even if it runs on the thread that has just run one.
+  std::promise<bool> nested;
+  target->read("acme", "", patient, [&](const auto&) {
+    target->read("acme", "", patient, [&](const auto& got) { nested.set_value(bool(got)); });
+  });
+  CHECK(nested.get_future().get());
+  CHECK(rejected >= 5);
+  CHECK(accepted == 0);
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
@@ -363,6 +370,32 @@ TEST_CASE("Memory and threads keep their limits, and an unloaded tenant comes ba
     CHECK(books.read(std::to_string(key), "", patient).or_throw().size() == 4000);
 }
 
+TEST_CASE("Readers of tenants that are not in memory start no more than threads_max threads") {
+  const auto pool_threads = [] {
+    int count = 0;
+    for (const auto& task : std::filesystem::directory_iterator("/proc/self/task")) {
+      std::string name;
+      std::ifstream(task.path() / "comm") >> name;
+      count += name == "lifering-keys" || name == "lifering-change";
+    }
+    return count;
+  };
+  std::atomic<int> served = 0;
+  group all;
+  tenants& books = *all.add("a", {.memory_max = 1024, .threads_max = 2}).books;
+  CHECK(books.read("first", "", patient));
+  std::vector<std::jthread> readers;
+  for (int reader = 0; reader < 64; ++reader) {
+    readers.emplace_back([&, reader] {
+      for (int key = 0; key < 20; ++key)
+        served += books.read(std::to_string(reader * 100 + key), "", patient) ? 1 : 0;
+    });
+  }
+  readers.clear();
+  CHECK(served == 64 * 20);
+  CHECK(pool_threads() <= 2 + 1);  // Idle threads remain for 10 s. Ownership has one.
+}
+
 TEST_CASE("A tenant that hangs is reported, and its member stays healthy", "[long]") {
   std::latch gate(1);
   group all;
@@ -403,36 +436,6 @@ TEST_CASE("A tenant that the store rejects doesn't fail those that share its sav
   CHECK(eventually([&] { return answered == 7; }));
   CHECK(failed == 0);
   CHECK(books.read("t6", "", patient).or_throw() == "x");
-}
-
-TEST_CASE("The repeats of a request that waits at its holder add no work there") {
-  std::latch gate(1);
-  std::promise<std::string> captured;
-  std::atomic<bool> is_captured = false, is_saving = false;
-  std::atomic<int> sent = 0, replies = 0;
-  group all;
-  all.states->on_save = [&](const auto&) {
-    is_saving = true;
-    gate.wait();
-  };
-  all.has_send = true;
-  all.intercept = [&](const std::string& message, const auto&) {
-    if (++sent == 1) return false;  // The first attempt only fetches a ticket.
-    if (!is_captured.exchange(true)) captured.set_value(message);
-    return true;
-  };
-  tenants& a = *all.add("a").books;
-  CHECK(a.read("acme", "", patient));
-  group::outsider(all.add("b")).read("acme", "", patient, [](const auto&) {});
-  const std::string message = captured.get_future().get();
-
-  a.change("acme", "1", patient, [](const auto&) {});
-  CHECK(eventually([&] { return is_saving.load(); }));
-  for (int copy = 0; copy < 10; ++copy)
-    a.receive(message, [&](const auto&) { ++replies; });
-  CHECK(eventually([&] { return replies >= 9; }));
-  gate.count_down();
-  CHECK(eventually([&] { return replies == 10; }));
 }
 
 TEST_CASE("A store that goes back is reported without a request, and costs only what it has lost") {
@@ -492,7 +495,7 @@ TEST_CASE("What has expired is removed without a request, and the tenant can beg
   CHECK(books.change("erased", "2", patient).or_throw() == "1");
   all.states->memory.advance_clock(1h);
   CHECK(eventually([&] {
-    return all.states->memory.backup().tenants.at({"tenants", "kept"}).answers.empty();
+    return all.states->memory.backup().tenants.at({"tenants", "kept"}).responses.empty();
   }));
   CHECK(books.status().rollbacks == 0);
 }
@@ -511,6 +514,15 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
   CHECK(eventually([&] { return all.log.says("error tenants: this member takes no tenants"); }));
   CHECK_FALSE(extension(b.member).component_reports().at("tenants store").available);
   static_cast<void>(a.member.leave(1s));
+  if (!is_of_other_cluster) {
+    // After a wipe of the lease store, it restores the group's id instead of registering its own.
+    const std::string name =
+        "tenants-" + std::to_string(crc32(monitor(b.member).settings().cluster + " tenants"));
+    const auto registered = [&] { return all.leases->list(name, 1s).or_throw(); };
+    CHECK(all.leases->erase(name, "state-store", registered().at(0).version, 1s).or_throw());
+    REQUIRE(eventually([&] { return !registered().empty(); }));
+    CHECK(registered().at(0).value == std::to_string(right.id));
+  }
   CHECK(comes_to_fail(*b.books, is_of_other_cluster ? "the cluster in the store's table of groups"
                                                     : "the id in its table of groups"));
   CHECK(b.books->status().ownership.shards == 0);
@@ -582,51 +594,25 @@ TEST_CASE("After a failed save, tenants soon share their saves again") {
   }));
 }
 
-TEST_CASE("With a cluster key, messages are secret and can't be forged, also during a rotation") {
+TEST_CASE("Requests are served throughout a rotation of the encryption key") {
   const std::string old_key(64, '1'), new_key(64, '2');
   const std::array rings{std::make_shared<keyring>(), std::make_shared<keyring>()};
   for (const auto& each : rings)
     each->add(old_key);
-  std::promise<std::string> unkeyed;
-  std::atomic<bool> has_leaked = false, is_captured = false;
-  std::atomic<int> sent = 0;
-
-  group strangers;
-  strangers.has_send = true;
-  strangers.intercept = [&](const std::string& message, const auto&) {
-    if (!is_captured.exchange(true)) unkeyed.set_value(message);
-    return false;
-  };
-  tenants& stranger = *strangers.add("a").books;
-  CHECK(stranger.read("acme", "", patient));
-  CHECK(group::outsider(strangers.add("b")).change("acme", "forged", patient));
-  const std::string forged = unkeyed.get_future().get();
-  CHECK_FALSE(stranger.receive(forged).starts_with("this is no message"));
-
   group all;
-  all.has_send = true;
-  all.intercept = [&](const std::string& message, const auto& on_reply) {
-    if (message.find("secret") != message.npos) has_leaked = true;
-    if (++sent % 3 == 0) return false;
-    on_reply(sent % 3 == 1 ? "503 Service Unavailable" : message);
-    return true;
-  };
   tenants& a = *all.add("a", {}, rings[0]).books;
   CHECK(a.read("acme", "", patient));
   tenants& b = group::outsider(all.add("b", {}, rings[1]));
-  CHECK(a.receive(forged).starts_with("this is no message"));
   const std::function<void(keyring&)> steps[] = {[&](keyring& ring) { ring.add(new_key); },
                                                  [](keyring& ring) { ring.use(ring.ids()[1]); },
                                                  [](keyring& ring) { ring.remove(ring.ids()[1]); }};
   for (const auto& step : steps) {
     for (const auto& ring : rings) {
       step(*ring);
-      CHECK(b.change("acme", "secret", patient));
+      CHECK(b.change("acme", "x", patient));
     }
   }
-  CHECK(b.read("acme", "", patient).or_throw().size() == 6 * 6);
-  CHECK(sent >= 21);
-  CHECK_FALSE(has_leaked);
+  CHECK(b.read("acme", "", patient).or_throw() == "xxxxxx");
 }
 
 TEST_CASE("The conformance test passes our stores, and fails broken ones") {
@@ -635,8 +621,8 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   CHECK(faults() == 0);
   const std::function<void(std::vector<state_write>&)> mistakes[] = {
       [](auto& writes) { writes[0].state = writes[0].state.substr(0, 1 << 20); },
-      [](auto& writes) { writes[0].answers = {}; },
-      [](auto& writes) { writes[0].blanks_answers = false; },
+      [](auto& writes) { writes[0].responses = {}; },
+      [](auto& writes) { writes[0].blanks_responses = false; },
       [](auto& writes) { writes[0].deadline = store_time::max(); },
       [](auto& writes) { writes[0].new_version &= 0xffff'ffff; },
       [](auto& writes) { std::reverse(writes.begin(), writes.end()); },
@@ -671,6 +657,12 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   auto other = std::async(std::launch::async, save_often, "a");
   save_often("b");
   other.get();
+  // The WAL shrinks again after a large transaction.
+  const std::string large(48 << 20, 'x');
+  for (const state_write& write :
+       {state_write{"large", 0, 1, large}, state_write{"small", 0, 1, "s"}})
+    CHECK(opened->save("g", {&write, 1}, 120s));
+  CHECK(std::filesystem::file_size(folder / "db-wal") <= 32 << 20);
   for (const char* path : {"", ":memory:"})
     CHECK_THROWS(sqlite_state_store(path));
   CHECK(sqlite_state_store(folder / "none/db")

@@ -11,9 +11,9 @@ namespace lifering {
 /// opens a connection for each call that runs at a time. What <lifering/ownership/postgres.hpp>
 /// says about connection strings, PgBouncer, passwords and exceptions applies here too.
 ///
-/// Two more tables have the same name followed by `_answers` and `_groups`. All are created if they
-/// don't exist. The guide's page "Your tenants' data" describes them, and has the statements for a
-/// role that may not create tables.
+/// Three more tables have the same name followed by `_responses`, `_erasures` and `_groups`. All
+/// are created if they don't exist. The guide's page "Your tenants' data" describes them, and has
+/// the statements for a role that may not create tables.
 ///
 /// Every save waits for the disk, even where `synchronous_commit` is off. Only a synchronous
 /// standby keeps all of them through a failover.

@@ -12,7 +12,7 @@ namespace lifering {
 /// The guide's page "Your tenants' data" describes them. The folder must exist, on a local file
 /// system. Every save waits for the disk. SQLite has one writer at a time, so a member that freezes
 /// during a save holds up the changes of all others. So does the erasure of a tenant that has very
-/// many stored answers. Throws std::system_error with errc::invalid_option if `path` is empty or
+/// many stored responses. Throws std::system_error with errc::invalid_option if `path` is empty or
 /// ":memory:".
 LIFERING_API std::shared_ptr<state_store> sqlite_state_store(const std::string& path);
 

@@ -26,18 +26,18 @@ using store_time = std::chrono::sys_time<std::chrono::milliseconds>;
 struct state_group {
   std::string cluster{};     ///< The `options::cluster` of the members that may use the group.
   std::int64_t id = 0;       ///< A random number that tells this store from others.
-  std::int64_t edition = 0;  ///< An operator raises it to make the members load all tenants again.
+  std::int64_t edition = 0;  ///< When an operator changes it, the members reload all tenants.
   store_time time{};         ///< The time of the call. It is not stored.
 };
 
-/// The answer to one change, which a repeat of that change gets.
-struct stored_answer {
+/// The response to one change, which a repeat of that change gets.
+struct stored_response {
   std::string name{};    ///< 1 to 300 bytes of any value. It is unique within its tenant.
   std::string bytes{};   ///< Any bytes, which the store doesn't interpret.
   store_time expires{};  ///< From then on, state_store::remove_expired() removes it.
 
   /// Compares all fields.
-  friend bool operator==(const stored_answer&, const stored_answer&) = default;
+  friend bool operator==(const stored_response&, const stored_response&) = default;
 };
 
 /// What to load of one tenant. The views are valid during the call.
@@ -45,22 +45,23 @@ struct state_query {
   std::string_view key;  ///< 1 to 1024 bytes of any value.
   /// If the record has this version, its state is not needed and may be left out.
   std::int64_t known_version = 0;
-  std::span<const std::string> answer_names{};  ///< The answers to look for. No name is repeated.
+  /// The responses to look for, without duplicates.
+  std::span<const std::string> response_names{};
 };
 
 /// What a state store has for one tenant.
 struct state_record {
   std::int64_t version = 0;  ///< Positive, or 0 if there is no record.
   std::string state{};       ///< What tenant::encode() has returned.
-  /// Those of the wanted answers that exist, in any order. They can exist without a record, and
+  /// Those of the wanted responses that exist, in any order. They can exist without a record, and
   /// after their expiry.
-  std::vector<stored_answer> answers{};
+  std::vector<stored_response> responses{};
   store_time time{};  ///< The time at which the call began to read.
 };
 
 /// A conditional write of one tenant, which is made entirely or not at all. It has three
-/// conditions: `old_version`, `deadline`, and that none of its `answers` exists yet. The views are
-/// valid during the call.
+/// conditions: `old_version`, `deadline`, and that none of its `responses` exists yet. The views
+/// are valid during the call.
 struct state_write {
   std::string_view key;  ///< 1 to 1024 bytes of any value.
   /// The version that the record must have now, or 0 if it must not exist.
@@ -68,14 +69,14 @@ struct state_write {
   std::int64_t new_version = 0;  ///< Greater than `old_version`.
   /// The new state. If it is empty, the record expires after state_store::empty_record_time.
   std::string_view state;
-  std::span<const stored_answer> answers{};  ///< The answers to add, with different names.
-  /// Whether to make the `bytes` of all the tenant's earlier answers empty. If they are many, it is
-  /// enough that load() shows them so, and that remove_expired() empties them soon.
-  bool blanks_answers = false;
+  std::span<const stored_response> responses{};  ///< The responses to add, with different names.
+  /// Whether to make the `bytes` of all the tenant's earlier responses empty. If they are many, it
+  /// is enough that load() shows them so, and that remove_expired() empties them soon.
+  bool blanks_responses = false;
   store_time deadline = store_time::max();  ///< From then on, the write must be refused.
 };
 
-/// Keeps a record and any number of answers for each group and key. The group is
+/// Keeps a record and any number of responses for each group and key. The group is
 /// `tenants_options::name`.
 ///
 /// Each load and each write must be linearizable. So don't read from a replica that may lag, and
@@ -99,7 +100,7 @@ class LIFERING_API state_store {
                                          std::chrono::milliseconds timeout) = 0;
 
   /// Returns one result for each of 1 to 64 queries, in the same order. A tenant's record and its
-  /// answers must be read at one moment. It is no error if there are none.
+  /// responses must be read at one moment. It is no error if there are none.
   virtual result<std::vector<state_record>> load(const std::string& group,
                                                  std::span<const state_query> queries,
                                                  std::chrono::milliseconds timeout) = 0;
@@ -114,8 +115,9 @@ class LIFERING_API state_store {
                                          std::span<const state_write> writes,
                                          std::chrono::milliseconds timeout) = 0;
 
-  /// Removes answers and empty records that have expired, of all groups. It should stop after some
-  /// thousands, and returns whether more may be left. Each member calls it every two seconds.
+  /// Removes responses and empty records that have expired, of all groups. It should stop after a
+  /// few milliseconds of work, and returns whether more may be left. Each member calls it every two
+  /// seconds. While more is left, a member pauses for four times the duration of each call.
   virtual result<bool> remove_expired(std::chrono::milliseconds timeout) = 0;
 };
 

@@ -19,10 +19,10 @@ class LIFERING_API memory_state_store final : public state_store {
  public:
   /// What the store has for one tenant.
   struct tenant_data {
-    std::int64_t version = 0;                        ///< 0 if there are only answers.
-    std::string state{};                             ///< What tenant::encode() has returned.
-    store_time written{};                            ///< When the record was last written.
-    std::map<std::string, stored_answer> answers{};  ///< By name.
+    std::int64_t version = 0;                            ///< 0 if there are only responses.
+    std::string state{};                                 ///< What tenant::encode() has returned.
+    store_time written{};                                ///< When the record was last written.
+    std::map<std::string, stored_response> responses{};  ///< By name.
   };
   /// All that the store has.
   struct contents {

@@ -26,6 +26,18 @@ std::int64_t number_of(store_time time) {
   return time.time_since_epoch().count();
 }
 
+/// Replaces SQLite's automatic checkpoint, which runs after a commit. That one lets other
+/// connections continue to write, so under steady writes it never catches up, and the WAL grows
+/// without limit. So beyond 16 MiB, we block the writers during the checkpoint.
+int checkpoint(void*, sqlite3* database, const char* name, int wal_pages) {
+  constexpr int passive_pages = 1000, blocking_pages = 4000;
+  if (wal_pages < passive_pages) return SQLITE_OK;
+  const int mode =
+      wal_pages < blocking_pages ? SQLITE_CHECKPOINT_PASSIVE : SQLITE_CHECKPOINT_RESTART;
+  sqlite3_wal_checkpoint_v2(database, name, mode, nullptr, nullptr);  // The next commit retries.
+  return SQLITE_OK;
+}
+
 class sqlite_states final : public state_store {
  public:
   explicit sqlite_states(std::string path) : path_(std::move(path)) {}
@@ -65,9 +77,9 @@ class sqlite_states final : public state_store {
                 {group, each.key, each.known_version})
                 .value_or(row{});
         records.push_back({found.number, std::move(found.bytes), {}, began});
-        for (const std::string& name : each.answer_names) {
-          if (const auto kept = find_answer(link, group, each.key, name))
-            records.back().answers.push_back(
+        for (const std::string& name : each.response_names) {
+          if (const auto kept = find_response(link, group, each.key, name))
+            records.back().responses.push_back(
                 {name, kept->bytes, store_time(milliseconds(kept->number))});
         }
       }
@@ -90,13 +102,13 @@ class sqlite_states final : public state_store {
 
   result<bool> remove_expired(milliseconds timeout) override {
     return call(writer_, timeout, [&](connection& link) {
-      constexpr std::int64_t limit = 2000;
+      constexpr std::int64_t limit = 250;  // It is small because all saves wait meanwhile.
       bool has_more = false;
       for (const char* statement :
            {"DELETE FROM lifering_tenants WHERE rowid IN (SELECT rowid FROM lifering_tenants "
             "WHERE expires_at <= ? AND length(CAST(state AS BLOB)) = 0 LIMIT ?)",
-            "DELETE FROM lifering_tenants_answers WHERE rowid IN (SELECT rowid "
-            "FROM lifering_tenants_answers WHERE expires_at <= ? LIMIT ?)"}) {
+            "DELETE FROM lifering_tenants_responses WHERE rowid IN (SELECT rowid "
+            "FROM lifering_tenants_responses WHERE expires_at <= ? LIMIT ?)"}) {
         run(link, statement, {current_time(), limit});
         has_more = has_more || sqlite3_changes(link.handle.get()) == limit;
       }
@@ -118,10 +130,10 @@ class sqlite_states final : public state_store {
     std::int64_t other_number = 0;
   };
 
-  std::optional<row> find_answer(connection& link, std::string_view group, std::string_view key,
-                                 std::string_view name) const {
+  std::optional<row> find_response(connection& link, std::string_view group, std::string_view key,
+                                   std::string_view name) const {
     return run(link,
-               "SELECT expires_at, answer FROM lifering_tenants_answers "
+               "SELECT expires_at, response FROM lifering_tenants_responses "
                "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND name = ?",
                {group, key, name});
   }
@@ -130,8 +142,8 @@ class sqlite_states final : public state_store {
   bool write(connection& link, std::string_view group, const state_write& wanted) const {
     const std::int64_t now = current_time();
     if (now >= number_of(wanted.deadline)) return false;
-    for (const stored_answer& each : wanted.answers) {
-      if (find_answer(link, group, wanted.key, each.name)) return false;
+    for (const stored_response& each : wanted.responses) {
+      if (find_response(link, group, wanted.key, each.name)) return false;
     }
     run(link,
         wanted.old_version == 0
@@ -143,15 +155,15 @@ class sqlite_states final : public state_store {
         {group, wanted.key, wanted.old_version, wanted.new_version, wanted.state,
          wanted.state.empty() ? now + milliseconds(empty_record_time).count() : 0});
     if (sqlite3_changes(link.handle.get()) != 1) return false;
-    if (wanted.blanks_answers) {
+    if (wanted.blanks_responses) {
       run(link,
-          "UPDATE lifering_tenants_answers SET answer = x'' "
-          "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND answer <> x''",
+          "UPDATE lifering_tenants_responses SET response = x'' "
+          "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND response <> x''",
           {group, wanted.key});
     }
-    for (const stored_answer& each : wanted.answers) {
+    for (const stored_response& each : wanted.responses) {
       run(link,
-          "INSERT INTO lifering_tenants_answers (tenant_group, key, name, answer, expires_at) "
+          "INSERT INTO lifering_tenants_responses (tenant_group, key, name, response, expires_at) "
           "VALUES (CAST(? AS TEXT), ?, ?, ?, ?)",
           {group, wanted.key, each.name, each.bytes, number_of(each.expires)});
     }
@@ -179,22 +191,23 @@ class sqlite_states final : public state_store {
     if (code != SQLITE_OK) fail(link);
     run(link, "PRAGMA journal_mode = WAL");
     run(link, "PRAGMA synchronous = FULL");
+    run(link, "PRAGMA journal_size_limit = 33554432");
+    sqlite3_wal_hook(opened, checkpoint, nullptr);
     // A key that is imported as text would never be found, so the check refuses it.
     for (const char* statement :
          {"CREATE TABLE IF NOT EXISTS lifering_tenants (tenant_group TEXT, "
           "key BLOB CHECK (typeof(key) = 'blob'), state BLOB NOT NULL, expires_at INTEGER, "
           "version INTEGER NOT NULL DEFAULT (strftime('%s', 'now') * 1000000), "
           "PRIMARY KEY (tenant_group, key))",
-          "CREATE TABLE IF NOT EXISTS lifering_tenants_answers (tenant_group TEXT, key BLOB, name "
-          "BLOB, "
-          "answer BLOB NOT NULL, expires_at INTEGER NOT NULL, PRIMARY KEY (key, tenant_group, "
-          "name))",
+          "CREATE TABLE IF NOT EXISTS lifering_tenants_responses (tenant_group TEXT, key BLOB, "
+          "name BLOB, response BLOB NOT NULL, expires_at INTEGER NOT NULL, "
+          "PRIMARY KEY (key, tenant_group, name))",
           "CREATE TABLE IF NOT EXISTS lifering_tenants_groups (tenant_group TEXT PRIMARY KEY, "
           "cluster TEXT NOT NULL, id INTEGER NOT NULL, edition INTEGER NOT NULL)",
           "CREATE INDEX IF NOT EXISTS lifering_tenants_expiry ON lifering_tenants (expires_at) "
           "WHERE expires_at IS NOT NULL",
-          "CREATE INDEX IF NOT EXISTS lifering_tenants_answers_expiry "
-          "ON lifering_tenants_answers (expires_at)"})
+          "CREATE INDEX IF NOT EXISTS lifering_tenants_responses_expiry "
+          "ON lifering_tenants_responses (expires_at)"})
       run(link, statement);
   }
 

@@ -1,0 +1,130 @@
+// The tenants' own port, on real sockets: its address, its allow list, and peers that fall silent.
+#include <asio.hpp>
+#include <future>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
+#include <lifering/tenants/testing.hpp>
+#include <lifering/testing.hpp>
+#include <list>
+
+#include "notebook.hpp"
+#include "support/catch.hpp"
+#include "support/own_host.hpp"
+
+namespace lifering_test::ports {
+namespace {
+
+using namespace lifering;
+using namespace std::chrono_literals;
+using asio::ip::tcp;
+using testing::eventually;
+
+const request_options patiently{.timeout = 120s};
+
+struct two_members {
+  /// The first member holds all tenants, and later ones forward every request.
+  tenants& add(tenants_options given = {}, options settings = {}) {
+    settings.name = std::to_string(members.size());
+    settings.cluster = "ports";
+    settings.level = log_level::error;
+    if (settings.bind == options().bind) settings.bind = "127.0.0.1:0";
+    if (!members.empty()) {
+      settings.seeds = {members.front().self().address.to_string()};
+      settings.weight = 0;
+    }
+    given.lease = 500ms;
+    given.shard_bits = 4;
+    return books.emplace_back(members.emplace_back(settings).start(), leases, states, make, given);
+  }
+  std::string port() const { return members.front().self().services.at("lifering.port.tenants"); }
+  tcp::socket connect() {
+    tcp::socket made(io);
+    made.connect({asio::ip::make_address("127.0.0.1"), endpoint::parse(port())->port});
+    return made;
+  }
+
+  asio::io_context io;
+  tenant_factory make = make_tenant<notebook>;
+  std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
+  std::shared_ptr<state_store> states = std::make_shared<testing::memory_state_store>();
+  std::list<cluster> members;
+  std::list<tenants> books;
+};
+
+bool comes_to_be_closed(tcp::socket& link) {
+  link.non_blocking(true);
+  return eventually([&] {
+    std::array<char, 512> bytes{};
+    std::error_code error;
+    link.read_some(asio::buffer(bytes), error);
+    return error && error != asio::error::would_block;
+  });
+}
+
+TEST_CASE("The port is the gossip port plus 2000, and an error names the option") {
+  two_members all;
+  all.add({}, {.bind = own_host() + ":7946"});
+  CHECK(all.port() == own_host() + ":9946");
+  cluster& member = all.members.front();
+  CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.name = "second"}),
+                    Catch::Matchers::ContainsSubstring("tenants_options::bind"));
+  const tenants second(member, all.leases, all.states, all.make,
+                       {.bind = own_host() + ":0", .name = "second"});
+  all.books.clear();
+  CHECK_FALSE(member.self().services.contains("lifering.port.tenants"));
+}
+
+TEST_CASE("Large requests and responses pass, and a read that hangs delays no other tenant") {
+  struct sleeper final : tenant {
+    explicit sleeper(std::shared_future<void> given) : woken(std::move(given)) {}
+    std::string change(std::string_view) override { return ""; }
+    std::string read(std::string_view) const override { return woken.wait(), "awake"; }
+    std::string encode() const override { return ""; }
+    std::shared_future<void> woken;
+  };
+  two_members all;
+  std::promise<void> alarm;
+  all.make = [woken = alarm.get_future().share()](
+                 const std::string& key, std::string_view stored) -> std::unique_ptr<tenant> {
+    return key == "sleeper" ? std::make_unique<sleeper>(woken) : make_tenant<notebook>(key, stored);
+  };
+  const tenants_options large{.request_max = 8 << 20, .state_max = 8 << 20, .queue_max = 16 << 20};
+  all.add(large);
+  tenants& b = all.add(large);
+  CHECK(b.change("sleeper", "", patiently));
+  b.read("sleeper", "", patiently, [](const auto&) {});
+  const std::string text(3 << 20, 'x');
+  CHECK(b.change("acme", text, patiently));
+  CHECK((b.read("acme", "", patiently).value == text));
+  alarm.set_value();
+}
+
+TEST_CASE("The port follows the allow list, and says whom it turns away") {
+  two_members all;
+  tenants& a = all.add({}, {.allow = {"10.0.0.0/8"}});
+  tcp::socket link = all.connect();
+  CHECK(comes_to_be_closed(link));
+  CHECK(eventually([&] {
+    return a.status().trouble.starts_with("connections from 127.0.0.1 are turned away");
+  }));
+}
+
+TEST_CASE("A proxy that accepts for a silent peer is dialed again, and reported", "[long]") {
+  two_members all;
+  tcp::acceptor proxy(all.io, {asio::ip::make_address("127.0.0.1"), 0});
+  const std::string address = "127.0.0.1:" + std::to_string(proxy.local_endpoint().port());
+  all.add({.advertise = address});
+  all.add().read("acme", "", patiently, [](const auto&) {});
+  tcp::socket first = proxy.accept();
+  CHECK(comes_to_be_closed(first));
+  const tcp::socket second = proxy.accept();
+  CHECK(eventually([&] {
+    const component_report report =
+        extension(all.members.back()).component_reports()["tenants store"];
+    return report.degraded && report.summary.starts_with("can't reach the tenants of \"0\" at " +
+                                                         address + ": it is unresponsive");
+  }));
+}
+
+}  // namespace
+}  // namespace lifering_test::ports

@@ -1,0 +1,297 @@
+// How a member admits, queues and batches requests, and when it starts workers and store calls.
+#include "tenants/scheduler.hpp"
+
+#include "model_store.hpp"
+#include "notebook.hpp"
+#include "support/catch.hpp"
+
+namespace lifering_test::scheduling {
+namespace {
+
+using namespace lifering;
+using namespace lifering::tenants_detail;
+using namespace std::chrono_literals;
+using base::time_point;
+using strings = std::vector<std::string>;
+
+struct valid_permit final : permit {
+  bool is_valid() const override { return true; }
+};
+
+/// A scheduler whose workers and store calls the test runs by hand.
+struct member_fixture {
+  explicit member_fixture(tenants_options given = {}) : options(std::move(given)) {}
+
+  resident& tenant_of(const std::string& key) {
+    if (!residents.contains(key)) residents[key] = &machine.open(key);
+    return *residents.at(key);
+  }
+  /// An empty body stands for a read. The request expires after 15 s.
+  request make_request(const std::string& body) {
+    return {body.empty() ? operation::read : operation::change,
+            "",
+            body,
+            "",
+            1,
+            ++last_number,
+            7,
+            steady_of(now + 15s),
+            store_time::max()};
+  }
+  void admit(const std::string& key, const request& asked, origin_id from = 1) {
+    machine.admit(tenant_of(key), asked, from, std::make_unique<valid_permit>(), now);
+  }
+  void ask(const std::string& key, const std::string& body = "") { admit(key, make_request(body)); }
+  void ask_many(int tenants, const std::string& body) {
+    for (int key = 0; key < tenants; ++key)
+      ask(std::to_string(key), body);
+  }
+
+  member_snapshot snapshot() const { return {{7, steady_of(now), model_store().time}, true}; }
+  bool starts_worker() { return std::exchange(machine.out().new_workers, 0) != 0; }
+  void run_tasks() {
+    if (!starts_worker()) return;
+    while (resident* task = machine.next_task(now)) {
+      task->run(snapshot());
+      machine.finish_task(*task, now);
+    }
+  }
+  void finish(const scheduler::store_call& call, const result<>& outcome = {}) {
+    std::vector<state_record> records;
+    for (const state_query& each : call.queries)
+      records.push_back(stores[std::string(each.key)].load(each));
+    std::vector<bool> were_made;
+    for (const state_write& each : call.writes)
+      were_made.push_back(outcome && stores[std::string(each.key)].save(each));
+    call.writes.empty() ? machine.loaded(call, {outcome, records}, now)
+                        : machine.saved(call, {outcome, were_made}, snapshot(), now);
+    run_tasks();
+  }
+  /// Runs until the next save, and returns it. Returns nothing once all requests have ended.
+  std::optional<scheduler::store_call> next_save() {
+    run_tasks();
+    while (const auto call = machine.next_call(now)) {
+      if (!call->writes.empty()) return call;
+      finish(*call);
+    }
+    return std::nullopt;
+  }
+  void run() {
+    while (const auto call = next_save())
+      finish(*call);
+  }
+  /// The origin and the text of each new reply.
+  strings replies() {
+    strings all;
+    for (const auto& [to, made] : std::exchange(machine.out().replies, {}))
+      all.push_back(std::to_string(to) + ':' +
+                    (made.type == reply_type::needs_ticket ? "ticket" : made.text));
+    return all;
+  }
+
+  tenants_options options;
+  tenant_factory make = make_tenant<notebook>;
+  scheduler machine{7, options, make, base::rng(1)};
+  time_point now{1s};
+  std::uint64_t last_number = 0;
+  std::map<std::string, resident*> residents;
+  std::map<std::string, model_store> stores;
+};
+
+TEST_CASE("A request is admitted only with a ticket, a known operation, and room in its queue") {
+  member_fixture at({.queue_max = 2048});
+  request stale = at.make_request(""), later = at.make_request("");
+  stale.deadline = steady_of(at.now);
+  later.type = operation::unknown;
+  at.admit("a", stale);
+  at.admit("a", later);
+  for (const char* key : {"a", "a", "a", "b"})
+    at.ask(key);
+  CHECK(at.replies() ==
+        strings{"1:ticket",
+                "1:its holder runs an earlier version of lifering without this operation",
+                "1:its queue at the holder has reached queue_max"});
+  CHECK(at.machine.out().ended_permits.size() == 3);
+  at.run();
+  at.ask("a");
+  at.run();
+  CHECK(at.replies() == strings(4, "1:"));
+  CHECK(at.machine.out().ended_permits.size() == 7);
+  CHECK(at.machine.is_idle());
+}
+
+TEST_CASE("A duplicate adds no work, and each of its connections gets the reply") {
+  member_fixture at({.on_request = [](const std::string&) {}});
+  const request asked = at.make_request("x");
+  at.admit("a", asked, 1);
+  at.admit("a", asked, 1);
+  const auto save = at.next_save();
+  at.admit("a", asked, 2);
+  CHECK(at.replies() == strings{});
+  at.finish(save.value());
+  CHECK(at.replies() == strings{"2:1", "1:1"});
+  CHECK(at.machine.out().served_keys == strings{"a"});
+  CHECK(at.machine.is_idle());
+}
+
+TEST_CASE("The changes that arrive during a save share the next one, up to 256") {
+  member_fixture at;
+  at.ask("a", "x");
+  auto save = at.next_save();
+  for (int i = 0; i < 300; ++i)
+    at.ask("a", "x");
+  CHECK_FALSE(at.machine.begin_read(at.tenant_of("a"), at.now));
+  for (const std::size_t expected : {1U, 256U, 44U}) {
+    CHECK(save.value().writes.at(0).responses.size() == expected);
+    at.finish(*save);
+    CHECK(at.replies().size() == expected);
+    save = at.next_save();
+  }
+  CHECK_FALSE(save);
+}
+
+TEST_CASE("A request that arrives during a read on the application's thread waits for it") {
+  member_fixture at;
+  REQUIRE(at.machine.begin_read(at.tenant_of("a"), at.now));
+  at.ask("a");
+  CHECK_FALSE(at.starts_worker());
+  at.machine.end_read(at.tenant_of("a"), at.now);
+  at.run();
+  CHECK(at.replies().size() == 1);
+}
+
+TEST_CASE("Workers start one at a time while tasks wait, up to threads_max") {
+  member_fixture at({.threads_max = 3});
+  at.ask_many(5, "");
+  CHECK(std::exchange(at.machine.out().new_workers, 0) == 1);
+  at.now += 5ms;
+  resident* const first = at.machine.next_task(at.now);
+  CHECK(at.starts_worker());
+  CHECK_FALSE(at.machine.are_workers_exhausted(at.now + 1h));
+  at.machine.next_task(at.now);
+  CHECK(at.starts_worker());
+  at.machine.next_task(at.now);
+  CHECK_FALSE(at.starts_worker());
+
+  CHECK_FALSE(at.machine.are_workers_exhausted(time_point(1999ms)));
+  CHECK(at.machine.are_workers_exhausted(time_point(2s)));
+  CHECK_FALSE(at.machine.hung_tenant(time_point(31'004ms)));
+  CHECK(at.machine.hung_tenant(time_point(31'005ms)) == "0");
+  first->run(at.snapshot());
+  at.machine.finish_task(*first, at.now);
+  CHECK(at.machine.hung_tenant(time_point(31'005ms)) == "1");
+}
+
+TEST_CASE("A request that expires while it waits for a worker costs no load") {
+  member_fixture at;
+  at.ask("old");
+  at.now += 1ms;
+  at.ask("new");
+  at.now += 14'999ms;
+  if (GENERATE(true, false)) {
+    at.machine.clean_up(at.now);
+    CHECK(at.machine.out().replies.size() == 1);
+  }
+  at.run();
+  CHECK(at.replies() == strings{"1:ticket", "1:"});
+  CHECK_FALSE(at.stores.contains("old"));
+  CHECK(at.machine.is_idle());
+}
+
+TEST_CASE("While a store call is running, the next one waits for 16 tenants, or for 10 ms") {
+  member_fixture at({.store_threads = 3});
+  const auto call_after = [&](int more) {
+    for (int i = 0; i < more; ++i)
+      at.ask("t" + std::to_string(at.last_number));
+    at.run_tasks();
+    return at.machine.next_call(at.now).value_or(scheduler::store_call{});
+  };
+  const scheduler::store_call first = call_after(1);
+  CHECK(first.queries.size() == 1);
+  CHECK(call_after(15).queries.size() == 0);
+  CHECK(call_after(1).queries.size() == 16);
+  CHECK(call_after(1).queries.size() == 0);
+  CHECK(at.machine.next_call_at() == at.now + 10ms);
+  at.now += 10ms;
+  CHECK(call_after(0).queries.size() == 1);
+  CHECK(call_after(100).queries.size() == 0);  // All store threads are busy.
+  at.finish(first);
+  CHECK(call_after(0).queries.size() == 64);
+}
+
+TEST_CASE("A save takes no further tenant once it has a mebibyte") {
+  member_fixture at;
+  at.ask_many(5, std::string(400'000, 'x'));
+  CHECK(at.next_save().value().writes.size() == 3);
+}
+
+TEST_CASE("Failed saves are halved until the culprit is alone, and then grow again") {
+  member_fixture at({.store_threads = 2});
+  at.ask_many(8, "x");
+  at.finish(at.next_save().value(), {errc::unreachable, "a constraint"});
+  CHECK(at.replies().at(0) == "1:the state store fails for \"0\": a constraint");
+  const auto save_sizes = [&] {
+    std::vector<std::size_t> sizes;
+    at.ask_many(8, "x");
+    while (const auto call = at.next_save()) {
+      CHECK_FALSE(at.machine.next_call(at.now));  // Suspects get only half of the threads.
+      sizes.push_back(call->writes.size());
+      at.finish(*call, call->writes[0].key == "0" ? result<>{errc::unreachable} : result<>{});
+    }
+    return sizes;
+  };
+  CHECK(save_sizes() == std::vector<std::size_t>{8});
+  CHECK(save_sizes() == std::vector<std::size_t>{4, 2, 2});
+}
+
+TEST_CASE("Loads that have waited for store_timeout fail without a call") {
+  member_fixture at({.store_threads = 1});
+  at.ask("first");
+  at.run_tasks();
+  const auto call = at.machine.next_call(at.now);
+  at.ask("second");
+  at.run_tasks();
+  const bool is_late = GENERATE(true, false);
+  at.now += is_late ? 4001ms : 4000ms;
+  at.finish(call.value());
+  CHECK(at.machine.next_call(at.now).has_value() != is_late);
+  at.run_tasks();
+  CHECK(at.replies().back().ends_with("longer than store_timeout") == is_late);
+}
+
+TEST_CASE("A store that returns too few results fails the call") {
+  member_fixture at;
+  at.ask("a", "x");
+  at.machine.saved(at.next_save().value(), {}, at.snapshot(), at.now);
+  CHECK(at.replies().at(0).ends_with("it returned 0 results for 1 tenants"));
+}
+
+TEST_CASE("Beyond memory_max, the idle tenants that were used least recently are unloaded") {
+  member_fixture at({.memory_max = 20'000});
+  const auto unloaded = [&] {
+    at.machine.clean_up(at.now);
+    return std::exchange(at.machine.out().keys_to_unload, {});
+  };
+  for (const char* key : {"a", "b", "c", "d", "e"}) {
+    at.ask(key, std::string(462, 'x'));  // So it counts as 4000 bytes.
+    at.run();
+  }
+  at.ask("a");
+  at.run();
+  CHECK(unloaded() == strings{});
+  at.ask("b");
+  at.options.memory_max = 19'999;
+  CHECK(unloaded() == strings{"c"});
+  CHECK(unloaded() == strings{});
+  at.run();
+  at.machine.close(at.tenant_of("c"), at.now);
+  at.machine.close(at.tenant_of("d"), at.now);
+  CHECK_FALSE(at.machine.is_idle());  // Their destructors need a worker.
+  at.run();
+  CHECK(at.machine.is_idle());
+  at.options.memory_max = 4000;
+  CHECK(unloaded() == strings{"e", "a"});
+}
+
+}  // namespace
+}  // namespace lifering_test::scheduling
