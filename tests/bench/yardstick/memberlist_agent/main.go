@@ -1,0 +1,52 @@
+// One member of hashicorp/memberlist on loopback, which prints its events like lifering-agent.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+var (
+	name         = flag.String("name", "", "the member's name")
+	port         = flag.Int("port", 7946, "the port to listen on")
+	seed         = flag.String("join", "", "the address of the seed")
+	likeLifering = flag.Bool("like-lifering", false, "probe every 500 ms, with a timeout of 200 ms")
+)
+
+type eventPrinter struct{}
+
+func printEvent(kind string, node *memberlist.Node) {
+	fmt.Printf("{\"event\":%q,\"member\":{\"name\":%q}}\n", kind, node.Name)
+}
+
+func (eventPrinter) NotifyJoin(node *memberlist.Node)  { printEvent("joined", node) }
+func (eventPrinter) NotifyLeave(node *memberlist.Node) { printEvent("failed", node) }
+func (eventPrinter) NotifyUpdate(*memberlist.Node)     {}
+
+func main() {
+	flag.Parse()
+	config := memberlist.DefaultLANConfig()
+	config.Name = *name
+	config.BindAddr = "127.0.0.1"
+	config.BindPort, config.AdvertisePort = *port, *port
+	config.Events = eventPrinter{}
+	config.LogOutput = io.Discard
+	if *likeLifering {
+		config.ProbeInterval, config.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
+	}
+	member, err := memberlist.Create(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for {
+		if _, err := member.Join([]string{*seed}); err == nil {
+			select {}
+		}
+		time.Sleep(time.Second)
+	}
+}
