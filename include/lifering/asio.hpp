@@ -317,6 +317,16 @@ auto async_agreed(cluster& member, Token&& token) {
   return async_agreed(member, default_timeout, std::forward<Token>(token));
 }
 
+/// Asynchronous messenger::broadcast(). Completes with `result<>`.
+template <class Token>
+auto async_broadcast(cluster& member, std::string payload, Token&& token) {
+  return async_call<result<>>(
+      [&member, payload = std::move(payload)](auto&& done) mutable {
+        return messenger(member).broadcast(std::move(payload), std::move(done));
+      },
+      std::forward<Token>(token));
+}
+
 /// Asynchronous messenger::send_reliably(). Completes with `result<>`.
 template <class Token>
 auto async_send_reliably(cluster& member, std::string to, std::string payload, Token&& token) {

@@ -260,10 +260,12 @@ class LIFERING_API cluster {
   /// A member is ready if its phase is `serving` and components such as `ownership` can answer
   /// requests, except:
   ///   - until its first join has ended, for at most 10 s after start();
-  ///   - while it has never had a peer and its seeds refuse it, as for a wrong encryption key;
+  ///   - while it has never had a peer and a seed rejects it, for example because of a wrong
+  ///     encryption key. A seed whose cluster has started later than this member does not count;
   ///   - while its peers refuse it, it is held down, or its protocol is over 3 s behind schedule;
   ///   - with `options::serve_alone` off, while it is isolated, and for `protocol.missing_time`
-  ///     after all its peers have failed, unless it holds keys by a lease of `ownership`.
+  ///     after its last peer has become unresponsive, unless it holds keys by a lease of
+  ///     `ownership`. It stays ready if its peers have crashed and their ports are closed.
   lifering::readiness readiness() const;
 
   // update(), serve() and drain() return when self() and ring() show the change. Gossip then tells

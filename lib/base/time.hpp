@@ -3,6 +3,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
 
 namespace lifering::base {
 
@@ -21,6 +22,11 @@ using time_point = monotonic_clock::time_point;
 
 /// The deadline of something that is not scheduled.
 inline constexpr time_point never = time_point::max();
+
+/// The whole milliseconds in a duration that is not negative.
+constexpr std::uint64_t to_milliseconds(duration value) noexcept {
+  return static_cast<std::uint64_t>(value / std::chrono::milliseconds(1));
+}
 
 /// Rounds `time` up to a multiple of `step`.
 constexpr time_point round_up(time_point time, duration step) noexcept {

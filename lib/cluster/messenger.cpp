@@ -7,16 +7,23 @@ namespace lifering {
 namespace cluster_detail {
 namespace {
 
-/// Sends a datagram to one member or, without `to`, a broadcast. Does not wait.
-result<> send_unreliably(engine& impl, std::optional<std::string_view> to, std::string payload) {
+/// Sends a datagram to one member. Does not wait.
+result<> send_datagram(engine& impl, std::string_view to, std::string payload) {
   if (auto check = check_peer(impl, to); check.error) return std::move(check).as<void>();
-  const auto state = impl.state();
-  const auto size_max = to ? state.direct_payload_max : state.broadcast_payload_max;
+  const auto size_max = impl.state().direct_payload_max;
   throw_if(check_size(errc::message_too_large, "message", payload.size(), size_max));
-  const std::string receiver(to.value_or(""));
-  make_request(impl, &engine::send, receiver, /*reliable=*/false, std::move(payload))
+  make_request(impl, &engine::send, std::string(to), /*reliable=*/false, std::move(payload))
       .begin(nullptr);
   return {};
+}
+
+/// Checks the argument of messenger::broadcast(), and prepares the operation that queues it.
+request<result<>> broadcast_request(engine& impl, std::string payload) {
+  if (auto check = check_peer(impl, std::nullopt); check.error)
+    return ended_request(impl, std::move(check));
+  const auto size_max = impl.state().broadcast_payload_max;
+  throw_if(check_size(errc::message_too_large, "message", payload.size(), size_max));
+  return make_request(impl, &engine::send, std::string(), /*reliable=*/false, std::move(payload));
 }
 
 /// Checks the arguments of messenger::send_reliably(), and prepares the operation that sends the
@@ -58,11 +65,15 @@ listener messenger::on_query(std::string topic,
 }
 
 result<> messenger::send(std::string_view to, std::string payload) const {
-  return cluster_detail::send_unreliably(engine::of(*cluster_), to, std::move(payload));
+  return cluster_detail::send_datagram(engine::of(*cluster_), to, std::move(payload));
 }
 
 result<> messenger::broadcast(std::string payload) const {
-  return cluster_detail::send_unreliably(engine::of(*cluster_), std::nullopt, std::move(payload));
+  return cluster_detail::broadcast_request(engine::of(*cluster_), std::move(payload)).wait();
+}
+
+pending_call messenger::broadcast(std::string payload, callback<result<>> done) const {
+  return cluster_detail::broadcast_request(engine::of(*cluster_), std::move(payload)).then(done);
 }
 
 result<> messenger::send_reliably(std::string_view to, std::string payload) const {

@@ -123,6 +123,9 @@ finding explain_silence(const process_evidence& evidence) {
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
   std::string text = " gives no answer over UDP or TCP";
   if (!peers.empty()) text += ", nor to " + base::name_list(peers);
+  if (!evidence.isolation_advice.empty())
+    return {"host_gone", "unknown",
+            text + ". This member is isolated: " + evidence.isolation_advice};
   if (!evidence.is_joined)
     return {"host_gone", "unknown",
             text +
@@ -199,7 +202,10 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
                        "ready for it; look for pauses "
                        "or packet loss on that host."};
   }
-  if (is_self ? evidence.is_joined : evidence.member_with_name.has_value()) return std::nullopt;
+  // An isolated member has joined, and the verdict reports its isolation.
+  if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty()
+              : evidence.member_with_name.has_value())
+    return std::nullopt;
   // An IPv6 address is quoted, because a Unix shell would take its brackets for a file name
   // pattern.
   const auto address = evidence.address.to_string();

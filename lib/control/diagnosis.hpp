@@ -63,6 +63,8 @@ struct process_evidence {
   std::optional<std::chrono::milliseconds> flap_damping_left{};
   /// The health of the whole cluster. Filled in only if the target's name is in our member list.
   verdict health{};
+  /// If this member is isolated, what its operator should do. Otherwise empty.
+  std::string isolation_advice{};
 
   /// Whether the target has answered over UDP or TCP. The two fields are error codes, so an empty
   /// one means success.

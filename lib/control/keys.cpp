@@ -26,8 +26,8 @@
 
 #include <algorithm>
 #include <array>
+#include <iterator>
 #include <lifering/cluster/keyring.hpp>
-#include <sstream>
 #include <utility>
 
 #include "control/routes.hpp"
@@ -151,9 +151,8 @@ key_report parse_key_report(const std::string& answer) try {
   return {.problem = "the answer is malformed"};
 }
 
-/// Sends a step of a key rotation, or the command "list", to all members, and returns their
-/// answers. For a member that has failed, declines or doesn't answer, the report's `problem` says
-/// so.
+/// Sends a step of a key rotation, or the command "list", to all present members, and returns their
+/// responses. If a member declines or doesn't respond, its report's `problem` says so.
 key_reports send_step_to_all(cluster& local, std::string step, std::chrono::milliseconds timeout) {
   const auto replies = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
   key_reports reports;
@@ -163,12 +162,6 @@ key_reports send_step_to_all(cluster& local, std::string step, std::chrono::mill
     reports[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     reports[name].problem = "no answer";
-  const auto retired = retired_members(local);
-  for (const auto& each : monitor(local).tombstones()) {
-    if (each.state == member_state::failed &&
-        std::ranges::count(retired, each.name, &member::name) == 0)
-      reports[each.name].problem = "failed";
-  }
   return reports;
 }
 
@@ -196,36 +189,35 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
-/// Throws if a peer misses a member of which we have no record, and which judge() can't name.
-void require_no_unknown_absence(const cluster& local, const survey& responses) {
+/// Describes the absent members of which only peers have a record, and which judge() can't name.
+std::vector<std::string> unknown_absences(const cluster& local, const survey& responses) {
   std::set<std::uint32_t> known;
   for (const member& each : monitor(local).tombstones())
     known.insert(absent_member_id(each));
   for (const member& each : responses.members)
     known.insert(absent_member_id(each));
+  std::vector<std::string> absent;
   for (const auto& [name, answer] : responses.answers) {
-    for (const std::uint32_t id : answer.absent_ids) {
-      if (known.contains(id)) continue;
-      throw http_error(503, base::quoted(name) +
-                                " misses a member that this one has never known; "
-                                "nothing was changed; rotate there");
-    }
+    std::size_t count = 0;
+    for (const std::uint32_t id : answer.absent_ids)
+      if (known.insert(id).second) ++count;
+    if (count > 0) absent.push_back(std::to_string(count) + " known only to " + base::quoted(name));
   }
+  return absent;
 }
 
-/// Throws if nobody is known at the address of a seed, and no member answers there. When all
-/// members on one side of a partition have restarted at once, only their seeds tell of the other
-/// side.
-void require_all_seeds(const cluster& local, const member_list& members) {
+/// Describes the seeds at whose address no member is known or responds. When all members on one
+/// side of a partition have restarted at the same time, only their seeds reveal the other side.
+std::vector<std::string> absent_seeds(const cluster& local, const member_list& members) {
   constexpr std::size_t inspections_max = 8;
   constexpr std::uint16_t default_port = 7946;
   const auto gone = monitor(local).tombstones();
   std::vector<std::pair<endpoint, std::future<result<inspection>>>> unknown;
-  std::string absent;
+  std::vector<std::string> absent;
   const auto add_absent = [&absent](const std::string& seed) {
-    absent += (absent.empty() ? "" : ", ") + seed;
+    absent.push_back("seed " + seed + " (not responding)");
   };
-  auto seeds = extension(local).seeds().addresses;
+  auto seeds = extension(local).seeds();
   for (const std::string& seed : monitor(local).settings().seeds) {
     if (const auto literal = endpoint::parse(seed, default_port)) seeds[seed] = {*literal};
     if (!seeds.contains(seed)) add_absent(seed);  // No name server has answered for it.
@@ -245,51 +237,55 @@ void require_all_seeds(const cluster& local, const member_list& members) {
   for (auto& [address, pending] : unknown) {
     if (!members.find(pending.get().or_throw().name)) add_absent(address.to_string());
   }
-  if (absent.empty()) return;
-  throw http_error(503, "no member answers at the seed " + absent +
-                            "; nothing was changed, since one that runs there would be locked out; "
-                            "if none does, rotate --without-left");
+  return absent;
+}
+
+/// Describes everything that may be a member which would miss a key rotation. A failed member
+/// counts until the operator forces it to leave, even if it has been replaced, because it may be
+/// running on the other side of a network partition. A member that has left recently may return.
+std::vector<std::string> absences(const cluster& local, const survey& responses,
+                                  const verdict& health) {
+  std::vector<std::string> absent;
+  for (const std::string& name : health.members_with("failed"))
+    absent.push_back(base::quoted(name) + " (failed)");
+  for (const std::string& name : health.left)
+    absent.push_back(base::quoted(name) + " (left)");
+  std::ranges::copy(unknown_absences(local, responses), std::back_inserter(absent));
+  std::ranges::copy(absent_seeds(local, responses.members), std::back_inserter(absent));
+  for (const fault& each : health.faults)
+    if (each.cause == "bootstrap" || each.cause == "alone") absent.push_back(each.text);
+  return absent;
 }
 
 /// Throws unless the cluster is healthy and no member is absent, because a member that misses a key
-/// rotation is locked out permanently. A failed member counts as absent until the operator forgets
-/// it or it is among the retired_members(), since it may still be running on the other side of a
-/// network partition.
-void require_whole_cluster(cluster& local, bool without_left) {
+/// rotation is locked out permanently. `is_forced` overrides the absences, but no other fault.
+void require_whole_cluster(cluster& local, bool is_forced) {
   const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
-  verdict health = judge(local, responses, responses.members, absence_rule::ever_failed);
-  // Ignore the faults that are harmless for a key rotation: those of the keys' owners and of the
-  // application, and that somebody is locked out already, as the holder of a leaked key should be.
-  // With `without_left`, also ignore that the cluster has fewer members than expected. All other
-  // faults prevent the rotation, since they may hide a member that would miss the new key. For
-  // example, a degraded component may know of a member that gossip doesn't reach.
-  std::erase_if(health.faults, [without_left](const fault& each) {
-    constexpr std::string_view harmless[] = {"no_owners", "unsettled", "unhealthy", "stalled",
-                                             "split"};
-    return std::ranges::count(harmless, each.cause) > 0 ||
-           (each.cause == "bootstrap" && without_left);
-  });
-  if (!health.faults.empty()) {
-    std::string explanation;
-    for (const fault& each : health.faults)
-      explanation += each.text + "; ";
-    explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
-    if (const auto failed = health.members_with("failed"); !failed.empty()) {
-      explanation += "; wait, or force a member to leave with: lifering forget " +
-                     base::escaped(failed.front(), " ") + " (then rotate --without-left)";
-    } else if (health.faults.front().cause == "bootstrap") {
-      explanation += "; if the cluster has shrunk on purpose, rotate --without-left";
-    }
-    throw http_error(503, explanation);
+  const verdict health = judge(local, responses, responses.members, absence_rule::ever_failed);
+  // Some faults are harmless for a key rotation: those of the keys' owners and of the application,
+  // and that somebody is locked out already, as the holder of a leaked key should be. Any other
+  // fault may hide a member that would miss the new key. For example, a degraded component may know
+  // of a member that gossip doesn't reach.
+  constexpr std::string_view harmless[] = {"no_owners", "unsettled", "unhealthy", "stalled",
+                                           "split"};
+  std::string faults;
+  for (const fault& each : health.faults) {
+    const bool is_absence =
+        each.cause == "failed" || each.cause == "bootstrap" || each.cause == "alone";
+    if (!is_absence && std::ranges::count(harmless, each.cause) == 0) faults += each.text + "; ";
   }
-  // Refuse the rotation if members have left recently, unless the operator has allowed that. Such a
-  // member may come back, for example after a reboot, and couldn't rejoin with the old key.
-  if (!health.left.empty() && !without_left)
-    throw http_error(503, base::name_list(health.left) +
-                              ": left, and could not return with the old key; nothing was changed; "
-                              "wait, or rotate --without-left");
-  require_no_unknown_absence(local, responses);
-  if (!without_left) require_all_seeds(local, responses.members);
+  if (!faults.empty()) {
+    throw http_error(503, "cannot rotate the encryption key while the cluster is unhealthy: " +
+                              faults + "nothing was changed");
+  }
+  if (is_forced) return;
+  std::string absent;
+  for (const std::string& each : absences(local, responses, health))
+    absent += (absent.empty() ? "" : ", ") + each;
+  if (absent.empty()) return;
+  throw http_error(503, "cannot rotate the encryption key while members are absent: " + absent +
+                            "; nothing was changed, because they could not rejoin with the old "
+                            "key; if none of them is still running, rotate with --force");
 }
 
 }  // namespace
@@ -322,6 +318,8 @@ void peer_service::answer_keys(const incoming_query& query) {
 response get_keys(context& shared, const request& asked) {
   accept_only(asked, {});
   auto reports = send_step_to_all(shared.cluster, "list", query_timeout(shared.cluster));
+  for (const member& each : monitor(shared.cluster).tombstones())
+    if (each.state == member_state::failed) reports[each.name].problem = "failed";
   mark_missing_keys(reports);
   auto members = json::array();
   for (const auto& [name, report] : reports)
@@ -334,10 +332,11 @@ response get_keys(context& shared, const request& asked) {
 
 /// POST /keys/rotate: replaces the encryption key on all members.
 response post_rotate(context& shared, const request& asked) {
-  accept_only(asked, {"without_left"});
+  // The command of earlier builds always sends `without_left`, which is ignored.
+  accept_only(asked, {"force", "without_left"});
   // The timeout is longer than usual, because each member writes its key file before it answers.
   const auto timeout = 3 * query_timeout(shared.cluster);
-  require_whole_cluster(shared.cluster, bool_parameter(asked, "without_left"));
+  require_whole_cluster(shared.cluster, bool_parameter(asked, "force"));
   auto initial_reports = send_step_to_all(shared.cluster, "check", timeout);
   mark_missing_keys(initial_reports);
   require_no_problem(initial_reports, 409, "nothing was changed");

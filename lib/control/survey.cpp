@@ -258,17 +258,6 @@ std::vector<member> absent_members(const cluster& local, absence_rule counted) {
   return absent;
 }
 
-std::vector<member> retired_members(const cluster& local) {
-  const auto withdrawn = extension(local).seeds().withdrawn;
-  const auto unreplaced = extension(local).unreplaced();
-  auto retired = monitor(local).tombstones();
-  std::erase_if(retired, [&](const member& each) {
-    return std::ranges::count(withdrawn, each.address) == 0 ||
-           std::ranges::count(unreplaced, each.name, &member::name) > 0;
-  });
-  return retired;
-}
-
 void peer_service::answer_view(const incoming_query& query) {
   const member_list members = cluster_.members();
   survey_answer answer;

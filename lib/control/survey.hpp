@@ -20,8 +20,7 @@ namespace lifering::control {
 enum class absence_rule {
   recently_failed,  ///< Members that have failed recently.
   /// All failed members that are remembered. A key rotation needs this stricter rule: a failed
-  /// member may be running behind a partition, whoever has joined or restarted since. Only an
-  /// orchestrator's word ends that; see retired_members().
+  /// member may be running behind a partition, whoever has joined or restarted since.
   ever_failed,
 };
 
@@ -74,10 +73,6 @@ std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path);
 
 /// The members that have failed or left and are still expected back. The failed ones come first.
 std::vector<member> absent_members(const cluster& local, absence_rule counted);
-
-/// The failed members that an orchestrator has given up: it has taken their addresses out of a
-/// seed's name, and has started others in their place.
-std::vector<member> retired_members(const cluster& local);
 
 /// A short hash of the name of a member that has failed or left. Answers to a survey carry it in
 /// place of the name, which could be too long for a datagram.

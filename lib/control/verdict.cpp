@@ -56,10 +56,6 @@ std::map<member_state, member_names> absent_by_state(const cluster& local, const
   for (const auto& [name, answer] : responses.answers) {
     if (name != local.name()) absent_ids.insert(answer.absent_ids.begin(), answer.absent_ids.end());
   }
-  if (counted == absence_rule::ever_failed) {
-    for (const member& each : retired_members(local))
-      absent_ids.erase(absent_member_id(each));
-  }
   std::map<member_state, member_names> absent;
   for (const auto& each : monitor(local).tombstones())
     if (absent_ids.contains(absent_member_id(each))) absent[each.state].push_back(each.name);
@@ -217,8 +213,11 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   const std::string isolation = extension(local).reason_to_distrust_ring();
   const bool is_out_of_touch = !isolation.empty() && isolation != "alone";
   const std::string join_problem = base::in_one_line(responses.join_problem);
-  if (is_out_of_touch)
-    add_fault(health, "out_of_touch", {local.name()}, "this member is " + isolation, join_problem);
+  if (is_out_of_touch) {
+    const bool is_isolated = monitor(local).connectivity() == connectivity::isolated;
+    add_fault(health, "out_of_touch", {local.name()}, "this member is " + isolation,
+              is_isolated ? advice_when_isolated(local.name(), members) : join_problem);
+  }
 
   for (const auto& [name, remaining] : extension(local).hold_downs()) {
     // One that doesn't answer is a failed member like any other, which a new one can replace.
@@ -271,6 +270,15 @@ member_names verdict::members_with(std::string_view cause) const {
   for (const fault& each : faults)
     if (each.cause == cause) names.insert(names.end(), each.members.begin(), each.members.end());
   return names;
+}
+
+std::string advice_when_isolated(const std::string& own_name, const member_list& members) {
+  member_names peers;
+  for (const member& each : members)
+    if (each.name != own_name) peers.push_back(each.name);
+  return "no peer responds, so check the network of this host first; if all peers (" +
+         base::name_list(peers) +
+         ") are permanently gone, force-leave each one on this member with: lifering forget NAME";
 }
 
 std::string describe_flap_damping(std::chrono::milliseconds remaining) {

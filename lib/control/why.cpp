@@ -146,8 +146,10 @@ class investigation {
   }
 
   process_evidence examine(const endpoint& address, std::optional<member> listed_member) {
-    const bool is_joined = monitor(cluster_).connectivity() == connectivity::joined;
-    process_evidence evidence{cluster_.self(), is_joined, address, listed_member};
+    const connectivity own = monitor(cluster_).connectivity();
+    process_evidence evidence{cluster_.self(), own == connectivity::joined, address, listed_member};
+    if (own == connectivity::isolated)
+      evidence.isolation_advice = advice_when_isolated(cluster_.name(), cluster_.members());
     explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
       if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;

@@ -506,12 +506,17 @@ void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_v
   if (code == errc::wrong_key)
     rejections_.add_key_mismatch(from.peer(), !swim::is_accepted(from.id()));
   if (code == errc::wrong_key && swim::is_accepted(from.id())) {
-    send_handshake(from, wire::stream_handshake::key_mismatch());
+    const base::scratch<base::byte_buffer> notice;
+    codec_.encode_key_mismatch(protocol_->cluster_age_ms(now()), notice->bytes);
+    from.send(notice->bytes);
     from.close();
   }
   // Report the end of the stream first, and then drop the stream. If the protocol reacts by sending
   // a last frame and closing the stream, drop() does nothing, so that frame is still sent.
-  apply(swim::stream_ended{from.id(), code, codec_.explain(error, bytes)});
+  apply(swim::stream_ended{.stream = from.id(),
+                           .error = code,
+                           .detail = codec_.explain(error, bytes),
+                           .peer_cluster_age_ms = wire::cluster_age_in(bytes)});
   from.drop();
 }
 

@@ -80,6 +80,11 @@ class protocol {
   /// queue by replaying handshakes.
   packet updates_within(std::size_t budget) const;
 
+  /// See shared_state::cluster_age_ms().
+  std::uint64_t cluster_age_ms(base::time_point now) const noexcept {
+    return shared_.cluster_age_ms(now);
+  }
+
   /// Our own record as it is gossiped now.
   const record_ptr& self() const noexcept { return shared_.self; }
 
@@ -91,6 +96,10 @@ class protocol {
   /// The failed and left members that no newly joined member has replaced. membership.hpp says
   /// which newcomer counts as a replacement.
   std::vector<view_row> unreplaced() const { return members_.unreplaced(); }
+
+  /// Whether we have declared this member failed without a witness, as one of a pair must. The
+  /// member may then be running, and we may be the one that is isolated.
+  bool is_unconfirmed_failure(std::string_view name) const noexcept;
 
   /// Copies the member table's entry for `name` into `row`. Returns false if the name is unknown.
   bool find_member(std::string_view name, view_row& row) const;
@@ -140,14 +149,14 @@ class protocol {
   /// may have accepted it.
   bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
-  /// Whether we have answered a ping. Until then, no member can have admitted us.
-  bool has_been_pinged() const noexcept { return shared_.has_been_pinged; }
+  /// Whether a member that we don't know yet, such as a seed, may have admitted us.
+  bool is_being_admitted() const noexcept { return shared_.is_being_admitted(); }
 
   const seed_lookups& seeds() const noexcept { return joiner_.seeds(); }
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
-  /// The error with which the seeds refuse our join, such as wrong_key, if they do.
-  std::error_code recent_refusal() const noexcept { return joiner_.recent_refusal(); }
+  /// The error with which a seed rejects us as a newcomer, such as wrong_key, if one does.
+  std::error_code rejection() const noexcept { return joiner_.rejection(); }
 
   /// The other present members, in no particular order. O(members).
   std::vector<peer_observation> peers() const { return agreement_.peers(); }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/bytes.hpp"
 #include "base/check.hpp"
 #include "base/containers/scratch.hpp"
 #include "base/text.hpp"
@@ -42,7 +43,23 @@ bool has_right_parity(const handshake_numbers& numbers, bool is_stream) {
          (numbers.echo == 0 || challenger::is_for_stream(numbers.echo) == is_stream);
 }
 
+/// The payload of a key mismatch notice is a zero byte and the age of the sender's cluster. It
+/// can't be mistaken for another payload: no Protobuf message begins with zero, and an encrypted
+/// one is longer.
+constexpr std::size_t age_size = 8;
+
+bool is_key_mismatch(bytes_view payload) noexcept {
+  return payload.size() == 1 + age_size && payload[0] == 0;
+}
+
 }  // namespace
+
+std::uint64_t cluster_age_in(bytes_view frame) noexcept {
+  envelope outer;
+  if (read_envelope(frame, outer) != decode_error::none || !is_key_mismatch(outer.payload))
+    return 0;
+  return base::read_big_endian(outer.payload.last(age_size));
+}
 
 codec::codec(std::string cluster_id, std::shared_ptr<const keyring> keys)
     : cluster_id_(std::move(cluster_id)), keys_(std::move(keys)) {
@@ -62,6 +79,13 @@ void codec::encode(const swim::packet& from, std::vector<std::uint8_t>& out,
 void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                          const handshake_numbers& handshake) {
   write(from, handshake, packet_max, std::nullopt, out);
+}
+
+void codec::encode_key_mismatch(std::uint64_t cluster_age_ms,
+                                std::vector<std::uint8_t>& out) const {
+  append_header(cluster_id_, encrypts(), 1 + age_size, out);
+  out.push_back(0);
+  base::append_big_endian(out, cluster_age_ms, age_size);
 }
 
 bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
@@ -130,6 +154,8 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   if (const auto error = read_envelope(from, outer); error != decode_error::none) return error;
   if (outer.cluster_id != cluster_id_) return decode_error::wrong_cluster;
   receipt_ = {};
+  if (is_key_mismatch(outer.payload))
+    return outer.encrypted ? decode_error::cannot_decrypt : decode_error::not_encrypted;
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const base::scratch<base::byte_buffer> decrypted;
   if (!outer.encrypted && keys && keys->mode() == encryption_mode::require)
@@ -199,7 +225,7 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
     case decode_error::not_encrypted:
       return "its packets are not encrypted; " + describe_keys();
     case decode_error::cannot_decrypt:
-      return "its packets are encrypted with a key that we don't hold; " + describe_keys();
+      return "it encrypts its packets, and we have no key in common; " + describe_keys();
     default:
       return {};
   }

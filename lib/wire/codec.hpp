@@ -43,6 +43,10 @@ struct receipt {
   handshake_numbers handshake;
 };
 
+/// The age of the sender's cluster in milliseconds if the frame is a key mismatch notice, and
+/// otherwise 0.
+std::uint64_t cluster_age_in(bytes_view frame) noexcept;
+
 /// Encodes and decodes for one member of one cluster. Encrypted packets are numbered here, so all
 /// packets of a member must go through one codec. Not thread-safe, except that the keyring may
 /// change from any thread at any time.
@@ -72,6 +76,12 @@ class codec {
   /// (encryption/vouchers.hpp) of a frame are not limited to `vouchers_size_max` bytes.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& handshake = {});
+
+  /// Appends a key mismatch notice: the frame that tells a peer that we can't read its frames. It
+  /// decodes as `cannot_decrypt`, or as `not_encrypted` if we don't encrypt. Its only content is
+  /// the age of our cluster in plain text, from which the peer can tell which of us is the
+  /// newcomer.
+  void encode_key_mismatch(std::uint64_t cluster_age_ms, std::vector<std::uint8_t>& out) const;
 
   /// Appends a datagram that is padded to about `size` bytes. It may be up to `padding_slack` bytes
   /// shorter, and gets at most 16 KiB of padding. If the packet needs more than `size` bytes,

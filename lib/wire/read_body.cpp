@@ -124,6 +124,7 @@ class body_reader {
     to.unreachable = given.unreachable();
     to.accuser_count = given.witnesses();
     to.failures = given.failures();
+    to.is_forced = given.forced() && from.kind() == pb::STATE_LEFT;
     to.subject.reset();
     if (is_alive) record_error(read_record(from.record(), to.subject));
     if (to.subject) to.incarnation = to.subject->incarnation;
@@ -134,6 +135,7 @@ class body_reader {
     to.origin_epoch = from.origin_epoch();
     to.sequence = from.sequence();
     to.payload = text(from.payload(), swim::user_payload_max);
+    to.age_ms = from.age_ms();
   }
 
   void read(const pb::ViewRow& from, swim::view_row& to) {
@@ -142,6 +144,7 @@ class body_reader {
     to.state = static_cast<member_state>(from.state());
     to.failures = from.failures();
     to.age_seconds = from.age_seconds();
+    to.is_forced = from.forced() && from.state() == pb::STATE_LEFT;
     record_error(read_record(from.subject(), to.subject));
   }
 
@@ -163,9 +166,11 @@ class body_reader {
   void read(const pb::Answer& from, swim::ack& to) { to = {from.sequence(), from.not_a_member()}; }
   void read(const pb::Answer& from, swim::nack& to) { to = {from.sequence()}; }
   void read(const pb::SyncRequest& from, swim::sync_request& to) {
-    to = {from.join(), from.fresh()};
+    to = {from.join(), from.fresh(), from.cluster_age_ms()};
   }
-  void read(const pb::SyncReply& from, swim::sync_reply& to) { to = {from.remembered_epoch()}; }
+  void read(const pb::SyncReply& from, swim::sync_reply& to) {
+    to = {from.remembered_epoch(), from.cluster_age_ms()};
+  }
 
   void read(const pb::ViewRows& from, swim::view_rows& to) {
     to.last = from.last();
@@ -199,12 +204,14 @@ class body_reader {
     to.origin = name(from.origin());
     to.epoch = from.epoch();
     to.after = from.after();
+    to.uptime_ms = from.uptime_ms();
   }
 
   void read(const pb::Refusal& from, swim::refusal& to) {
     require(pb::RefusalReason_IsValid(from.reason()));
     to.reason = static_cast<swim::refusal_reason>(from.reason());
     to.detail = text(from.detail());
+    to.cluster_age_ms = from.cluster_age_ms();
   }
 
   void read(const pb::UserMessage& from, swim::user_message& to) {

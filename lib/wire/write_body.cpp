@@ -36,6 +36,7 @@ void write_row(const swim::view_row& from, pb::ViewRow& to) {
   to.set_state(static_cast<pb::State>(from.state));
   to.set_failures(from.failures);
   to.set_age_seconds(from.age_seconds);
+  to.set_forced(from.is_forced);
 }
 
 struct body_writer {
@@ -73,10 +74,13 @@ struct body_writer {
     auto& out = *to.mutable_sync_request();
     out.set_join(value.join);
     out.set_fresh(value.fresh);
+    out.set_cluster_age_ms(value.cluster_age_ms);
   }
 
   void operator()(const swim::sync_reply& value) const {
-    to.mutable_sync_reply()->set_remembered_epoch(value.remembered_epoch);
+    auto& out = *to.mutable_sync_reply();
+    out.set_remembered_epoch(value.remembered_epoch);
+    out.set_cluster_age_ms(value.cluster_age_ms);
   }
 
   void operator()(const swim::view_rows& value) const {
@@ -91,6 +95,7 @@ struct body_writer {
     out.set_origin(within_limit(value.origin, swim::name_max));
     out.set_epoch(value.epoch);
     out.set_after(value.after);
+    out.set_uptime_ms(value.uptime_ms);
   }
 
   void operator()(const swim::query_request& value) const {
@@ -148,6 +153,7 @@ struct body_writer {
     auto& out = *to.mutable_refusal();
     out.set_reason(static_cast<pb::RefusalReason>(value.reason));
     out.set_detail(within_limit(value.detail, swim::name_max));
+    out.set_cluster_age_ms(value.cluster_age_ms);
   }
 
   void operator()(const swim::user_message& value) const {
@@ -186,6 +192,7 @@ void write_update(const swim::update& from, pb::Update& to) {
   to.set_refused(from.refused);
   to.set_unreachable(from.unreachable);
   to.set_witnesses(from.accuser_count);
+  to.set_forced(from.is_forced);
   to.set_failures(from.failures);
 }
 
@@ -195,6 +202,7 @@ void write_broadcast(const swim::broadcast& from, pb::Broadcast& to) {
   to.set_origin_epoch(from.origin_epoch);
   to.set_sequence(from.sequence);
   to.set_payload(within_limit(from.payload, swim::user_payload_max));
+  to.set_age_ms(from.age_ms);
 }
 
 }  // namespace

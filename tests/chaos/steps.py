@@ -511,12 +511,12 @@ class Operator:
     @step(POD)
     def rotate_key(self, position):
         """It holds the controllers up, since a pod that starts meanwhile would have the old key. A failed member blocks
-        a rotation, so it first gives up those that no pod stands for, as the runbook says."""
+        a rotation, so it is forced if no pod stands for any failed member, as the runbook says."""
         with self.world.lock:
             listed = self.pod(position).command("members --all")[1]
-            for name in set(re.findall(r"^(app-\d+) +failed", listed, re.M)) - {pod.name for pod in self.world.pods}:
-                self.run_command(position, f"forget {name}")
-            if self.size > 1 and self.run_command(position, "keys rotate --without-left"):
+            failed = set(re.findall(r"^(app-\d+) +failed", listed, re.M))
+            flag = "" if failed & {pod.name for pod in self.world.pods} else " --force"
+            if self.size > 1 and self.run_command(position, "keys rotate" + flag):
                 shutil.copy(self.pod(position).folder / "key", self.world.secret)
 
     @step(POD, excuses=FAULT)

@@ -40,6 +40,7 @@ TEST_CASE("use_future waits for each operation of a member", "[async]") {
   auto joined = lifering::async_join(second.start(), seeds_of(first.start()), asio::use_future);
   CHECK(joined.get().or_throw() == 1);
   CHECK(lifering::async_agreed(second, patience, asio::use_future).get());
+  CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
   CHECK(sent.get().error == errc::not_listening);
   auto asked = lifering::async_query(second, {"topic", "", {"a"}}, patience, asio::use_future);

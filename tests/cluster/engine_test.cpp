@@ -4,6 +4,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
+#include "support/freezer.hpp"
 #include "support/log_memory.hpp"
 
 namespace engine_test {
@@ -135,19 +136,22 @@ TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready")
   CHECK(eventually([&] { return member.readiness().ready; }));
 }
 
-TEST_CASE("a member that must not serve alone is not ready while its failed peer is missing") {
+TEST_CASE("a member that must not serve alone is not ready while its silent peer is missing") {
   auto options = member_options("b");
   options.serve_alone = false;
   const bool is_missing = GENERATE(true, false);
   if (!is_missing) options.protocol.missing_time = 0ms;
   pair_of_members both(options);
   REQUIRE(both.second.agreed(patience));
-  both.first.stop();
+  const bool has_crashed = GENERATE(true, false);
+  std::optional<lifering_test::freezer> frozen;
+  has_crashed ? both.first.stop() : void(frozen.emplace(both.first));
   REQUIRE(eventually([&] {
     return extension(both.second).unreplaced().size() == 1 &&
            monitor(both.second).connectivity() == lifering::connectivity::alone;
   }));
-  CHECK(both.second.readiness().reason == (is_missing ? "this member is alone" : ""));
+  CHECK(both.second.readiness().reason ==
+        (is_missing && !has_crashed ? "this member is alone" : ""));
 }
 
 TEST_CASE("a bootstrap is logged only if the member had to wait for it") {

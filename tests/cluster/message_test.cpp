@@ -144,6 +144,11 @@ TEST_CASE("a message to nobody, to oneself, before start() or after a leave is r
   all_refused_with(errc::unknown_member);
   CHECK(messenger(alone).send("a", "x").error == errc::unknown_member);
   CHECK(messenger(alone).broadcast("nobody hears it"));
+  CHECK(eventually([&] {
+    for (int i = 0; i < 256; ++i)
+      static_cast<void>(messenger(alone).broadcast("flood"));
+    return messenger(alone).broadcast("one too many").error == errc::busy;
+  }));
   alone.leave().or_throw();
   all_refused_with(errc::stopped);
   CHECK(messenger(alone).broadcast("x").error == errc::stopped);

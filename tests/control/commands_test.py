@@ -113,9 +113,9 @@ class Changes(Case):
             ("join x", {"answered": 0}, f"/join?seed=x&{default}", "That seed is the member itself."),
             ("forget -- '-b &%41'", {}, "/forget?name=-b &%41", "-b &%41 now counts as left."),
             ("log debug", {}, "/log?level=debug", "The log level is debug."),
-            ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate?without_left=false",
+            ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate",
              "All 3 members now have only the key k2, in their key files too."),
-            ("keys rotate --without-left", {"members": 2, "key": "k2", "left": ["c"]}, "/keys/rotate?without_left=true",
+            ("keys rotate --force", {"members": 2, "key": "k2", "left": ["c"]}, "/keys/rotate?force=true",
              "All 2 members now have only the key k2, in their key files too. "
              "Members that are gone need a copy of the file to return: c."),
         ]:

@@ -13,7 +13,6 @@
 #include "control/survey_answer.hpp"
 #include "support/catch.hpp"
 #include "support/json.hpp"
-#include "support/name_server.hpp"
 #include "support/scratch.hpp"
 
 using namespace lifering_test;
@@ -129,7 +128,7 @@ struct partitioned_five {
   void overrule_and_rotate() {
     for (const char* name : {"a", "b"})
       static_cast<void>(lifering::monitor(all.at('c').member).forget(name));
-    REQUIRE(comes_to_say('c', R"({"key":)", {"POST", "/keys/rotate", {{"without_left", ""}}}));
+    REQUIRE(comes_to_say('c', R"({"key":)", {"POST", "/keys/rotate", {{"force", ""}}}));
   }
 
   lifering::testing::network network;
@@ -296,9 +295,9 @@ TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated",
 TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "[operations]") {
   c.member.leave().or_throw();
   REQUIRE(eventually([this] { return !find_member(a.member, "c"); }));
-  CHECK_THAT(a.rotate().body, ContainsSubstring("--without-left"));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("--force"));
   check_keys(first_key);
-  CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
+  CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200);
 }
 
 TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was replaced",
@@ -312,7 +311,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was 
 
 TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a member is gone",
                  "[operations][long]") {
-  std::string reason = R"(\"a\" and \"b\" have failed)";
+  std::string reason = R"(absent: \"a\" (failed), \"b\" (failed);)";
   SECTION("newcomers") {
     start('f');
     start('g');
@@ -329,7 +328,7 @@ TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a m
       all.erase(name);
     for (const char name : std::string("cde"))
       start(name);
-    reason = "no member answers at the seed 10.0.0.1:7946, 10.0.0.2:7946;";
+    reason = "absent: seed 10.0.0.1:7946 (not responding), seed 10.0.0.2:7946 (not responding);";
   }
   REQUIRE(comes_to_say('c', R"("well":true)"));
   const auto first_key = all.at('c').keys->ids();
@@ -364,10 +363,10 @@ TEST_CASE_METHOD(partitioned_five, "a split is a fault only while the other side
 TEST_CASE_METHOD(operated_trio, "a silent seed of any join stops a rotation until it is overruled",
                  "[operations][long]") {
   static_cast<void>(a.member.join({own_host() + ":1"}, 1s));
-  REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().addresses.empty(); }));
-  CHECK_THAT(a.rotate().body, ContainsSubstring("no member answers at the seed " + own_host()));
+  REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().empty(); }));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("absent: seed " + own_host()));
   check_keys(first_key);
-  CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
+  CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200);
 }
 
 TEST_CASE_METHOD(operated_trio, "a stranger with another key is no fault of the cluster",
@@ -387,7 +386,8 @@ TEST_CASE_METHOD(operated_trio, "a rotation stops for a member that only a peer 
     answer.absent_ids = {12345};
     query.respond(encode(answer, query.answer_max));
   });
-  CHECK(eventually([this] { return a.rotate().body.find("rotate there") != std::string::npos; }));
+  CHECK(
+      eventually([this] { return a.rotate().body.find("1 known only to") != std::string::npos; }));
   c.member.stop();
 }
 
@@ -431,47 +431,47 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
              ContainsSubstring("in both directions") && ContainsSubstring(R"("well":true)"));
 }
 
-TEST_CASE("a failed member is gone once its seed's name has dropped it and another has joined",
-          "[operations][long]") {
-  name_server names;
-  std::map<char, operated_member> all;
-  const auto list = [&](const std::string& listed) {
-    names.clear();
-    names.add_v4("host.test", "127.0.0.1");
-    for (const char name : listed) {
-      names.add_service("_lifering._udp.shop.test", 0, 0,
-                        lifering::monitor(all.at(name).member).local_address().port, "host.test");
-    }
-  };
-  const auto start = [&](char name) {
-    auto options = member_options({name});
-    options.placement.segments = 10;
-    options.name_server = names.address();
-    lifering::cluster& member = all.try_emplace(name, options).first->second.member;
-    if (name != 'a') member.join(seeds_of(all.at('a').member)).or_throw();
-  };
-  for (const char name : std::string("abc"))
-    start(name);
-  operated_member& a = all.at('a');
-  list("abc");
-  a.member.join({"srv:_lifering._udp.shop.test"}).or_throw();
-  REQUIRE(eventually([&] {
-    const auto peers = lifering::monitor(a.member).agreement().peers;
-    return peers.size() == 2 && peers.back().heard_ago;
-  }));
-  all.at('c').member.stop();
-  const auto is_refused = [&] {
-    return a.rotate().body.find(R"(\"c\" has failed)") != std::string::npos;
-  };
-  const bool is_dropped_first = GENERATE(true, false);
-  if (is_dropped_first) {
-    list("ab");
-    REQUIRE(eventually([&] { return !lifering::extension(a.member).seeds().withdrawn.empty(); }));
+TEST_CASE_METHOD(operated_trio, "one flag overrides all absences, which the refusal lists",
+                 "[operations][long]") {
+  std::vector<std::string> names;
+  for (int i = 0; i < 11; ++i) {  // Lists of names are usually cut after ten.
+    operated_member replaced(operated_options(names.emplace_back("gone" + std::to_string(i))));
+    replaced.member.join(seeds_of(a.member)).or_throw();
+    REQUIRE(eventually([&] { return find_member(b.member, names.back()).has_value(); }));
+    replaced.member.stop();
   }
-  REQUIRE(eventually([&] { return !lifering::monitor(a.member).tombstones().empty(); }));
-  if (!is_dropped_first) start('d');
-  CHECK(eventually(is_refused));
-  if (is_dropped_first) start('d');
-  list("abd");
-  CHECK(eventually([&] { return a.rotate().status == 200; }));
+  REQUIRE(
+      eventually([&] { return lifering::monitor(a.member).tombstones().size() == names.size(); }));
+  std::string refusal;
+  REQUIRE(eventually([&] { return (refusal = a.rotate().body).find("--force") != refusal.npos; }));
+  for (const std::string& name : names)
+    CHECK_THAT(refusal, ContainsSubstring(name + R"(\" (failed))"));
+  check_keys(first_key);
+  CHECK(eventually([&] {
+    return (*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200;
+  }));
+  check_keys({a.keys->ids().front()});
+}
+
+TEST_CASE("an isolated member advises a force-leave, and can't be forced to rotate",
+          "[operations][long]") {
+  lifering::testing::network network;
+  std::map<char, operated_member> all;
+  for (const char name : std::string("abc")) {
+    auto options = operated_options({name});
+    options.bind = "10.0.0." + std::to_string(name - 'a' + 1) + ":7946";
+    options.seeds = {"10.0.0.1"};
+    all.try_emplace(name, network.attach(options));
+  }
+  operated_member& a = all.at('a');
+  REQUIRE(eventually([&] { return a.status().find("all 3 members") != std::string::npos; }));
+  network.partition({"a"});
+  const lifering::monitor monitor(a.member);
+  REQUIRE(eventually([&] { return monitor.connectivity() == lifering::connectivity::isolated; }));
+  for (const std::string& text : {a.status(), a.why("a"), a.why("b")}) {
+    CHECK_THAT(text,
+               ContainsSubstring("force-leave each one on this member with: lifering forget"));
+    CHECK_THAT(text, !ContainsSubstring("lifering join"));
+  }
+  CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 503);
 }

@@ -758,9 +758,8 @@ TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[lon
       {{"GET", "/keys"}, R"({"name":"g","encryption":"","keys":[],"problem":"failed"})"},
       {{"GET", "/why", {{"target", "e"}}}, "since 2 other members have failed too"},
       {{"POST", "/keys/rotate"},
-       R"(\"e\", \"f\" and \"g\" have failed; nothing was changed, since a member that misses a )"
-       "rotation can't rejoin; wait, or force a member to leave with: lifering forget e (then "
-       "rotate --without-left)"}};
+       R"(absent: \"e\" (failed), \"f\" (failed), \"g\" (failed); nothing was changed)"},
+      {{"POST", "/keys/rotate"}, "rotate with --force"}};
   for (const auto& row : rows) {
     std::string body;
     eventually([&] { return (body = routes(row.first).body).find(row.second) != body.npos; });

@@ -260,8 +260,8 @@ class Keys(Case):
         for each in (a, b):
             each.post("/drain?wait")
         c.post("/leave")
-        eventually(lambda: "if the cluster has shrunk on purpose" in a.ask("POST", "/keys/rotate")[1])
-        self.assertEqual(a.post("/keys/rotate?without_left")["left"], ["c"])
+        eventually(lambda: "bootstrap_expect names are present; nothing was changed" in a.ask("POST", "/keys/rotate")[1])
+        self.assertEqual(a.post("/keys/rotate?force")["left"], ["c"])
 
 
 class Routes(Case):

@@ -99,7 +99,7 @@ TEST_CASE("the last survivor is ready while it has its lease, although it must n
   lifering::cluster other(here.network.options("b"));
   other.start();
   REQUIRE(eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, patience));
-  other.stop();
+  here.network.partition({"b"});  // After a crash, the closed port would keep it ready anyway.
   REQUIRE(eventually([&] { return survivor.members().size() == 1; }, patience));
   CHECK(eventually([&] { return survivor.readiness().ready; }));
   here.store->stop();

@@ -162,7 +162,7 @@ TEST_CASE("a cluster with fewer members than bootstrap_expect is unhealthy", "[c
   c.member.ask("leave");
   a.member.wait_for_event("left", "c");
   CHECK_THAT(a.ask("GET /status"), ContainsSubstring("only 2 of the 3 members"));
-  CHECK(a.status_of("POST /keys/rotate?without_left") == 200);
+  CHECK(a.status_of("POST /keys/rotate?force") == 200);
 }
 
 TEST_CASE("a failed member blocks a rotation, however long ago, until it is force-left",
@@ -177,7 +177,7 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is forc
   c.member.kill();
   a.member.wait_for_event("failed", "c");
   REQUIRE(a.becomes_healthy());
-  CHECK_THAT(a.ask("POST /keys/rotate?without_left"), ContainsSubstring("lifering forget c"));
+  CHECK_THAT(a.ask("POST /keys/rotate"), ContainsSubstring(R"(absent: \"c\" (failed);)"));
   CHECK(b.key_in_file() == key);
   REQUIRE(a.status_of("POST /forget?name=c") == 200);
   CHECK(eventually([&] { return a.status_of("POST /keys/rotate") == 200; }));

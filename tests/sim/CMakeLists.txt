@@ -16,7 +16,8 @@ endif()
 
 add_library(lifering_sim OBJECT
   checks/checkers.cpp
-  checks/promises.cpp
+  checks/guarantees.cpp
+  checks/reachability.cpp
   checks/run_history.cpp
   world/cluster.cpp
   crowd.cpp
@@ -69,7 +70,7 @@ endif()
 
 # The simulator's own parts.
 lifering_test(sim
-  SOURCES self_tests/checkers_test.cpp self_tests/promises_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
+  SOURCES self_tests/checkers_test.cpp self_tests/guarantees_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
     self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
   LAYERS base ring swim wire life sim
   LABELS unit long)
@@ -216,10 +217,10 @@ if(NOT LIFERING_SANITIZE)
   endforeach()
 endif()
 
-# Each of these has broken a promise, some only with one seed in many. Sanitizers make a step an order of magnitude
+# Each of these has violated a guarantee, some only with one seed in many. Sanitizers make a step an order of magnitude
 # slower, so fewer seeds have to do there.
-file(GLOB promise_files scenarios/promises/*.scenario)
-foreach(file IN LISTS promise_files)
+file(GLOB guarantee_files scenarios/guarantees/*.scenario)
+foreach(file IN LISTS guarantee_files)
   cmake_path(GET file STEM scenario)
   if(LIFERING_SANITIZE)
     lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..1 --jobs 1)

@@ -69,14 +69,14 @@ simulation::simulation(const scenario& given, std::uint64_t seed)
       disagreement_(cluster_),
       traffic_(cluster_),
       tally_(cluster_),
-      promises_(cluster_, views_, tally_),
+      guarantees_(cluster_, views_, tally_),
       expectations_(given, {cluster_, views_, history_, disagreement_, traffic_, tally_},
                     disturbances()),
       loss_changes_(given.member_count + std::size_t{1}) {
   // The views come first: the others read them.
   for (observer* watcher :
        std::initializer_list<observer*>{&views_, &checkers_, &history_, &disagreement_, &traffic_,
-                                        &promises_, &expectations_, &tally_}) {
+                                        &guarantees_, &expectations_, &tally_}) {
     cluster_.watch(*watcher);
   }
 }
@@ -92,7 +92,7 @@ result simulation::run() {
   while (cluster_.world.now() < end) {
     cluster_.world.run_until(std::min(end, cluster_.world.now() + std::chrono::seconds(1)));
     if (scenario_.ends_when_settled && cluster_.world.now() > last_action &&
-        promises_.settled_for() >= std::chrono::seconds(2))
+        guarantees_.is_settled())
       break;
   }
   return report();
@@ -125,6 +125,7 @@ void simulation::start(member_id which, bool moved, bool misconfigured) {
 
 void simulation::perform(const scenario_action& what) {
   if (cluster_.trace.prints()) cluster_.trace.line(0, to_text(what));
+  guarantees_.before(what);
   if (what.what == kind::cut || what.what == kind::refuse || what.what == kind::unroute)
     return cut(what);
   if (what.what == kind::link)
@@ -146,7 +147,7 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
   if (runs == starts) return;
   tally_.add(plural_of(what.what));
   if (what.disturbs() && what.what != kind::crash && what.what != kind::vanish)
-    promises_.on_command();
+    guarantees_.on_command();
   swim::update_command change{};
   switch (what.what) {
     case kind::crash:
@@ -197,11 +198,11 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
 }
 
 void simulation::forget(const member_set& by, member_id which) {
-  checkers_.may_be_forgotten(which);
-  cluster_.faults.disturb(cluster_.world.now(), which);
+  guarantees_.on_command();
   for (const member_id holder : by.members(scenario_.member_count)) {
     const auto held = views_.of(holder, which);
-    if (held && held->state == member_state::failed) tally_.add("forgets");
+    if (held && (held->state == member_state::failed || held->state == member_state::suspect))
+      tally_.add("forgets");
     cluster_.forget(holder, which);
   }
 }
@@ -221,7 +222,6 @@ void simulation::cut(const scenario_action& what) {
   cluster_.world.after(*what.length, [this, made] {
     for (const auto handle : made)
       cluster_.faults.end_cut(cluster_.world.now(), handle);
-    promises_.on_cut_ended();
   });
 }
 

@@ -11,7 +11,7 @@
 #include "sim/checks/checkers.hpp"
 #include "sim/checks/disagreement.hpp"
 #include "sim/checks/expectations.hpp"
-#include "sim/checks/promises.hpp"
+#include "sim/checks/guarantees.hpp"
 #include "sim/checks/run_history.hpp"
 #include "sim/checks/tally.hpp"
 #include "sim/checks/views.hpp"
@@ -88,7 +88,7 @@ class simulation {
   disagreement disagreement_;
   traffic traffic_;
   tally tally_;
-  promises promises_;
+  guarantees guarantees_;
   expectations expectations_;
   std::vector<std::uint32_t> loss_changes_;  // By member_id: which change of its loss was the last.
 };

@@ -243,9 +243,9 @@ std::string unseen(const sweep_result& of, const random_part& drawn) {
       {"refusals", "cut"},
       {"lost_routes", "cut"},
   };
-  // A promise whose condition has never held has not been checked.
-  for (std::size_t i = 0; i < promise_names.size() && drawn.masked.empty(); ++i)
-    needed.emplace_back(counter_of(static_cast<promise>(i)), "");
+  // A guarantee whose condition has never held has not been checked.
+  for (std::size_t i = 0; i < guarantee_names.size() && drawn.masked.empty(); ++i)
+    needed.emplace_back(counter_of(static_cast<guarantee>(i)), "");
   std::string missing;
   for (const auto& [name, fault] : needed) {
     const auto found = of.sums.find(name);

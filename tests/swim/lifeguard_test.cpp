@@ -36,10 +36,11 @@ TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
   CHECK(tested.with<nack>().empty());
 }
 
-TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, an ack takes one",
+TEST_CASE("Lifeguard IV-A: missed nacks add to the local health score, and an ack takes one",
           "[swim][paper]") {
   const unsigned nacks = GENERATE(0u, 1u, 2u, 3u);
   // Unlike in the paper the failed probe itself adds nothing, so that a crash slows no prober down.
+  // And one nack is enough to show that the missing ones are not our fault.
   fixture tested(9, piggyback_only());
   tested.silence();
   const fixture::sent direct = tested.next_ping();
@@ -54,8 +55,10 @@ TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, 
   tested.run_to(direct.at + 999ms);
   CHECK(tested.machine.local_health() == 0);
   tested.run_to(direct.at + 1s);
-  const unsigned score = 3 - nacks;
+  const unsigned score = nacks == 0 ? 3 : 0;
   CHECK(tested.machine.local_health() == score);
+  // If some indirect probers were silent, two further probes look for more failed members.
+  CHECK(tested.machine.stats().probes == (nacks == 1 || nacks == 2 ? 4 : 2));
   tested.silent.clear();
   if (score > 0) {
     tested.answer_last_ping();  // the next probe began at that moment
@@ -84,11 +87,22 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
   tested.run_to(direct.at + 500ms * factor - 1ms);
   CHECK(tested.with<ping_request>().empty());
   tested.run_to(direct.at + 500ms * factor);
-  CHECK(tested.with<ping_request>().size() == 3);
+  // Unlike in the paper, more indirect probers are asked, up to all eight.
+  CHECK(std::ssize(tested.with<ping_request>()) == std::min<std::int64_t>(3 * factor, 8));
   tested.run_to(direct.at + 1s * factor - 1ms);
   CHECK(tested.machine.stats().probes == 1);
   tested.run_to(direct.at + 1s * factor);
   CHECK(tested.machine.stats().probes == 2);
+}
+
+TEST_CASE("a member with poor local health probes at the normal rate while it gets acks",
+          "[swim]") {
+  fixture tested(9, piggyback_only());
+  for (unsigned i = 0; i < 8; ++i)
+    tested.receive(1, tested.suspect(0, 1, i + 1));
+  REQUIRE(tested.machine.local_health() == 8);
+  tested.run_for(10s);
+  CHECK(tested.machine.local_health() == 0);
 }
 
 TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independent confirmation",

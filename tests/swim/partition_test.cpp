@@ -158,7 +158,7 @@ TEST_CASE("only failed members can be forgotten", "[swim][forget]") {
   CHECK(cluster.state(0, "m2") == member_state::alive);
 }
 
-TEST_CASE("a forgotten member that still runs comes back as a new epoch", "[swim][forget]") {
+TEST_CASE("a forgotten member that still runs comes back without a new epoch", "[swim][forget]") {
   test_cluster cluster(5);
   cluster.form();
   cluster.cut_off(4);
@@ -169,7 +169,34 @@ TEST_CASE("a forgotten member that still runs comes back as a new epoch", "[swim
   const auto before = cluster.machine(4).self()->epoch;
   cluster.heal();
   REQUIRE(cluster.run_until([&] { return cluster.all_see(5) && cluster.same_view(); }, 30s));
-  CHECK(cluster.machine(4).self()->epoch > before);
+  CHECK(cluster.machine(4).self()->epoch == before);
+  CHECK(cluster.count(4, event_kind::declared_failed, "m5") == 1);
+}
+
+TEST_CASE("the force-leave of a suspect reaches every member", "[swim][forget]") {
+  test_cluster cluster(10);
+  cluster.form();
+  cluster.vanish(3);
+  REQUIRE(cluster.run_until([&] { return cluster.state(0, "m4") == member_state::suspect; }, 5s));
+  cluster.command(0, forget_command{command_id{700}, "m4"});
+  CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 5s));
+}
+
+TEST_CASE("a force-leave on the wrong side of a partition removes no healthy peer",
+          "[swim][forget]") {
+  test_cluster cluster(4);
+  cluster.form();
+  cluster.cut_off(3);
+  cluster.run_for(30s);
+  for (const char* name : {"m1", "m2", "m3"})
+    cluster.command(3, forget_command{command_id{700}, name});
+  REQUIRE(cluster.machine(3).present_members() == 1);
+  cluster.heal();
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(4) && cluster.same_view(); }, 30s));
+  for (std::size_t i = 0; i < 3; ++i) {
+    CHECK(cluster.count(i, event_kind::left, "") == 0);
+    CHECK(cluster.count(i, event_kind::failed, "") == 1);
+  }
 }
 
 TEST_CASE("tombstones end after their time, not before", "[swim][forget]") {

@@ -138,10 +138,10 @@ TEST_CASE("a stall extends a running suspicion by more than the stall's length",
     tested.receive(by, tested.suspect(5, by));
   tested.run_to(start + 1s);
   const auto late = tested.machine.next_deadline();
-  tested.skip_to(start + 61s);
+  tested.skip_to(start + 21s);
   tested.run_for(0s);
   REQUIRE(tested.machine.stats().stalls == 1);
-  const auto length = start + 61s - late;
+  const auto length = start + 21s - late;
   tested.run_to(start + 5s + length + 5s - 1ms);
   CHECK(tested.state(5) == member_state::suspect);
   tested.run_to(start + 5s + length + 5s);

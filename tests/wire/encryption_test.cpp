@@ -123,6 +123,24 @@ TEST_CASE("No bit of an encrypted packet can be changed, none be cut off and non
   CHECK(receiver.with.decode(out, received) == decode_error::none);
 }
 
+TEST_CASE("A key mismatch notice tells any reader the cluster's age, and is never a packet",
+          "[wire][encryption]") {
+  node sender(GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require),
+              {1});
+  node receiver(GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require),
+                {2});
+  std::vector<std::uint8_t> notice;
+  sender.with.encode_key_mismatch(0x0102030405, notice);
+  CHECK(wire::cluster_age_in(notice) == 0x0102030405);
+  CHECK(std::vector(notice.end() - 9, notice.end()) ==
+        std::vector<std::uint8_t>{0, 0, 0, 0, 1, 2, 3, 4, 5});
+  swim::packet received;
+  CHECK(receiver.with.decode_frame(notice, received) ==
+        (sender.with.encrypts() ? decode_error::cannot_decrypt : decode_error::not_encrypted));
+  CHECK(wire::cluster_age_in(encoded(sender.with, ping_from("a"))) == 0);
+  CHECK(wire::cluster_age_in(bytes_view(notice).first(notice.size() - 1)) == 0);
+}
+
 TEST_CASE("The header is authenticated: a higher version can't be put on an encrypted packet",
           "[wire][encryption]") {
   node sender(encryption_mode::accept, {1});

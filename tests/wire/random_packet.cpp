@@ -137,14 +137,14 @@ class maker {
       case 3:
         return swim::nack{number()};
       case 4:
-        return swim::sync_request{random_.chance(1, 2), random_.chance(1, 2)};
+        return swim::sync_request{random_.chance(1, 2), random_.chance(1, 2), number()};
       case 5:
-        return swim::sync_reply{number()};
+        return swim::sync_reply{number(), number()};
       case 6:
         return view_rows();
       case 7:
         return swim::refusal{static_cast<swim::refusal_reason>(random_.below(9)),
-                             text(swim::name_max)};
+                             text(swim::name_max), number()};
       case 8:
         return swim::user_message{number(), text(size_ == extent::small ? 100 : 70'000)};
       case 9:
@@ -154,7 +154,7 @@ class maker {
       case 11:
         return swim::view_delta{rows(), numbers(random_.below(100))};
       case 12:
-        return swim::broadcast_pull{name(), number(), number()};
+        return swim::broadcast_pull{name(), number(), number(), number()};
       case 13:
         return swim::query_request{number(), number(), text(100),
                                    text(size_ == extent::small ? 100 : 60'000)};
@@ -175,6 +175,7 @@ class maker {
     for (auto left = random_.below(size_ == extent::small ? 5 : 60); left != 0; --left) {
       made.push_back({record(), number(), static_cast<member_state>(random_.below(4)), number32(),
                       number32()});
+      made.back().is_forced = made.back().state == member_state::left && random_.chance(1, 2);
     }
     return made;
   }
@@ -221,11 +222,12 @@ class maker {
     made.unreachable = random_.chance(1, 2);
     made.accuser_count = number32();
     if (random_.chance(1, 2)) made.failures = number32();
+    made.is_forced = made.kind == swim::update_kind::left && random_.chance(1, 2);
     return made;
   }
 
   swim::broadcast broadcast() {
-    return {name(), number(), number(), text(size_ == extent::small ? 100 : 70'000)};
+    return {name(), number(), number(), text(size_ == extent::small ? 100 : 70'000), number()};
   }
 
   base::rng& random_;

@@ -29,7 +29,7 @@ enum class member_state : std::uint8_t {
   alive,    ///< It answers probes, directly or through another member.
   suspect,  ///< It has missed probes, but may still prove to be alive. It keeps its keys.
   failed,   ///< It was declared failed. It returns by itself if it was only slow or cut off.
-  left,     ///< It has called leave(). Only a restart brings it back.
+  left,     ///< It has called leave(), or was forced to leave by monitor::forget().
 };
 
 /// Whether a member takes keys. Each member sets its own phase.

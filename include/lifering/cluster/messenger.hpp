@@ -36,12 +36,19 @@ class LIFERING_API messenger {
   /// encrypted.
   result<> send(std::string_view to, std::string payload) const;
 
-  /// Gossips a message to all peers, without waiting. Outside a partition, each gets it once,
-  /// within about a second. The payload must fit into `limits.datagram` with about 400 bytes of
-  /// overhead, the sender's name, and 130 more bytes if encrypted.
+  /// Gossips a message to all peers. Waits only until the message is queued. Outside a partition,
+  /// each running peer receives it once, usually within a second. A member does not receive
+  /// broadcasts that were sent before it started. The payload must fit into `limits.datagram` with
+  /// about 400 bytes of overhead, the sender's name, and 130 more bytes if encrypted.
   ///
-  /// It suits ten messages a second in the whole cluster. A burst of more than 64 may lose some.
+  /// Broadcasts are designed for about ten messages per second in the whole cluster. A member that
+  /// fails to fetch a broadcast counts it in the metric `broadcasts_missed`. That can happen to
+  /// a burst whose sender leaves or crashes within the next seconds.
+  ///
+  /// Errors: busy if this member has sent 256 broadcasts within the last 20 probe intervals (10 s
+  /// by default). The message was not sent, and can be retried.
   result<> broadcast(std::string payload) const;
+  pending_call broadcast(std::string payload, callback<result<>> done) const;
 
   /// Sends up to 1 MiB over TCP, and waits until the receiver has queued it. After an error it may
   /// still have arrived, but never twice.

@@ -81,8 +81,11 @@ class LIFERING_API monitor {
   result<> suspect(std::string_view name) const;
 
   /// Force-leave: tells the cluster that a failed or suspected member won't return, so that it
-  /// counts as having left. If it runs after all, it rejoins as after a restart. Waits until
-  /// tombstones() shows the change. Errors: unknown_member for any other name.
+  /// counts as having left. Peers that can still reach the member keep it, and if it is still
+  /// running, it rejoins through a seed when the network heals. Waits until tombstones() shows the
+  /// change.
+  ///
+  /// Errors: unknown_member for any other name.
   result<> forget(std::string_view name) const;
   pending_call forget(std::string_view name, callback<result<>> done) const;
 

@@ -14,13 +14,8 @@
 
 namespace lifering {
 
-/// What the name servers have said about a member's seeds.
-struct seed_lookups {
-  /// The addresses of each seed, as of its last lookup that was answered.
-  std::map<std::string, std::vector<endpoint>> addresses;
-  /// The latest addresses that a seed's name used to have, and has no longer.
-  std::vector<endpoint> withdrawn;
-};
+/// The addresses of each seed, as of its last successful lookup.
+using seed_lookups = std::map<std::string, std::vector<endpoint>>;
 
 /// What a member says about its own health. Every member answers a query of `topic` with it,
 /// whatever its application is doing.

@@ -179,7 +179,10 @@ class life_cycle {
   struct leave_progress {
     std::vector<swim::command_id> calls;
     base::time_point hand_over_end = base::never;  ///< When peers and components must be done.
-    /// A little later, so that the components can still report what they failed to hand over.
+    /// Until when we wait for a member that may be admitting us. It may never become a peer.
+    base::time_point admission_end = base::never;
+    /// A little later than `hand_over_end`, so that the components can still report what they
+    /// failed to hand over.
     base::time_point reports_end = base::never;
     base::time_point deadline = base::never;
     std::uint64_t publication = 0;

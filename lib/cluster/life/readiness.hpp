@@ -36,7 +36,7 @@ struct life_status {
   bool awaits_seeds = false;
   /// The error with which the seeds are refusing this member's join, if they are.
   std::error_code refusal{};
-  /// Whether this member is alone, and some of its former peers have failed and are missing.
+  /// Whether this member is alone, and has recently declared a peer failed without a witness.
   bool has_recently_failed_peers = false;
   bool is_leaving = false;
   bool is_warming_up = false;  ///< Whether our weight is still reduced by the slow start.
@@ -84,9 +84,9 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
     return "isolated";
   if (inputs.connectivity != connectivity::alone) return {};
   if (inputs.life.refusal) return "turned away by its seeds: " + inputs.life.refusal.message();
-  // If all peers seem to have failed, it may really be this member that is cut off, while the peers
-  // have taken over its keys. So unless it is allowed to serve alone, it distrusts its ring until
-  // the failures are older than `protocol.missing_time`.
+  // If neither a peer nor a closed port has confirmed a failure, this member may be the one that is
+  // isolated, and its peer may have taken over its keys. So unless it is allowed to serve alone, it
+  // distrusts its ring until the failure is older than `protocol.missing_time`.
   return !may_serve_alone && inputs.life.has_recently_failed_peers ? "alone" : "";
 }
 

@@ -34,7 +34,7 @@ constexpr command commands[] = {
     {"members", "[--all]", 0, 0, run_members},
     {"status", "", 0, 0, run_status},
     {"why", "NAME|HOST:PORT", 1, 1, run_why, 60},
-    {"keys", "list|rotate [--without-left]", 0, 1, run_keys, 60},
+    {"keys", "list|rotate [--force]", 0, 1, run_keys, 60},
     {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling, 60},
     {"owner", "KEY [--ring NAME]", 1, 1, run_owner},
     {"held", "[--all]", 0, 0, run_held},
@@ -138,7 +138,7 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
        "seconds to wait for the cluster (default 10; leave: 25; why, keys, a step of rolling: 60)",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
-  for (const std::string_view name : {"all", "off", "wait", "without-left"}) {
+  for (const std::string_view name : {"all", "force", "off", "wait"}) {
     const auto set_on = [&, dashed = "--" + std::string(name)](const flag_value& given) {
       call.switches.insert(dashed);
       if (given.source == dashed) extra.typed_switches.push_back(dashed);

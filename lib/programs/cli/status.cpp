@@ -27,8 +27,9 @@ int list_keys(const invocation& call) {
 }
 
 int rotate_keys(const invocation& call) {
-  const char* without_left = call.switches.contains("--without-left") ? "true" : "false";
-  const auto answer = call.member.post("/keys/rotate", {{"without_left", without_left}});
+  const auto answer = call.switches.contains("--force")
+                          ? call.member.post("/keys/rotate", {{"force", "true"}})
+                          : call.member.post("/keys/rotate", {});
   auto explanation = "All " + answer.at("members").dump() + " members now have only the key " +
                      answer.value("key", "") + ", in their key files too.";
   if (const auto left = joined(answer.at("left")); !left.empty())

@@ -1,7 +1,7 @@
 #include "swim/application/broadcaster.hpp"
 
 #include <algorithm>
-#include <bit>
+#include <lifering/error.hpp>
 #include <utility>
 
 namespace lifering::swim {
@@ -9,26 +9,37 @@ namespace lifering::swim {
 std::size_t broadcaster::payload_max() const {
   const std::size_t budget = shared_.settings.datagram_budget;
   const broadcast largest{std::string(shared_.self->name()), shared_.self->epoch, ~std::uint64_t{0},
-                          std::string(budget, ' ')};
+                          std::string(budget, ' '), ~std::uint64_t{0}};
   // The member that relays it may have the longest possible name.
   const std::size_t sizes = size_bound(largest) + size_bound(sender{std::string(name_max, ' ')});
   return budget - std::min(budget, sizes - budget);
 }
 
-bool broadcaster::send(const std::string& payload) {
-  if (payload.size() > payload_max()) return false;
+completed broadcaster::send(const send_command& command) {
+  if (command.payload.size() > payload_max()) return {command.id, errc::message_too_large};
+  const base::duration retention = retention_intervals * shared_.probe_interval();
+  const broadcast_queue::entry* displaced = shared_.broadcasts.displaced_by_own();
+  if (displaced != nullptr && shared_.now - displaced->queued < retention) {
+    return {command.id, errc::busy, 0,
+            "broadcast rate limit reached: this member has sent " + std::to_string(window) +
+                " broadcasts within " + std::to_string(base::to_milliseconds(retention)) +
+                " ms; retry later"};
+  }
   record_fields changed = fields_of(*shared_.self);
-  shared_.broadcasts.put({changed.name, changed.epoch, ++changed.broadcasts, payload});
+  shared_.broadcasts.put({changed.name, changed.epoch, ++changed.broadcasts, command.payload}, true,
+                         shared_.now);
   local_.publish(std::move(changed), gossip_class::metadata);
-  return true;
+  return {command.id, {}};
 }
 
 broadcaster::delivery_state& broadcaster::delivery_state_of(row_id id) {
   const record& subject = shared_.record_of(id);
   delivery_state& delivery = deliveries_[id];
   const std::uint64_t name = hash_bytes(subject.name());
-  if (delivery.name_hash != name || delivery.epoch != subject.epoch)
+  if (delivery.name_hash != name || delivery.epoch != subject.epoch) {
+    give_up_to(delivery, delivery.latest);
     delivery = {.name_hash = name, .epoch = subject.epoch};
+  }
   return delivery;
 }
 
@@ -40,14 +51,14 @@ void broadcaster::on_record(row_id id, bool unknown) {
   // own count too. Otherwise we would drop the member's next broadcasts as duplicates.
   if (subject.broadcasts < delivery.latest) {
     delivery.delivered = std::min(delivery.delivered, subject.broadcasts);
-    delivery.delivered_ahead = 0;
+    delivery.delivered_ahead.reset();
   }
-  // If we have just started, we don't ask for the broadcasts that were sent before we joined.
-  const base::duration recent = 20 * shared_.probe_interval();
-  const bool newcomer = unknown && shared_.now - shared_.started < recent;
-  if (newcomer) delivery.skip_to(subject.broadcasts);
   delivery.latest = subject.broadcasts;
-  if (delivery.latest > window) delivery.skip_to(delivery.latest - window);
+  // Nobody keeps the broadcasts before the window. Those of a member that we have only just met
+  // were probably sent before our start, so they don't count as missed.
+  const std::uint64_t forgotten =
+      delivery.latest - std::min<std::uint64_t>(delivery.latest, window);
+  unknown ? delivery.skip_to(forgotten) : give_up_to(delivery, forgotten);
   schedule_pull(delivery);
 }
 
@@ -62,27 +73,46 @@ void broadcaster::on_broadcast(const broadcast& received) {
   delivery_state& delivery = delivery_state_of(id);
   if (received.sequence <= delivery.delivered || received.sequence - delivery.delivered > window)
     return;
-  const std::uint64_t bit = std::uint64_t{1} << (received.sequence - delivery.delivered - 1);
-  if ((delivery.delivered_ahead & bit) != 0) return;
-  delivery.delivered_ahead |= bit;
+  // This broadcast and all before it were sent before our start. An earlier process with our name
+  // may have delivered them.
+  if (received.age_ms > shared_.uptime_ms()) {
+    delivery.skip_to(received.sequence);
+    return schedule_pull(delivery);
+  }
+  const auto bit = static_cast<std::size_t>(received.sequence - delivery.delivered - 1);
+  if (delivery.delivered_ahead[bit]) return;
+  delivery.delivered_ahead.set(bit);
   delivery.skip_to(delivery.delivered);
   delivery.pulls = 0;
   schedule_pull(delivery);
   ++shared_.counters.broadcasts_delivered;
   // We gossip the broadcast on only if it fits into one of our datagrams. It may be larger if it
-  // came over TCP, or from a peer with a higher size limit.
-  if (size_bound(received) + shared_.sender_size() <= shared_.settings.datagram_budget)
-    shared_.broadcasts.put(received);
+  // came over TCP, or from a peer with a higher size limit. After a pause of our process, we don't
+  // know how long it has waited in the socket, so we would pass on a wrong age.
+  if (shared_.now >= shared_.stale_until &&
+      broadcast_queue::size_at_any_age(received) + shared_.sender_size() <=
+          shared_.settings.datagram_budget)
+    shared_.broadcasts.put(received, false, shared_.now);
   shared_.emit(user_received{received.origin, received.payload, message_kind::broadcast});
 }
 
 void broadcaster::delivery_state::skip_to(std::uint64_t sequence) noexcept {
-  const auto advance_by = [this](std::uint64_t count) {
-    delivered += count;
-    delivered_ahead = count < window ? delivered_ahead >> count : 0;
+  if (sequence > delivered) {
+    delivered_ahead >>=
+        static_cast<std::size_t>(std::min<std::uint64_t>(sequence - delivered, window));
+    delivered = sequence;
+  }
+  for (; delivered_ahead[0]; delivered_ahead >>= 1)
+    ++delivered;
+}
+
+void broadcaster::give_up_to(delivery_state& delivery, std::uint64_t sequence) noexcept {
+  const auto settled = [&delivery] {
+    return delivery.delivered + delivery.delivered_ahead.count();
   };
-  if (sequence > delivered) advance_by(sequence - delivered);
-  advance_by(static_cast<std::uint64_t>(std::countr_one(delivered_ahead)));
+  const std::uint64_t before = settled();
+  delivery.skip_to(sequence);
+  shared_.counters.broadcasts_missed += settled() - before;
 }
 
 void broadcaster::schedule_pull(delivery_state& delivery) {
@@ -100,8 +130,10 @@ void broadcaster::schedule_pull(delivery_state& delivery) {
 void broadcaster::advance() {
   if (next_pull_ > shared_.now) return;
   next_pull_ = base::never;
+  std::size_t pulls = 0;
   for (auto& [id, delivery] : deliveries_) {
-    if (delivery.pull_at <= shared_.now) pull(id, delivery);
+    if (delivery.pull_at <= shared_.now && ++pulls <= pulls_per_round) pull(id, delivery);
+    if (delivery.pull_at <= shared_.now) delivery.pull_at = shared_.now + shared_.gossip_interval();
     next_pull_ = std::min(next_pull_, delivery.pull_at);
   }
 }
@@ -110,8 +142,7 @@ void broadcaster::pull(row_id id, delivery_state& delivery) {
   const row& stored = shared_.table.at(id);
   const bool stale = !stored.subject || stored.subject->epoch != delivery.epoch;
   if (stale || delivery.pulls >= pulls_max) {
-    if (!stale) ++shared_.counters.broadcasts_missed;
-    delivery.skip_to(delivery.latest);
+    give_up_to(delivery, delivery.latest);
     return schedule_pull(delivery);
   }
   // We ask for a missed broadcast alternately from the member that sent it and from a random
@@ -120,21 +151,30 @@ void broadcaster::pull(row_id id, delivery_state& delivery) {
   const row_id peer = from_origin ? id : shared_.random_peer();
   delivery.pull_at = shared_.now + shared_.gossip_interval() * std::min(delivery.pulls, 5u);
   if (peer == no_row) return;
-  shared_.datagram(peer).body =
-      broadcast_pull{std::string(stored.subject->name()), delivery.epoch, delivery.delivered};
+  shared_.datagram(peer).body = broadcast_pull{std::string(stored.subject->name()), delivery.epoch,
+                                               delivery.delivered, shared_.uptime_ms()};
 }
 
 void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_proven) {
+  const auto is_requested = [&request](const broadcast_queue::entry& kept) {
+    return kept.content.origin == request.origin && kept.content.origin_epoch == request.epoch;
+  };
+  // Of the broadcasts that are older than the peer, we send only the latest, which tells the peer
+  // that it can skip the others.
+  std::uint64_t first = request.after + 1;
+  for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
+    if (is_requested(kept) && kept.age_ms(shared_.now) > request.uptime_ms)
+      first = std::max(first, kept.content.sequence);
+  }
   packet* answer = nullptr;
   std::size_t datagrams = 0;
   for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
-    const auto& [origin, epoch, sequence, payload] = kept.content;
-    if (origin != request.origin || epoch != request.epoch || sequence <= request.after) continue;
+    if (!is_requested(kept) || kept.content.sequence < first) continue;
     if (!answer || size_bound(*answer) + kept.bytes > shared_.settings.datagram_budget) {
       if (datagrams++ == answer_datagrams_max) return;
       answer = &shared_.datagram(peer);
     }
-    answer->broadcasts.push_back(kept.content);
+    answer->broadcasts.push_back(kept.as_of(shared_.now));
     if (!is_proven) return;
   }
 }

@@ -1,14 +1,17 @@
 // Broadcasts: messages from the application to all members. They are gossiped like updates, and
 // delivered once. Gossip can miss a member, so each member numbers its broadcasts and publishes the
 // latest number in its record. A member that finds a number missing asks for it (pulls it).
+// Each broadcast carries its age, and a member delivers none that was sent before it started.
 #pragma once
 
+#include <bitset>
 #include <cstdint>
 #include <map>
 #include <string>
 
 #include "swim/membership/local_member.hpp"
 #include "swim/state/shared_state.hpp"
+#include "swim/values/input.hpp"
 
 namespace lifering::swim {
 
@@ -20,8 +23,9 @@ class broadcaster {
   /// The longest payload that every member can relay in a datagram.
   std::size_t payload_max() const;
 
-  /// Sends to all members. False if the payload is longer than payload_max().
-  bool send(const std::string& payload);
+  /// Sends the command's payload to all members. Errors: message_too_large; busy if that would
+  /// displace a broadcast that peers may still have to pull.
+  completed send(const send_command& command);
 
   void on_broadcast(const broadcast& received);
   /// Resends the broadcasts that a peer has missed. If the request may be forged (`is_proven` is
@@ -37,6 +41,9 @@ class broadcaster {
   base::time_point next_deadline() const noexcept { return next_pull_; }
 
  private:
+  /// We track as many broadcasts of a member as it keeps, starting at the first missing one.
+  static constexpr std::size_t window = broadcast_queue::kept_max;
+
   /// Which broadcasts of one member and epoch (their origin) we have delivered to the application.
   struct delivery_state {
     /// The hash of the broadcasting member's name. It shows when the row_id has been reused for
@@ -46,7 +53,7 @@ class broadcaster {
     std::uint64_t epoch = 0;
     std::uint64_t delivered = 0;  ///< All sequence numbers up to this one were delivered.
     /// Bit i is set if number `delivered` + 1 + i was delivered too.
-    std::uint64_t delivered_ahead = 0;
+    std::bitset<window> delivered_ahead{};
     /// The number of the member's latest broadcast, according to its record.
     std::uint64_t latest = 0;
     unsigned pulls = 0;  ///< How often we have asked peers for the missing broadcasts.
@@ -58,6 +65,8 @@ class broadcaster {
   };
 
   delivery_state& delivery_state_of(row_id id);
+  /// Stops waiting for the broadcasts up to this number, and counts the missing ones as missed.
+  void give_up_to(delivery_state& delivery, std::uint64_t sequence) noexcept;
   /// Sets the time to ask for missing broadcasts, or cancels it if none is missing.
   void schedule_pull(delivery_state& delivery);
   /// Asks a peer to resend the broadcasts of member `id` that we have missed.
@@ -69,9 +78,11 @@ class broadcaster {
   std::map<row_id, delivery_state> deliveries_;
   base::time_point next_pull_ = base::never;  ///< The earliest `pull_at` in `deliveries_`.
 
-  /// We track at most this many broadcasts of a member, starting at the first missing one, because
-  /// `delivered_ahead` has one bit for each.
-  static constexpr unsigned window = 64;
+  /// For how many probe intervals an origin keeps each broadcast at least, so that peers can pull
+  /// it. With `window`, this limits the rate of a member's broadcasts.
+  static constexpr int retention_intervals = 20;
+  /// The most origins that we pull from at a time. A newcomer pulls once from every origin.
+  static constexpr std::size_t pulls_per_round = 32;
   /// We give up on a missing broadcast after asking peers for it this many times.
   static constexpr unsigned pulls_max = 16;
   /// The most datagrams that we send in answer to one request for missed broadcasts.

@@ -45,6 +45,7 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
   const auto judge_with_source = [&] {
     judged_sender judged = judge(from, has_key);
     judged.is_proven = has_key || is_reply || is_member_at(from.name, source);
+    judged.ring_incarnation = from.ring_incarnation;
     judged.rights.may_vouch &= judged.is_proven;
     return judged;
   };
@@ -61,10 +62,10 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
                              from.has_view() ? from.ring_fingerprint : last);
     if (const auto* answer = std::get_if<ack>(&content.body))
       shared_.table.mark_denial(sent_by.row, answer->not_a_member);
-    const bool is_answer = is_reply || std::holds_alternative<ack>(content.body) ||
-                           std::holds_alternative<nack>(content.body);
-    if (sent_by.state == sender_state::member)
-      is_answer ? detector_.on_answer(sent_by.row) : detector_.on_heard(sent_by.row);
+    if (sent_by.state == sender_state::member) {
+      const auto asked = shared_.request_time(content.body);
+      asked ? detector_.on_answer(sent_by.row, *asked) : detector_.on_heard(sent_by.row);
+    }
   }
   const auto* refused = std::get_if<refusal>(&content.body);
   for (const update& item : content.updates) {
@@ -169,7 +170,7 @@ bool admission::adds_member(const record& subject) const noexcept {
   if (id == no_row || id == shared_.self_row) return id == no_row;
   const row& known = shared_.table.at(id);
   if (subject.epoch != known.subject->epoch) return subject.epoch > known.subject->epoch;
-  return known.state == member_state::failed && subject.incarnation > known.incarnation;
+  return !known.present() && precedence{subject.epoch, subject.incarnation} > known.precedence();
 }
 
 bool admission::may_be_forged() const noexcept {
@@ -279,15 +280,15 @@ std::optional<refusal> admission::check_request(const sender& from,
   return std::nullopt;
 }
 
-void admission::merge_view(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
-                           const view_rows& view) {
+void admission::merge_view(stream_id stream, const endpoint& peer, const sender& from,
+                           const sync_request& request, const view_rows& view) {
   judged_sender sent_by = judge(from, false);
   sent_by.is_fetched = !is_accepted(stream);
   const auto is_own = [&sent_by](const view_row& incoming) {
     return incoming.subject && sent_by.is(*incoming.subject);
   };
   if (const auto own = std::ranges::find_if(view.rows, is_own); own != view.rows.end()) {
-    const bool is_provisional = fresh && sent_by.state == sender_state::replaced;
+    const bool is_provisional = request.fresh && sent_by.state == sender_state::replaced;
     if (own->state == member_state::alive && (is_provisional || adds_member(*own->subject))) {
       merge_peer_row(stream, peer, own->subject, is_provisional);
     } else {
@@ -295,17 +296,16 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
     }
     sent_by = judge(from, false);
   }
-  // Decide whether we accept the members in this list without pinging them (`may_vouch`). We do if
-  // we opened the connection, since we chose the address. If a new process connected to us, we do
-  // only once we have admitted that process.
+  // We accept the members in this list without pinging them if we opened the connection, since we
+  // chose the address. The list of a process that joins us is different: it was made before that
+  // process knew us, so a member in it may have left since without waiting for our confirmation.
   const candidate* waiting = candidate_on(stream);
   if (!is_accepted(stream)) {
     sent_by.rights.may_vouch = sent_by.is_fetched = true;
-  } else if (waiting != nullptr) {
-    if (waiting->stage == candidate::step::refused) return;
-    sent_by.rights.may_vouch = !waiting->pending();
-  } else if (sent_by.row != no_row && shared_.address_of(sent_by.row).bytes != peer.bytes) {
-    // The sender uses a member's name but connects from another host, so we don't trust its list.
+  } else if (waiting != nullptr && waiting->stage == candidate::step::refused) {
+    return;
+  } else if (request.join || waiting != nullptr || sent_by.row == no_row ||
+             shared_.address_of(sent_by.row).bytes != peer.bytes) {
     sent_by.rights.may_vouch = false;
   }
   // We don't gossip the members that we learn of from a large view. Most of the cluster knows them

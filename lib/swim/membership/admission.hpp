@@ -90,6 +90,7 @@ struct judged_sender {
   /// only claims this name.
   bool is_proven = false;
   bool is_fetched = false;  ///< The packet is part of a view that we have asked for over TCP.
+  std::uint64_t ring_incarnation = 0;  ///< See sender::ring_incarnation.
 
   /// Whether the record describes the sender itself.
   bool is(const record& subject) const noexcept {
@@ -188,9 +189,9 @@ class admission {
 
   /// Merges a peer's member table, received on a stream, into ours. If the sender is new, it
   /// becomes a candidate, once per stream. `peer` is the address at the other end of the
-  /// connection. `fresh` says that no member has accepted the sender's epoch yet.
-  void merge_view(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
-                  const view_rows& view);
+  /// connection. `request` is the one with which the sender has opened it, if it has.
+  void merge_view(stream_id stream, const endpoint& peer, const sender& from,
+                  const sync_request& request, const view_rows& view);
 
   /// The candidate at the other end of a stream, or null.
   const candidate* candidate_on(stream_id stream) const noexcept;

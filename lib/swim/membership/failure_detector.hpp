@@ -10,10 +10,10 @@
 // `take_all_when_isolated` applies. Second, the timeout depends on what
 // the accusers found:
 //
-//   - The suspect's port is closed. The process is dead, so a quarter of the shortest suspicion is
-//     enough.
-//   - Its host accepts no connection. The host is gone or cut off. We wait until the outage has
-//     lasted for the option `tolerated_outage`.
+//   - All of them found the suspect's port closed. The process has crashed, so a quarter of the
+//     shortest suspicion is enough.
+//   - We found the port closed, or all of them found the host unreachable. We wait until the outage
+//     has lasted for the option `tolerated_outage`. A closed port needs no further accuser.
 //   - Anything else. The process may only be slow. We use Lifeguard's timeout, which shrinks with
 //     each accuser, but we wait at least as long as for a host that is gone.
 #pragma once
@@ -50,10 +50,11 @@ class failure_detector {
 
   /// A packet of this present member has arrived.
   void on_heard(row_id id);
-  /// This present member has answered a request of ours. With no_row: we have no peers.
-  void on_answer(row_id id);
-  /// Our probe of a member has found its port closed.
-  void on_port_closed();
+  /// This present member has responded to a request that we sent at `asked`. With no_row: we have
+  /// no peers.
+  void on_answer(row_id id, base::time_point asked);
+  /// Checks a doubtful accusation: asks the accused member to refute it, and probes that member.
+  void verify_accusation(row_id id, std::uint64_t incarnation);
 
   /// A failed member has come back. That may mean that a partition is healing, so for a while we
   /// are more careful with `failed` updates.
@@ -71,8 +72,7 @@ class failure_detector {
   /// incarnation or epoch. `subject` is the record that the suspicion refers to.
   void request_refutation(row_id id, const record_ptr& subject, std::uint64_t incarnation);
 
-  /// Our process did not run for a moment. The running suspicions last longer by that much, and the
-  /// peers' silence during that moment does not count towards isolation.
+  /// Our process did not run for a moment. The running suspicions last longer by that much.
   void postpone(base::duration delay) noexcept;
   /// Called after our process has stalled for `paused_for`. Like postpone(), but adds the time that
   /// a suspect needs to answer.
@@ -93,6 +93,8 @@ class failure_detector {
   /// expected members have confirmed the suspicion, and the longest while none has.
   base::duration shortest_suspicion() const noexcept;
   base::duration longest_suspicion() const noexcept;
+  /// What our own probes have found, if they have failed during this member's suspicion. Else null.
+  const accuser* own_accusation(row_id id) const noexcept;
   std::size_t suspicions() const noexcept { return suspicions_.size(); }
 
  private:
@@ -109,8 +111,6 @@ class failure_detector {
   void gossip_failure(row_id id, std::uint32_t accuser_count, bool has_crashed = false);
   /// Whether we may adopt this `failed` update without giving the member a chance to refute it.
   bool is_expected_failure(row_id id, const update& item) noexcept;
-  /// Checks a doubtful accusation: asks the accused member to refute it, and probes that member.
-  void verify_accusation(row_id id, std::uint64_t incarnation);
   /// Tells a peer how a suspicion that it still gossips has ended, so that it does not wrongly
   /// declare the member `about` failed. Does nothing if the suspicion has only just ended.
   void send_suspicion_outcome(row_id peer, row_id about);
@@ -127,20 +127,18 @@ class failure_detector {
   /// The suspicion's timeout has passed. The member is declared failed, unless we have heard from
   /// it meanwhile, are cut off ourselves, can still wait for more accusers, or lack a witness.
   void expire(suspicion& running);
+  /// Declares the suspect failed, which ends the suspicion.
+  void conclude(const suspicion& running);
   /// Whether somebody else bears out that the suspect's silence is its own fault, and not ours.
   bool has_witness(const suspicion& running) const noexcept;
   /// Whether we have found the suspect's port closed ourselves, and believe it.
   bool has_closed_port(const suspicion& running) const noexcept;
-  /// Whether the ports of all our peers are closed, so that nobody is left to confirm it.
-  bool is_last_survivor() const noexcept;
   /// Whether we had only one peer when we were last answered. Its failure and our isolation then
   /// cannot be told apart.
   bool is_one_of_pair() const noexcept {
     return std::max(shared_.peer_count(), peers_when_answered_) <= 1;
   }
   bool is_behind_firewall() const noexcept { return shared_.now < behind_firewall_until_; }
-  /// Notes evidence that our packets arrive somewhere.
-  void end_silence();
   /// How often the member has failed recently, including this time. Returns 0 if this failure is
   /// not to count towards flap damping, because many members have failed together (see
   /// flap_damping.hpp).
@@ -151,10 +149,6 @@ class failure_detector {
   /// How many suspicions each accuser has raised in the period that ends at `quota_period_end_`.
   std::map<row_id, unsigned> accusations_;
   base::time_point quota_period_end_{};  ///< When the counts in `accusations_` are reset.
-  /// Counts the pauses of our process during suspicions, since a peer last answered. Only the first
-  /// few postpone the timer that detects isolation, so that a process that keeps pausing still
-  /// notices it.
-  postponements isolation_postponed_;
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.
   base::time_point healing_until_{};

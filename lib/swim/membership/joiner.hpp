@@ -72,9 +72,8 @@ struct join_attempt {
   /// When the first address lookup of a seed was answered, and when the seeds are looked up again.
   base::time_point first_lookup = base::never;
   base::time_point next_lookup = base::never;
-  bool has_unanswered_lookup = false;  ///< A name server has not said whether a seed exists.
-  std::string lookup_errors;           ///< For the error message: why seeds have no addresses.
-  std::string address_errors;          ///< For the error message: why addresses did not admit us.
+  std::string lookup_errors;   ///< For the error message: why seeds have no addresses.
+  std::string address_errors;  ///< For the error message: why addresses did not admit us.
 };
 
 /// Joins a cluster through seeds, and keeps reconnecting to seeds and failed members.
@@ -106,19 +105,14 @@ class joiner {
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
   const seed_lookups& seeds() const noexcept { return lookups_; }
 
-  /// The error with which a seed has refused our join, such as wrong_key. Silence doesn't end a
-  /// refusal, and a restart of that seed doesn't either. It ends once five attempts in a row have
-  /// shown that the seed is gone: its port is closed, or no seed has its address any more.
-  ///
-  /// If we are a seed ourselves and were there before the others, a single one that refuses us is
-  /// the misconfigured one, so it takes two.
-  std::error_code recent_refusal() const noexcept {
-    return was_first_ && !refusal_.has_second_seed ? std::error_code() : refusal_.error;
-  }
+  /// The error with which a seed has rejected us as a newcomer, such as wrong_key. Neither silence
+  /// nor a restart of that seed ends a rejection. It ends when five attempts in a row show that the
+  /// seed is gone: its port is closed, or no seed name resolves to its address any more.
+  std::error_code rejection() const noexcept { return rejection_.error; }
 
-  /// Forgets a refusal, unless the last attempt at that seed has repeated it.
-  void overrule_refusal() noexcept {
-    if (!refusal_.is_current) refusal_ = {};
+  /// Forgets a rejection, unless the last attempt at that seed has repeated it.
+  void overrule_rejection() noexcept {
+    if (!rejection_.is_current) rejection_ = {};
   }
 
   /// Whether the pending join has contacted this address by datagram and still awaits its answer.
@@ -172,9 +166,11 @@ class joiner {
   void report_seed(const std::string& seed, const std::string& why);
   /// Records the result of contacting this seed address, for diagnostics.
   void report_seed(const endpoint& address, const stream_outcome& outcome);
-  void remember_lookup(const seed_resolved& answer);
-  /// Counts a sign that the seed which has refused us is gone.
-  void doubt_refusal() noexcept;
+  /// Whether we have started later than the cluster of a seed that reports this age, 0 if unknown.
+  /// Mismatched members reject each other, and a newcomer must not stop one that is serving.
+  bool is_newcomer_to(std::uint64_t seed_age_ms) const noexcept;
+  /// Counts a sign that the seed which has rejected us is gone.
+  void doubt_rejection() noexcept;
   /// Asks whoever listens at this address to admit us. We introduce ourselves by datagram as well,
   /// since TCP may be blocked.
   void reconnect_to_seed(const endpoint& address);
@@ -230,17 +226,13 @@ class joiner {
   /// its name and address. The next reconnect checks that process again.
   record_ptr possible_restart_;
   std::vector<seed_report> reports_;  ///< Why seeds have failed lately, for diagnostics.
-  /// The latest refusal of our join; see recent_refusal().
-  struct lasting_refusal {
+  /// See rejection().
+  struct seed_rejection {
     std::error_code error{};
     endpoint seed{};
-    bool has_second_seed = false;
-    bool is_current = true;  ///< The last attempt at that seed was refused.
-    unsigned doubts = 0;
-  } refusal_;
-  bool is_own_seed_ = false;  ///< A seed has led to ourselves.
-  /// We are a seed or have none, and a join has shown that no other was running.
-  bool was_first_ = false;
+    bool is_current = true;  ///< The last attempt at `seed` was rejected.
+    unsigned doubts = 0;     ///< How many attempts since then have found `seed` gone.
+  } rejection_;
   seed_lookups lookups_;
   /// The seeds whose address lookup is still running, and which we contact when it ends. A lookup
   /// may outlast the join or the reconnect that started it.
@@ -250,8 +242,7 @@ class joiner {
   /// do not delay the join.
   static constexpr std::size_t parallel_tries = 32;
   static constexpr std::size_t seeds_per_reconnect_max = 8;
-  static constexpr std::size_t withdrawn_max = 256;  ///< See seed_lookups::withdrawn.
-  static constexpr unsigned doubts_needed = 5;       ///< See recent_refusal().
+  static constexpr unsigned doubts_needed = 5;    ///< See rejection().
   static constexpr std::size_t reports_max = 16;  ///< The most failed seeds that `reports_` lists.
   /// How often we try again at an address that may be a load balancer's before we conclude that no
   /// cluster runs behind it. If half of its backends are members, we miss them all less than once

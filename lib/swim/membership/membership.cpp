@@ -26,7 +26,7 @@ void membership::apply(const update& item, row_id from) {
   if (id == no_row) return;
   if (item.kind == update_kind::suspect) return detector_.on_suspect(id, item, from);
   if (item.kind == update_kind::failed) return detector_.on_failed(id, item, from);
-  apply_left(id, item.incarnation);
+  on_left(id, item.incarnation, item.is_forced);
 }
 
 void membership::apply_alive(const record_ptr& incoming) {
@@ -101,13 +101,24 @@ bool membership::check_member_limit() noexcept {
   return reject(shared_.counters.dropped_member_limit);
 }
 
-void membership::apply_left(row_id id, std::uint64_t incarnation) {
+void membership::on_left(row_id id, std::uint64_t incarnation, bool is_forced) {
+  if (!is_forced || !shared_.is_present(id)) return apply_left(id, incarnation, is_forced);
+  // The operator may have been on the wrong side of a partition. So a force-leave never removes a
+  // member that we have not found to have failed. If we find that later, our report of the
+  // failure makes a peer repeat the force-leave.
+  if (incarnation >= shared_.table.at(id).incarnation) detector_.verify_accusation(id, incarnation);
+}
+
+void membership::apply_left(row_id id, std::uint64_t incarnation, bool is_forced) {
   const row& known = shared_.table.at(id);
-  if (known.state == member_state::left) return;
+  if (precedence{known.subject->epoch, incarnation, member_state::left, is_forced} <=
+      known.precedence())
+    return;
   const bool was_present = known.present();
   detector_.dismiss(id);
   shared_.set_row(id, nullptr, std::clamp(incarnation, known.incarnation, incarnation_max),
                   member_state::left);
+  shared_.table.mark_forced(id, is_forced);
   ++shared_.counters.updates_new;
   if (was_present) shared_.notify(event_kind::left, id);
   shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
@@ -119,7 +130,7 @@ bool membership::forget(std::string_view name) {
   // A member that is isolated declares no failures, so its operator must be able to name a suspect.
   const member_state state = shared_.table.at(id).state;
   if (state != member_state::failed && state != member_state::suspect) return false;
-  apply_left(id, shared_.table.at(id).incarnation);
+  apply_left(id, shared_.table.at(id).incarnation, true);
   return true;
 }
 
@@ -143,8 +154,9 @@ bool membership::merge(const view_row& incoming, row_id from) {
   const row& known = shared_.table.at(id);
   if (subject.epoch < known.subject->epoch) return true;
   if (incoming.state == member_state::left) {
-    apply_left(id, incoming.incarnation);
-    return false;
+    on_left(id, incoming.incarnation, incoming.is_forced);
+    return precedence{subject.epoch, incoming.incarnation, incoming.state, incoming.is_forced} <
+           known.precedence();
   }
   // We store the peer's record if it is newer, unless both tables list the member as failed:
   // apply_alive() would mark it as alive.
@@ -169,6 +181,7 @@ void membership::merge_new_tombstone(const view_row& incoming, row_id id) {
     id = shared_.table.insert(shared_.intern(incoming.subject), incoming.incarnation,
                               incoming.state, true, shared_.now - age, shared_.random);
     shared_.table.mark_failures(id, incoming.failures, shared_.now - age);
+    shared_.table.mark_forced(id, incoming.is_forced);
   } else if (!shared_.is_present(id)) {
     replace_by_tombstone(id, incoming);
   } else if (std::ranges::none_of(unverified_,
@@ -185,6 +198,7 @@ void membership::replace_by_tombstone(row_id id, const view_row& newer) {
   detector_.dismiss(id);
   shared_.gossip.remove(id);
   shared_.set_row(id, newer.subject, newer.incarnation, newer.state);
+  shared_.table.mark_forced(id, newer.is_forced);
   if (!was_present) return;
   shared_.notify(newer.state == member_state::left ? event_kind::left : event_kind::failed, id);
 }

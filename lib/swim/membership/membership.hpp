@@ -35,8 +35,8 @@ class membership {
   /// Merges one row of a peer's view. True if our row is newer, so that the peer should get it.
   bool merge(const view_row& incoming, row_id from);
 
-  /// Force-leave: marks a failed or suspect member as left, here and everywhere. False for any
-  /// other name.
+  /// Force-leave: marks a failed or suspect member as left, here and at every peer that lists it as
+  /// failed. False for any other name.
   bool forget(std::string_view name);
 
   /// The failed or left members for which no replacement has joined. A member with a new name
@@ -60,8 +60,9 @@ class membership {
   void report_change(row_id id, const record& before);
   /// Returns true if the table has room for another member. Otherwise counts a dropped update.
   bool check_member_limit() noexcept;
-  /// Handles the news that member `id` has left the cluster.
-  void apply_left(row_id id, std::uint64_t incarnation);
+  /// Handles a peer's report that member `id` has left the cluster, or was forced to leave.
+  void on_left(row_id id, std::uint64_t incarnation, bool is_forced);
+  void apply_left(row_id id, std::uint64_t incarnation, bool is_forced);
   /// Merges a peer's row about a failed or left process that we have never known. `id` is the row
   /// of an earlier process with the same name, or no_row if the name is unknown too.
   void merge_new_tombstone(const view_row& incoming, row_id id);

@@ -161,11 +161,14 @@ class prober {
   void shorten_if_refused(probe& pending) const noexcept;
   /// Ends a probe that got no ack by UDP.
   void end_without_ack(probe& pending);
+  /// Decides from the nacks of a failed probe whether we are unhealthy or more members have failed.
+  void explain_missing_nacks(const probe& ended);
   /// Takes the probe out of `probes_` and returns it.
   probe remove(probe& pending) noexcept;
   /// Whether the probe's target is still alive or suspect, and has not restarted since the probe
   /// began.
   bool is_current(const probe& pending) const noexcept;
+  bool is_probing(row_id id) const noexcept;
   /// The pending probe that an answer with this sequence number belongs to, or null. `peer` is the
   /// answer's sender, which is needed to match the ack of a repeated direct ping.
   probe* find(std::uint64_t sequence, row_id peer = no_row) noexcept;

@@ -29,7 +29,7 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   const bool join = addressee == 0;
   packet& request = shared_.frame(created->stream);
   request.from.addressee = addressee;
-  request.body = sync_request{join, created->fresh};
+  request.body = sync_request{join, created->fresh, shared_.cluster_age_ms(shared_.now)};
   // While the cluster refuses us, we send an empty member list and only fetch the peer's. Our own
   // record would make the peer refuse this exchange too.
   if (join || !shared_.is_refused()) {
@@ -131,6 +131,8 @@ void stream_handler::on_request(stream_state& state, const packet& content,
     if (state.stage != step::opening) return;
     state.stage = step::receiving;
     state.fresh = request->fresh;
+    state.is_join = request->join;
+    shared_.inherit_cluster_age(request->cluster_age_ms);
     state.peer_name = from.name;
     state.epoch = from.epoch;
     ++shared_.counters.syncs_served;
@@ -154,6 +156,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
   const bool is_exchange = state.kind == purpose::exchange;
   if (const auto* refused = std::get_if<refusal>(&content.body)) {
     stream_outcome outcome{to_error(refused->reason), refused->detail};
+    outcome.peer_cluster_age_ms = refused->cluster_age_ms;
     outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self->epoch;
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; ours is " + shared_.settings.placement_name;
@@ -166,6 +169,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
   } else if (const auto* reply = std::get_if<sync_reply>(&content.body);
              reply && is_exchange && state.stage == step::opening) {
     state.stage = step::receiving;
+    shared_.inherit_cluster_age(reply->cluster_age_ms);
     if (!shared_.epoch_confirmed && reply->remembered_epoch > shared_.self->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
     }
@@ -194,7 +198,7 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);
   }
-  shared_.has_been_pinged = true;
+  shared_.note_admission_ping(peer.name);
   packet& answer = shared_.frame(state.stream);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
@@ -256,8 +260,8 @@ void stream_handler::send_own_row(stream_state& state) {
 }
 
 void stream_handler::on_rows(stream_state& state, const sender& from, const view_rows& rows) {
-  const bool is_fresh = state.fresh && state.kind == purpose::serve;
-  admission_.merge_view(state.stream, state.peer, from, is_fresh, rows);
+  const sync_request request{state.is_join, state.fresh && state.kind == purpose::serve};
+  admission_.merge_view(state.stream, state.peer, from, request, rows);
   if (rows.last && state.stage == step::receiving) state.stage = step::received;
   resume_exchange(state);
 }
@@ -277,7 +281,8 @@ void stream_handler::resume_exchange(stream_state& state) {
     if (!std::exchange(state.has_replied, true)) {
       const row_id id = shared_.table.find(state.peer_name);
       const std::uint64_t remembered = id == no_row ? 0 : shared_.record_of(id).epoch;
-      shared_.frame(state.stream).body = sync_reply{remembered};
+      shared_.frame(state.stream).body =
+          sync_reply{remembered, shared_.cluster_age_ms(shared_.now)};
       state.stage = step::receiving;
       if (state.fresh && remembered > state.epoch) return;
     }
@@ -315,6 +320,7 @@ void stream_handler::refuse(stream_state& state, refusal answer) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
   if (answer.detail.size() > name_max) answer.detail.resize(name_max);
+  answer.cluster_age_ms = shared_.cluster_age_ms(shared_.now);
   sent.body = std::move(answer);
   close(state);
 }
@@ -343,7 +349,8 @@ void stream_handler::on_ended(const stream_ended& input) {
   // open, and report `busy`.
   erase(*state, {.error = error ? error : std::error_code(errc::busy),
                  .detail = input.detail,
-                 .had_no_route = input.had_no_route});
+                 .had_no_route = input.had_no_route,
+                 .peer_cluster_age_ms = input.peer_cluster_age_ms});
 }
 
 void stream_handler::close(stream_state& state, const stream_outcome& outcome) {

@@ -34,6 +34,8 @@ struct stream_outcome {
   bool connected = false;
   /// The connection failed because there was no network route to the address.
   bool had_no_route = false;
+  /// If the peer has rejected us: the age that it reports for its cluster. 0 if unknown.
+  std::uint64_t peer_cluster_age_ms = 0;
 
   /// Whether the peer closed the stream without sending a frame. A member with too many open
   /// streams does that, and so does a proxy whose own connection was refused.
@@ -114,6 +116,7 @@ class stream_handler {
     bool connected = false;
     /// For an exchange: the opener has just started, and no member has accepted its epoch yet.
     bool fresh = false;
+    bool is_join = false;  ///< On an accepted stream: the peer contacts us as its seed.
     /// On an accepted stream: we have sent the sync_reply.
     bool has_replied = false;
     /// On an accepted stream: the name of the peer that asked to exchange views.

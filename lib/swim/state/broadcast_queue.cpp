@@ -4,22 +4,41 @@
 
 namespace lifering::swim {
 
-void broadcast_queue::put(const broadcast& content) {
-  entries_.push_back({content, size_bound(content)});
-  bytes_ += entries_.back().bytes;
+broadcast broadcast_queue::entry::as_of(base::time_point now) const {
+  broadcast result = content;
+  result.age_ms = age_ms(now);
+  return result;
+}
+
+std::size_t broadcast_queue::size_at_any_age(broadcast content) noexcept {
+  content.age_ms = ~std::uint64_t{0};
+  return size_bound(content);
+}
+
+void broadcast_queue::put(const broadcast& content, bool is_own, base::time_point now) {
+  entries_.push_back({content, now, size_at_any_age(content), is_own});
+  usage& used = is_own ? own_ : relayed_;
+  ++used.count;
+  used.bytes += entries_.back().bytes;
   ++waiting_;
   ++never_sent_;
   ++generation_;
-  while (entries_.size() > kept_max || bytes_ > bytes_max) {
-    const entry& oldest = entries_.front();
-    bytes_ -= oldest.bytes;
-    if (oldest.is_waiting) --waiting_;
-    if (oldest.times_sent == 0) --never_sent_;
-    entries_.erase(entries_.begin());
+  while (used.count > kept_max || relayed_.bytes > relayed_bytes_max) {
+    const auto oldest = std::ranges::find(entries_, is_own, &entry::is_own);
+    --used.count;
+    used.bytes -= oldest->bytes;
+    if (oldest->is_waiting) --waiting_;
+    if (oldest->times_sent == 0) --never_sent_;
+    entries_.erase(oldest);
   }
 }
 
-void broadcast_queue::take(std::size_t budget, unsigned limit, std::vector<broadcast>& out) {
+const broadcast_queue::entry* broadcast_queue::displaced_by_own() const noexcept {
+  return own_.count < kept_max ? nullptr : &*std::ranges::find(entries_, true, &entry::is_own);
+}
+
+void broadcast_queue::take(std::size_t budget, unsigned limit, base::time_point now,
+                           std::vector<broadcast>& out) {
   if (waiting_ == 0) return;
   send_order_.clear();
   for (std::size_t i = 0; i < entries_.size(); ++i) {
@@ -31,7 +50,7 @@ void broadcast_queue::take(std::size_t budget, unsigned limit, std::vector<broad
     entry& chosen = entries_[index];
     if (chosen.bytes > budget) continue;
     budget -= chosen.bytes;
-    out.push_back(chosen.content);
+    out.push_back(chosen.as_of(now));
     if (chosen.times_sent++ == 0) --never_sent_;
     if (chosen.times_sent >= limit) {
       chosen.is_waiting = false;

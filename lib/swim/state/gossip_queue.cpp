@@ -17,6 +17,7 @@ update gossip_queue::entry::next_update() const {
   update result{.kind = kind, .subject = subject_record, .incarnation = incarnation};
   result.accuser_count = accuser_count;
   result.failures = failures;
+  result.is_forced = is_forced;
   if (!accusers.empty()) accusers[times_sent % accusers.size()].write_to(result);
   return result;
 }
@@ -36,6 +37,7 @@ void gossip_queue::put(row_id subject, gossip_class kind, const update& item) {
   added->subject = subject;
   added->times_sent = 0;
   added->kind = item.kind;
+  added->is_forced = item.is_forced;
   added->urgency = static_cast<std::uint8_t>(kind);
   added->accusers.clear();
   if (!item.accuser.empty()) {

@@ -74,6 +74,7 @@ class gossip_queue {
     row_id subject = no_row;          ///< The member that the update is about.
     std::uint16_t times_sent = 0;
     update_kind kind{};
+    bool is_forced = false;
     std::uint8_t urgency = 0;  ///< The update's gossip_class as a number; 0 is the most urgent.
 
     /// The update to send next. Successive transmissions name different accusers.

@@ -55,7 +55,7 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   const bool entered_state = state != known.state || is_new_epoch;
   if (entered_state) {
     known.since = now;
-    known.address_reused = false;
+    known.address_reused = known.is_unconfirmed = known.is_forced = false;
   }
   known.state = state;
   update_totals(known, true);

@@ -50,6 +50,8 @@ struct row {
   std::uint8_t failures = 0;
   /// The member has failed, and another process answers at its address.
   bool address_reused = false;
+  bool is_unconfirmed = false;  ///< We have declared the member failed without a witness.
+  bool is_forced = false;       ///< The state is `left` because of an operator's force-leave.
 
   bool present() const noexcept { return subject && is_present(state); }
   bool alive() const noexcept { return subject && state == member_state::alive; }
@@ -58,7 +60,9 @@ struct row {
     return digest_of(hash_bytes(subject->name()), subject->epoch, subject->incarnation);
   }
   /// The values that decide whether an incoming update is newer than this row.
-  swim::precedence precedence() const noexcept { return {subject->epoch, incarnation, state}; }
+  swim::precedence precedence() const noexcept {
+    return {subject->epoch, incarnation, state, is_forced};
+  }
 };
 static_assert(sizeof(row) <= 64, "10,000 full views of 10,000 members must fit into memory");
 
@@ -96,6 +100,9 @@ class member_table {
   void mark_denial(row_id id, bool denies_us) noexcept { rows_[id].denies_us = denies_us; }
   /// Notes that another process answers at this failed member's address, so we stop contacting it.
   void mark_address_reused(row_id id) noexcept { rows_[id].address_reused = true; }
+  // These two marks last until the member's state changes.
+  void mark_unconfirmed(row_id id) noexcept { rows_[id].is_unconfirmed = true; }
+  void mark_forced(row_id id, bool is_forced) noexcept { rows_[id].is_forced = is_forced; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
   /// The number of alive and suspect members.

@@ -64,6 +64,12 @@ class congestion {
     last_seen_ = now;
   }
 
+  /// Called when a peer's ack has come in time. If that peer was the last to be late, the
+  /// congestion is over.
+  void on_prompt_ack(std::uint32_t peer) noexcept {
+    if (peer == last_peer_) *this = {};
+  }
+
   /// The round trip to expect of any peer; zero if there is no congestion.
   base::duration round_trip(base::time_point now) const noexcept {
     return now < until_ ? round_trip_ : base::duration{};

@@ -82,6 +82,14 @@ std::optional<base::duration> shared_state::age_of(std::uint64_t sequence) const
   return std::max<base::duration>(now - started - sent, std::chrono::microseconds(1));
 }
 
+std::optional<base::time_point> shared_state::request_time(const body& response) const noexcept {
+  std::uint64_t sequence = 0;
+  if (const auto* positive = std::get_if<ack>(&response)) sequence = positive->sequence;
+  if (const auto* negative = std::get_if<nack>(&response)) sequence = negative->sequence;
+  const auto age = age_of(sequence & ~std::uint64_t{1});
+  return age ? std::optional(now - *age) : std::nullopt;
+}
+
 base::duration shared_state::jitter(base::duration limit) noexcept {
   if (limit.count() <= 0) return base::duration{};
   return base::duration(
@@ -144,7 +152,7 @@ void shared_state::piggyback(packet& outgoing, row_id target) {
   used += gossip.take(budget - used - reserved, retransmits, is_accused ? target : no_row,
                       outgoing.updates);
   counters.updates_sent += outgoing.updates.size() - before;
-  broadcasts.take(budget - used, retransmits, outgoing.broadcasts);
+  broadcasts.take(budget - used, retransmits, now, outgoing.broadcasts);
 }
 
 update shared_state::update_of(row_id id) const {
@@ -165,8 +173,12 @@ view_row shared_state::row_of(row_id id) const {
   // While peers refuse us, our own row says `failed` to keep us out of our ring. But we must
   // announce ourselves as alive, or they would never admit us.
   const bool seeks_admission = id == self_row && is_refused() && !is_damped && running();
-  view_row result{known.subject, std::max(known.incarnation, known.subject->incarnation),
-                  seeks_admission ? member_state::alive : known.state, known.failures, 0};
+  view_row result{known.subject,
+                  std::max(known.incarnation, known.subject->incarnation),
+                  seeks_admission ? member_state::alive : known.state,
+                  known.failures,
+                  0,
+                  known.is_forced};
   if (result.state != member_state::alive) {
     const auto age = std::chrono::floor<std::chrono::seconds>(now - known.since).count();
     result.age_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(age, 0, 1 << 30));
@@ -189,11 +201,31 @@ void shared_state::note_blocked(row_id peer, transport_protocol blocked, bool is
   blocked_paths.push_back({subject, blocked, now, is_certain});
 }
 
+void shared_state::inherit_cluster_age(std::uint64_t age_ms) noexcept {
+  constexpr std::uint64_t age_max = std::uint64_t{1} << 40;  // 35 years; more could overflow.
+  const std::chrono::milliseconds age(static_cast<std::int64_t>(std::min(age_ms, age_max)));
+  cluster_started_ = std::min(cluster_started_, now - age);
+}
+
+void shared_state::note_admission_ping(std::string_view sender) noexcept {
+  if (is_self(sender) || is_present(table.find(sender))) return;
+  admitter_ = hash_bytes(sender);
+  admission_ping_ = now;
+}
+
+bool shared_state::is_being_admitted() const noexcept {
+  if (now >= admission_ping_ + timing.stream_timeout / 2) return false;
+  // A row that has changed since the ping shows that we have learned about its sender.
+  const row_id id = table.find_hash(admitter_);
+  return id == no_row || table.at(id).since < admission_ping_;
+}
+
 update to_update(const view_row& from) {
   update result{kind_of(from.state), from.subject};
   result.incarnation =
       from.state == member_state::alive ? from.subject->incarnation : from.incarnation;
   if (from.state == member_state::failed) result.failures = from.failures;
+  result.is_forced = from.is_forced;
   return result;
 }
 

@@ -65,7 +65,6 @@ struct shared_state {
   /// ones with its name. Until then, if we hear of a higher epoch for our name, we assume that it
   /// is an earlier process's and raise ours above it.
   bool epoch_confirmed = false;
-  bool has_been_pinged = false;  ///< We have answered a ping, by UDP or TCP.
   /// Our process was paused for longer than the cluster remembers dead members. Our member list may
   /// then show forgotten members as alive, and sending it would bring them back. So we don't send
   /// it until we have merged a peer's list.
@@ -73,8 +72,10 @@ struct shared_state {
   std::uint64_t ring_fingerprint = 0;  ///< The checksum of our rings, which every packet carries.
 
   base::time_point started = now;  ///< When this state machine was constructed.
-  /// When a present member last answered a request of ours, and which one. Only an answer shows
-  /// that we can be heard: a member that can't send still receives its peers' pings and gossip.
+  /// When we sent the latest request to which a present member has responded, and that member. Only
+  /// a response shows that we can be heard: a member that can't send still receives its peers'
+  /// pings and gossip. The response's own time would prove nothing, because it may have waited in a
+  /// buffer while a process was paused.
   base::time_point last_answered = now;
   row_id last_answerer = no_row;
   base::time_point differed_at = now;  ///< When a peer's member list last differed from ours.
@@ -176,6 +177,11 @@ struct shared_state {
   std::uint64_t next_timestamp() noexcept;
   /// The time since next_timestamp() returned this number, or nothing if it never did.
   std::optional<base::duration> age_of(std::uint64_t sequence) const noexcept;
+  /// If `response` is the ack or nack of one of our requests, when we first sent that request.
+  std::optional<base::time_point> request_time(const body& response) const noexcept;
+
+  /// How long this process has been running.
+  std::uint64_t uptime_ms() const noexcept { return base::to_milliseconds(now - started); }
 
   /// Writes our name, epoch and view digest into a packet.
   packet& fill_sender(packet& outgoing) const;
@@ -221,7 +227,24 @@ struct shared_state {
   /// Records that UDP or TCP does not reach this peer, for the log and the status.
   void note_blocked(row_id peer, transport_protocol blocked, bool is_certain);
 
+  /// How long ago the first member of our cluster started. Members pass this on when they exchange
+  /// views, so it outlasts their restarts. Of two sides that reject each other, the younger one is
+  /// the newcomer.
+  std::uint64_t cluster_age_ms(base::time_point at) const noexcept {
+    return base::to_milliseconds(at - cluster_started_);
+  }
+  void inherit_cluster_age(std::uint64_t age_ms) noexcept;
+
+  /// Notes a ping by which the sender may be verifying our address.
+  void note_admission_ping(std::string_view sender) noexcept;
+  /// Whether a process that we don't know yet has recently verified our address, and so may have us
+  /// in its ring.
+  bool is_being_admitted() const noexcept;
+
  private:
+  base::time_point cluster_started_ = now;
+  std::uint64_t admitter_ = 0;  ///< The hash of the name of that ping's sender.
+  base::time_point admission_ping_ = base::time_point::min();
   /// The random value at which the microsecond clock of next_timestamp() starts.
   std::uint64_t first_tick_;
   std::uint64_t last_tick_ = first_tick_;  ///< That clock's reading for the latest timestamp.

@@ -53,13 +53,14 @@ struct suspicion {
   row_id subject = no_row;  ///< The suspected member.
   base::time_point started{};
   base::time_point deadline = base::never;
-  /// The earliest allowed deadline. It is set after a pause of our process, to give us time to read
-  /// a refutation that may be waiting in the socket's buffer.
+  /// The earliest allowed deadline. It is set when a refutation may be on its way: after an
+  /// extension, and after a pause of our process.
   base::time_point not_before{};
   postponements postponed{};  ///< How often pauses of our process have moved the deadline.
   base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
   /// How often we extended the deadline because the suspect still sent packets.
   unsigned extensions = 0;
+  base::time_point last_heard{};  ///< The arrival of the packet that caused the last extension.
   /// How many of our own probes of the suspect an indirect prober has answered with a nack.
   unsigned nacked_probes = 0;
   /// Each accuser is listed once. The first one started the suspicion.
@@ -75,18 +76,18 @@ struct suspicion {
     return std::max<std::size_t>(reported_accusers, accusers.size());
   }
 
-  /// Adds an accuser. Returns false if it is already listed or the list is full.
-  bool add(const accuser& accused_by);
-  bool accused_by(std::string_view name) const noexcept;
-  /// Whether the accuser of this name found the suspect's port closed.
-  bool refused_to(std::string_view name) const noexcept;
+  /// Adds an accuser. Returns false if it is already listed or the list is full. There is always
+  /// room for our own accusation.
+  bool add(const accuser& accused_by, bool is_own = false);
+  /// The accuser of this name, or null.
+  const accuser* find(std::string_view name) const noexcept;
   /// The number of accusers that found the suspect's port closed.
   std::size_t refusals() const noexcept;
   /// Whether at least accusers_needed_max accusers found the suspect's host unreachable, and no
   /// accuser reached it.
   bool host_vanished() const noexcept;
 
-  static constexpr std::size_t accusers_max = 8;  ///< The most entries in `accusers`.
+  static constexpr std::size_t accusers_max = 8;  ///< The limit for `accusers`; see add().
   static constexpr unsigned extensions_max = 3;   ///< The limit for `extensions`.
 };
 

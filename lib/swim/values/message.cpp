@@ -35,20 +35,22 @@ struct body_bound {
   }
   std::size_t operator()(const ack&) const noexcept { return prefix + any_varint64 + small; }
   std::size_t operator()(const nack&) const noexcept { return prefix + any_varint64; }
-  std::size_t operator()(const sync_request&) const noexcept { return prefix + 2 * small; }
-  std::size_t operator()(const sync_reply&) const noexcept { return prefix + any_varint64; }
+  std::size_t operator()(const sync_request&) const noexcept {
+    return prefix + 2 * small + any_varint64;
+  }
+  std::size_t operator()(const sync_reply&) const noexcept { return prefix + 2 * any_varint64; }
   std::size_t operator()(const view_rows& value) const noexcept {
     return prefix + small + sum_of_bounds(value.rows);
   }
   std::size_t operator()(const refusal& value) const noexcept {
-    return prefix + small + bytes(value.detail);
+    return prefix + small + bytes(value.detail) + number(value.cluster_age_ms);
   }
   std::size_t operator()(const user_message& value) const noexcept {
     return prefix + any_varint64 + bytes(value.payload);
   }
   std::size_t operator()(const broadcast_pull& value) const noexcept {
     // Protobuf field numbers from 16 on have a two-byte tag, hence the extra `tag` from here on.
-    return tag + prefix + bytes(value.origin) + 2 * any_varint64;
+    return tag + prefix + bytes(value.origin) + 3 * any_varint64;
   }
   std::size_t operator()(const query_request& value) const noexcept {
     return tag + 3 * prefix + any_varint64 + any_fixed64 + value.topic.size() +
@@ -110,18 +112,18 @@ std::size_t size_bound(const update& value) noexcept {
   return nested(small + bytes(value.subject_name()) + number(value.subject_epoch()) +
                 number(value.incarnation) + bytes(value.accuser) + number(value.accuser_epoch) +
                 flag(value.refused) + flag(value.unreachable) + number(value.accuser_count) +
-                number(value.failures));
+                number(value.failures) + flag(value.is_forced));
 }
 
 std::size_t size_bound(const broadcast& value) noexcept {
   return nested(bytes(value.origin) + number(value.origin_epoch) + number(value.sequence) +
-                bytes(value.payload));
+                bytes(value.payload) + number(value.age_ms));
 }
 
 std::size_t size_bound(const view_row& value) noexcept {
   return nested((value.subject ? size_bound(*value.subject) : 0) + number(value.incarnation) +
                 flag(value.state != member_state::alive) + number(value.failures) +
-                number(value.age_seconds));
+                number(value.age_seconds) + flag(value.is_forced));
 }
 
 std::size_t size_bound(const sender& value) noexcept {

@@ -91,6 +91,7 @@ struct sync_request {
   /// The sender has just started, and no member has accepted its epoch yet. It will raise its epoch
   /// if the receiver remembers a higher one for its name.
   bool fresh = false;
+  std::uint64_t cluster_age_ms = 0;  ///< See shared_state::cluster_age_ms().
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
 
@@ -111,11 +112,13 @@ struct view_row {
   /// For how long the member has been in that state, unless it is alive. A tombstone thus expires
   /// everywhere at once.
   std::uint32_t age_seconds = 0;
+  bool is_forced = false;  ///< See update::is_forced.
 
   bool present() const noexcept { return is_present(state); }
   friend bool operator==(const view_row& a, const view_row& b) {
     return a.incarnation == b.incarnation && a.state == b.state && a.failures == b.failures &&
-           a.age_seconds == b.age_seconds && same_record(a.subject, b.subject);
+           a.age_seconds == b.age_seconds && a.is_forced == b.is_forced &&
+           same_record(a.subject, b.subject);
   }
 };
 
@@ -131,6 +134,7 @@ struct sync_reply {
   /// The epoch that the sender's table has for the asker's name, or 0. A restarted asker raises its
   /// epoch above this one, so it needs neither a clock nor a file to get a higher epoch.
   std::uint64_t remembered_epoch = 0;
+  std::uint64_t cluster_age_ms = 0;  ///< See shared_state::cluster_age_ms().
   friend bool operator==(const sync_reply&, const sync_reply&) = default;
 };
 
@@ -189,7 +193,8 @@ std::error_code to_error(refusal_reason reason) noexcept;
 /// that has the name.
 struct refusal {
   refusal_reason reason{};
-  std::string detail;  ///< A human-readable reason of at most name_max bytes.
+  std::string detail;                ///< A human-readable reason of at most name_max bytes.
+  std::uint64_t cluster_age_ms = 0;  ///< See shared_state::cluster_age_ms().
   friend bool operator==(const refusal&, const refusal&) = default;
 };
 
@@ -208,6 +213,8 @@ struct broadcast_pull {
   std::string origin;
   std::uint64_t epoch = 0;
   std::uint64_t after = 0;  ///< The number of the last broadcast that the sender has without a gap.
+  /// How long the sender has been running. It doesn't want broadcasts that are older.
+  std::uint64_t uptime_ms = 0;
   friend bool operator==(const broadcast_pull&, const broadcast_pull&) = default;
 };
 
@@ -290,6 +297,10 @@ struct update {
   /// is 0 if this failure does not count towards flap damping (see flap_damping.hpp).
   std::uint32_t failures = 0;
 
+  /// For `left`: an operator has forced the member to leave. If it is still running, it can refute
+  /// that like a failure.
+  bool is_forced = false;
+
   std::string_view subject_name() const noexcept { return subject ? subject->name() : name; }
   std::uint64_t subject_epoch() const noexcept { return subject ? subject->epoch : epoch; }
 
@@ -298,7 +309,7 @@ struct update {
            a.epoch == b.epoch && a.incarnation == b.incarnation && a.accuser == b.accuser &&
            a.accuser_epoch == b.accuser_epoch && a.refused == b.refused &&
            a.unreachable == b.unreachable && a.accuser_count == b.accuser_count &&
-           a.failures == b.failures;
+           a.failures == b.failures && a.is_forced == b.is_forced;
   }
 };
 
@@ -308,6 +319,8 @@ struct broadcast {
   std::uint64_t origin_epoch = 0;
   std::uint64_t sequence = 0;
   std::string payload;
+  /// How long ago the origin sent it, not counting the time in transit.
+  std::uint64_t age_ms = 0;
   friend bool operator==(const broadcast&, const broadcast&) = default;
 };
 

@@ -187,10 +187,6 @@ stream_handshake::step stream_handshake::after_challenge(const receipt& frame) {
   if (frame.encrypted) {
     if (echo != our_challenge_ || frame.number <= last_sequence_number_) return step::refuse;
     last_sequence_number_ = frame.number;
-  } else if (is_waiting() && challenge == 0 && echo != 0) {
-    // An unencrypted frame with only an echo is the peer's signal that it can't decrypt our frames;
-    // see key_mismatch().
-    return step::refuse;
   }
   if (challenge == 0) return step::deliver;
   if (!is_waiting()) return step::refuse;

@@ -132,11 +132,6 @@ class stream_handshake {
   /// The numbers for a frame that only sends the peer's challenge back.
   handshake_numbers echo() const noexcept { return {0, peer_challenge_}; }
 
-  /// The challenge and echo by which we tell the peer that we can't decrypt its first frame. The
-  /// echo is a random number instead of the peer's challenge. On seeing that wrong echo, the peer
-  /// ends the stream and reports that the keys differ.
-  static handshake_numbers key_mismatch() { return {0, challenger::random_for_stream()}; }
-
  private:
   /// Decides what to do with a frame that arrives before we have sent our own challenge.
   step before_challenge(const receipt& frame, bool we_encrypt);

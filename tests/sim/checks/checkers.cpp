@@ -22,7 +22,7 @@ std::string_view check_row_order(const std::optional<precedence>& before,
   if (now->epoch < before->epoch) return "the recorded epoch fell";
   if (now->epoch > before->epoch) return {};
   if (now->incarnation < before->incarnation) return "the recorded incarnation fell";
-  if (before->state == member_state::left && now->state != member_state::left) {
+  if (before->is_final() && !now->is_final()) {
     return "an instance that left came back";
   }
   if (*now < *before) {
@@ -67,7 +67,6 @@ checkers::checkers(cluster& of, const views& from_events)
     : cluster_(of),
       from_events_(from_events),
       members_(of.size() + std::size_t{1}),
-      forgettable_(of.size() + std::size_t{1}),
       names_(of.size() + std::size_t{1}) {
   for (member_id which = 1; which <= of.size(); ++which)
     names_[which] = name_of(which);
@@ -115,7 +114,7 @@ void checkers::check_row(member_id at, member_id subject) {
   swim::view_row row;
   std::optional<precedence> now;
   if (cluster_.at(at).machine().find_member(names_[subject], row)) {
-    now = precedence{row.subject->epoch, row.incarnation, row.state};
+    now = precedence{row.subject->epoch, row.incarnation, row.state, row.is_forced};
   }
   if (at == subject) {
     const bool away = cluster_.at(at).stopping();
@@ -127,11 +126,12 @@ void checkers::check_row(member_id at, member_id subject) {
   auto& cells = members_[at].cells;
   if (cells.empty()) return;
   cell& last = cells[subject];
-  const auto before = last.known
-                          ? std::optional(precedence{last.epoch, last.incarnation, last.state})
-                          : std::nullopt;
+  const auto before =
+      last.known
+          ? std::optional(precedence{last.epoch, last.incarnation, last.state, last.is_forced})
+          : std::nullopt;
   const auto wrong = check_row_order(before, now);
-  if (!wrong.empty() && !(forgettable_[subject] && !now)) {
+  if (!wrong.empty()) {
     cluster_.broken.add(at, "about " + names_[subject] + ": " + std::string(wrong));
   }
   last.known = now.has_value();
@@ -140,6 +140,7 @@ void checkers::check_row(member_id at, member_id subject) {
   last.incarnation =
       static_cast<std::uint32_t>(std::min<std::uint64_t>(now->incarnation, ~std::uint32_t{0}));
   last.state = now->state;
+  last.is_forced = now->is_forced;
 }
 
 void checkers::check_sizes(member_id at) {

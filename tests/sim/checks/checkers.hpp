@@ -21,7 +21,7 @@ namespace lifering::sim {
 // The rules. Each returns what is wrong, or nothing.
 
 /// A member's row about a peer never regresses. The order is epoch, then incarnation, then alive <
-/// suspect < failed; a leave is final. A present member isn't forgotten.
+/// suspect < failed; its own leave is final. A present member isn't forgotten.
 std::string_view check_row_order(const std::optional<swim::precedence>& before,
                                  const std::optional<swim::precedence>& now) noexcept;
 
@@ -50,9 +50,6 @@ class checkers final : public observer {
 
   checkers(cluster& of, const views& from_events);
 
-  /// An operator has force-left this member, so its rows may disappear.
-  void may_be_forgotten(member_id subject) { forgettable_[subject] = true; }
-
   std::uint64_t checks() const noexcept { return checks_; }
 
   void on_started(member_id which) override;
@@ -63,6 +60,7 @@ class checkers final : public observer {
     std::uint64_t epoch = 0;
     std::uint32_t incarnation = 0;
     member_state state = member_state::alive;
+    bool is_forced = false;
     bool known = false;
   };
   struct state {
@@ -79,7 +77,6 @@ class checkers final : public observer {
   cluster& cluster_;
   const views& from_events_;
   std::vector<state> members_;
-  std::vector<bool> forgettable_;
   std::vector<std::string> names_;
   std::uint64_t checks_ = 0;
 };

@@ -2,10 +2,11 @@
 
 #include <algorithm>
 #include <iterator>
+#include <span>
 
 #include "base/rng.hpp"
 #include "ring/hashing/mix64.hpp"
-#include "sim/checks/promises.hpp"
+#include "sim/checks/guarantees.hpp"
 
 namespace lifering::sim {
 namespace {
@@ -14,9 +15,10 @@ using kind = scenario_action::kind;
 using namespace std::chrono_literals;
 
 constexpr std::string_view fault_names[] = {
-    "loss",        "duplicate", "reorder", "crash", "vanish", "restart",   "cut",           "flap",
-    "member_loss", "pause",     "block",   "leave", "weight", "metadata",  "broadcast",     "moved",
-    "jerk",        "joining",   "ready",   "drain", "forget", "encrypted", "misconfigured",
+    "loss",   "duplicate", "reorder",     "crash",     "vanish",        "restart",
+    "cut",    "flap",      "member_loss", "pause",     "block",         "leave",
+    "weight", "metadata",  "broadcast",   "moved",     "jerk",          "joining",
+    "ready",  "drain",     "forget",      "encrypted", "misconfigured", "latency",
 };
 
 class drawer {
@@ -112,6 +114,22 @@ class drawer {
         result_.member_count);
     return {first, last};
   }
+  /// Any number of members from one to all but one, each number equally often.
+  member_set draw_any_number() {
+    std::vector<member_id> all = member_set::all().members(result_.member_count);
+    random_.shuffle(std::span(all));
+    all.resize(1 + random_.below(all.size() - 1));
+    std::ranges::sort(all);
+    member_set drawn;
+    for (const member_id each : all)
+      drawn.add(each);
+    return drawn;
+  }
+  /// The length of a fault. Some outlast the longest failover, so that its deadline is checked.
+  base::duration draw_fault_length(std::int64_t max_tenths) {
+    return random_.chance(1, 6) ? guaranteed::any_failover + draw_gap(10s) + 1s
+                                : draw_length(max_tenths);
+  }
   scenario_action draw_of_some(kind what) {
     scenario_action made;
     made.what = what;
@@ -152,10 +170,17 @@ class drawer {
     if (!masked("loss")) network.loss = std::max(network.loss, loss);
     if (!masked("duplicate")) network.duplicate = duplicate;
     if (!masked("reorder")) network.reorder = reorder;
+    // Round trips of up to the 200 ms that the guarantees assume, either steady or varying.
+    if (random_.chance(1, 3)) {
+      const base::duration latency = one_of<base::duration>({10ms, 30ms, 60ms, 99ms});
+      const bool is_steady = random_.chance(1, 2);
+      if (!masked("latency")) network.latency_max = latency;
+      if (!masked("latency") && is_steady) network.latency_min = latency;
+    }
     result_.start_apart = 50ms * static_cast<std::int64_t>(random_.below(5));
   }
 
-  /// Most promises have a condition, such as that only one member is sick. Faults that are drawn
+  /// Most guarantees have a condition, such as that only one member is sick. Faults that are drawn
   /// independently would rarely meet it, so most runs follow a story.
   void draw_story() {
     const std::uint64_t story = random_.below(100);
@@ -163,7 +188,11 @@ class drawer {
       const std::uint64_t count = 2 + random_.below(8);
       return draw_planned_changes(draw_begin(), count);
     }
-    if (story < 30) return draw_outage();
+    if (story < 32) return draw_outage(draw_begin());
+    if (story < 36) {
+      draw_sick_member(draw_member());
+      return draw_outage(end_ + draw_gap(10s));
+    }
     if (story < 60) return draw_sick_member(draw_member());
     if (story < 70) {
       draw_sick_member(draw_member());
@@ -187,7 +216,8 @@ class drawer {
       at += draw_gap(3s);
       if (random_.chance(1, 4)) {
         add("drain", action(kind::drain, at, one));
-        add("ready", action(kind::ready, at + draw_gap(5s), one));
+        end_ = std::max(end_, at + guaranteed::drain + 2s);
+        if (random_.chance(2, 3)) add("ready", action(kind::ready, at + draw_gap(5s), one));
         continue;
       }
       add("leave", action(kind::leave, at, one));
@@ -203,18 +233,20 @@ class drawer {
   }
 
   /// One member or several stop without a word, and nobody restarts them for a while.
-  void draw_outage() {
-    base::duration at = draw_begin();
-    const std::uint64_t story = random_.below(6);
-    draw_stop(at, story == 0   ? all_but(draw_member())
-                  : story == 1 ? draw_some()
-                               : member_set(draw_member()));
-    if (story == 2) draw_planned_changes(at, 2);
+  void draw_outage(base::duration at) {
+    const std::uint64_t story = random_.below(7);
+    draw_stop(at, story == 0  ? all_but(draw_member())
+                  : story < 3 ? draw_any_number()
+                              : member_set(draw_member()));
+    if (story == 4) draw_planned_changes(at, 2);
     for (std::uint64_t left = story == 3 ? 1 + draw_count(4) : 0; left > 0; --left) {
       at += draw_gap(3s);
       draw_stop(at, member_set(draw_member()));
     }
-    end_ += story < 4 ? promised::several_changes + 1s : promised::vanished_host + 1s;
+    // In some runs the members restart while the survivors still list their predecessors.
+    const base::duration deadline =
+        story < 5 ? guaranteed::any_failover : guaranteed::unresponsive_member;
+    end_ += random_.chance(1, 4) ? draw_gap(deadline) : deadline + 3s;
   }
 
   /// A fault on the paths between two groups: in one direction or both, for one protocol or both,
@@ -234,9 +266,11 @@ class drawer {
   void draw_sick_member(member_id sick) {
     const member_set alone(sick);
     const base::duration began = draw_begin();
-    const base::duration length = draw_length(450);
-    if (random_.chance(1, 6)) {
+    const base::duration length = draw_fault_length(450);
+    if (random_.chance(1, 4)) {
       draw_stall(began, sick, length);
+    } else if (random_.chance(1, 5)) {
+      draw_loss(began, sick, length, 10'000 * static_cast<ppm>(70 + random_.below(31)));
     } else {
       const member_set peers = random_.chance(1, 5) ? draw_some() : member_set::all();
       scenario_action cut = draw_cut(began, alone, peers, length);
@@ -254,15 +288,8 @@ class drawer {
     const std::uint64_t onset = random_.below(6);
     if (onset > 2) return;
     cut.at += length + (onset == 1 ? 10ms + draw_gap(1s) : 0ms);
-    if (onset == 0) {
-      scenario_action loss = action(kind::loss_in, began, member_set(sick), length);
-      loss.loss = 100'000 * static_cast<ppm>(3 + random_.below(7));
-      const std::uint64_t ways = 1 + random_.below(3);
-      if (ways & 1) add("member_loss", loss);
-      loss.what = kind::loss_out;
-      if (ways & 2) add("member_loss", loss);
-      return;
-    }
+    if (onset == 0)
+      return draw_loss(began, sick, length, 100'000 * static_cast<ppm>(3 + random_.below(7)));
     scenario_action earlier = cut;
     earlier.at = began;
     earlier.length = length;
@@ -270,6 +297,16 @@ class drawer {
       (cut.targets == member_set(sick) ? earlier.other : earlier.targets) =
           member_set(draw_other(sick));
     add("cut", earlier);
+  }
+
+  /// The member loses that share of its packets in one direction, or in both.
+  void draw_loss(base::duration at, member_id sick, base::duration length, ppm share) {
+    scenario_action loss = action(kind::loss_in, at, member_set(sick), length);
+    loss.loss = share;
+    const std::uint64_t ways = 1 + random_.below(3);
+    if (ways & 1) add("member_loss", loss);
+    loss.what = kind::loss_out;
+    if (ways & 2) add("member_loss", loss);
   }
 
   void draw_stall(base::duration at, member_id sick, base::duration length) {
@@ -285,7 +322,12 @@ class drawer {
   /// Something else that happens while a member is sick.
   void draw_mishap(base::duration at, member_id sick) {
     const member_set peer(draw_other(sick));
-    const std::uint64_t mishap = random_.below(5);
+    const std::uint64_t mishap = random_.below(6);
+    if (mishap == 5) {  // The operator takes the member for the last survivor.
+      scenario_action forget = action(kind::forget, at, all_but(sick));
+      forget.other = member_set(sick);
+      return add("forget", forget);
+    }
     if (mishap < 2) return draw_stall(at, sick, draw_length(100));
     if (mishap == 2) return draw_planned_changes(at, 1);
     draw_stop(at, peer);
@@ -295,7 +337,7 @@ class drawer {
   void draw_partition() {
     const member_id border = 1 + static_cast<member_id>(random_.below(result_.member_count - 1));
     const base::duration at = draw_begin();
-    const base::duration length = draw_length(one_of({80, 300}));
+    const base::duration length = draw_fault_length(one_of({80, 300}));
     scenario_action cut = draw_cut(at, {1, border}, {border + 1, result_.member_count}, length);
     if (random_.chance(2, 3)) {
       cut.what = kind::cut;
@@ -328,17 +370,19 @@ class drawer {
 
   /// A newcomer has the wrong settings, and perhaps its network fails, or comes late.
   void draw_misconfigured() {
-    const member_set odd(result_.member_count);
-    result_.absent = odd;
-    scenario_action start = action(kind::start, draw_begin(), odd);
+    const member_set odd(draw_member());
+    // In a rollout of a single replica, only one member is running when the newcomer starts.
+    result_.absent = random_.chance(1, 3) ? all_but(draw_other(odd.greatest())) : odd;
+    scenario_action start = action(kind::start, draw_begin() + draw_gap(15s), odd);
     start.is_misconfigured = !masked("misconfigured");
     add("", start);
     const base::duration at = random_.chance(1, 2) ? start.at - 1s : start.at + 21s;
     const scenario_action cut =
-        draw_cut(at, odd, member_set::all(), draw_length(one_of({150, 300})));
+        draw_cut(at, odd, member_set::all(), draw_length(200) + one_of({0s, 25s}));
     if (random_.chance(3, 4)) add("cut", cut);
-    add("", action(kind::crash,
-                   std::min(end_ + promised::unready_when_refused + 3s, part_.length - 1ms), odd));
+    add("",
+        action(kind::crash,
+               std::min(end_ + guaranteed::unready_when_rejected + 3s, part_.length - 1ms), odd));
   }
 
   /// Crashes, each followed by a restart at some later time; the calm phase starts the rest.
@@ -348,7 +392,7 @@ class drawer {
       stop.at = draw_time();
       const bool vanishes = random_.chance(1, 2);
       stop.what = vanishes ? kind::vanish : kind::crash;
-      stop.targets = draw_some();
+      stop.targets = random_.chance(1, 4) ? draw_any_number() : draw_some();
       scenario_action restart;
       restart.what = kind::restart;
       restart.targets = stop.targets;
@@ -452,11 +496,10 @@ class drawer {
   /// can't hide a member that is stuck.
   void calm_down() {
     result_.actions.push_back(action(kind::heal, end_, {}));
-    if (random_.chance(3, 4))
-      result_.actions.push_back(action(kind::restart, end_ + 100ms, {1, result_.member_count}));
-    // A leave may still be under way.
-    result_.until = end_ + default_leave_timeout + 2s +
-                    stretched(promised::one_ring, result_.profile.machine, result_.member_count);
+    scenario_action restart = action(kind::restart, end_ + 100ms, {1, result_.member_count});
+    restart.flag = random_.chance(1, 3) && !masked("moved");
+    if (random_.chance(3, 4)) result_.actions.push_back(restart);
+    result_.until = end_ + default_leave_timeout + guaranteed::longest_damping + 2s;
     result_.ends_when_settled = true;
   }
 

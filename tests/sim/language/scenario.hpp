@@ -130,7 +130,7 @@ struct scenario {
   std::vector<std::string> adjustments;  ///< The `set` lines, as written.
   unsigned zones = 0;                    ///< Members are spread over this many.
   base::duration until{};
-  bool ends_when_settled = false;  ///< The run may end earlier; see promises::settled_for().
+  bool ends_when_settled = false;  ///< The run may end earlier; see guarantees::is_settled().
   std::optional<random_part> random;
   /// The faults that were masked when the scenario was drawn, for the replay command.
   std::vector<std::string> masked;

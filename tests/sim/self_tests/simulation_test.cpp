@@ -162,7 +162,7 @@ TEST_CASE("a sweep counts its failed runs and sums their counters", "[sim][sweep
 TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]") {
   random_part drawn;
   CHECK(unseen({}, drawn).find("datagrams_lost, datagrams_duplicated") == 0);
-  CHECK(unseen({}, drawn).find("promise_no_takeover") != std::string::npos);
+  CHECK(unseen({}, drawn).find("guarantee_no_takeover") != std::string::npos);
   sweep_result all;
   std::istringstream names(unseen(all, drawn) + ',');
   for (std::string name; std::getline(names >> std::ws, name, ',');)

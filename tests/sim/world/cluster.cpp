@@ -143,7 +143,10 @@ void cluster::leave(member_id which, duration timeout) {
 }
 
 void cluster::set_phase(member_id which, member_phase phase) {
-  call(which, [phase](auto& life, auto id, time_point) { life.set_phase(id, phase); });
+  call(which, [=, this](auto& life, auto id, time_point) {
+    notify(&observer::on_phase_requested, which, phase);
+    life.set_phase(id, phase);
+  });
 }
 
 void cluster::set_weight(member_id which, lifering::weight weight) {
@@ -151,7 +154,10 @@ void cluster::set_weight(member_id which, lifering::weight weight) {
 }
 
 void cluster::serve_when_joined(member_id which) {
-  call(which, [](auto& life, auto id, time_point) { life.serve_when_joined(id); });
+  call(which, [=, this](auto& life, auto id, time_point) {
+    notify(&observer::on_phase_requested, which, member_phase::serving);
+    life.serve_when_joined(id);
+  });
 }
 
 void cluster::pause(member_id which, duration time) {

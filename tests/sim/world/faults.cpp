@@ -9,9 +9,10 @@ namespace lifering::sim {
 
 faults::faults(member_id member_count) : per_member_(member_count + std::size_t{1}) {}
 
-faults::cut_handle faults::cut(base::time_point, member_set from, member_set to, protocol what,
+faults::cut_handle faults::cut(base::time_point now, member_set from, member_set to, protocol what,
                                passage instead) {
-  cuts_.push_back({std::move(from), std::move(to), what, instead, std::nullopt});
+  cuts_.push_back({std::move(from), std::move(to), what, instead, now, std::nullopt});
+  on_change();
   active_cuts_.push_back(cuts_.size() - 1);
   return cuts_.size() - 1;
 }
@@ -19,6 +20,7 @@ faults::cut_handle faults::cut(base::time_point, member_set from, member_set to,
 void faults::end_cut(base::time_point now, cut_handle which) {
   LIFERING_CHECK(which < cuts_.size());
   if (std::erase(active_cuts_, which) != 0) cuts_[which].ended = last_end_ = now;
+  on_change();
 }
 
 passage faults::path(member_id from, member_id to, protocol what) const noexcept {
@@ -45,7 +47,7 @@ void faults::set_loss_in(base::time_point now, member_id member, ppm loss) {
 void faults::set_loss(base::time_point now, state& of, ppm& slot, ppm loss) {
   LIFERING_CHECK(loss <= certain);
   if ((slot > 0) != (loss > 0)) set(now, of.lossy, loss > 0);
-  slot = loss;
+  if (std::exchange(slot, loss) != loss) on_change();
 }
 
 void faults::heal(base::time_point now) {
@@ -70,6 +72,7 @@ void faults::set(base::time_point now, fault_period& period, bool on) {
   period.set(now, on);
   on ? ++member_faults_ : --member_faults_;
   last_end_ = now;
+  on_change();
 }
 
 void faults::stopped(base::time_point now, member_id member, bool is) {
@@ -78,6 +81,7 @@ void faults::stopped(base::time_point now, member_id member, bool is) {
 
 void faults::fault_period::set(base::time_point now, bool on) {
   if (on) {
+    if (!within(now, excuse_time)) began = now;
     ++active;
   } else {
     LIFERING_CHECK(active > 0);
@@ -109,6 +113,34 @@ bool faults::was_sick(base::time_point now, member_id member, base::duration tim
   return of.lossy.within(now, time) || of.is_stalled.within(now, time);
 }
 
+bool faults::was_cut(base::time_point since, member_id one, member_id other) const noexcept {
+  return std::ranges::any_of(cuts_, [&](const one_way& item) {
+    return item.has_lasted_until(since) && ((item.from.contains(one) && item.to.contains(other)) ||
+                                            (item.from.contains(other) && item.to.contains(one)));
+  });
+}
+
+bool faults::was_spared(base::time_point since, member_id member, member_id faulty) const noexcept {
+  const member_set alone(faulty);
+  const auto touches_member = [&](const one_way& item) {
+    return item.has_lasted_until(since) && item.from != alone && item.to != alone &&
+           (item.from.contains(member) || item.to.contains(member));
+  };
+  return !was_sick(since, member, {}) && std::ranges::none_of(cuts_, touches_member);
+}
+
+base::time_point faults::faulty_since(base::time_point now, member_id member) const noexcept {
+  base::time_point first = base::never;
+  for (const fault_period& period : {per_member_[member].lossy, per_member_[member].is_stalled})
+    if (period.within(now, excuse_time)) first = std::min(first, period.began);
+  const member_set alone(member);
+  for (const one_way& item : cuts_) {
+    if (item.is_recent(now) && (item.from == alone || item.to == alone))
+      first = std::min(first, item.began);
+  }
+  return first;
+}
+
 bool faults::is_only_sick(base::time_point now, member_id member) const noexcept {
   const member_set alone(member);
   const auto is_other_cut = [&](const one_way& item) {
@@ -123,6 +155,12 @@ bool faults::is_only_sick(base::time_point now, member_id member) const noexcept
 bool faults::was_rejected(base::time_point now, member_id member) const noexcept {
   return std::ranges::any_of(cuts_, [&](const one_way& item) {
     return item.is_recent(now) && item.instead == passage::refused && item.from.contains(member);
+  });
+}
+
+bool faults::has_had_send_errors(base::time_point now, member_id member) const noexcept {
+  return std::ranges::any_of(cuts_, [&](const one_way& item) {
+    return item.is_recent(now) && item.instead != passage::dropped && item.from.contains(member);
   });
 }
 

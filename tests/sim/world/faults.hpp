@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <vector>
 
@@ -37,6 +38,9 @@ constexpr bool is_lost(passage way) noexcept {
 class faults {
  public:
   explicit faults(member_id member_count);
+
+  /// Called whenever a cut, a loss or a stall begins or ends.
+  std::function<void()> on_change = [] {};
 
   // Cuts. Each is one way; they may overlap. The handle ends the cut early.
 
@@ -79,7 +83,7 @@ class faults {
   /// Counts a mishap that takes no time, such as a change of address, as a fault of this member.
   void disturb(base::time_point now, member_id member);
 
-  // The conditions of the promises. They consider the faults of the last 30 s.
+  // The conditions of the guarantees. They consider the faults of the last 30 s.
 
   bool was_calm(base::time_point now) const noexcept { return calm_since() < now - excuse_time; }
   /// Whether the member was lossy, paused or blocked within that time.
@@ -87,10 +91,18 @@ class faults {
   bool was_stalled(base::time_point now, member_id member, base::duration time) const noexcept {
     return per_member_[member].is_stalled.within(now, time);
   }
+  /// Whether a path between the two members was cut, in any way, at any time since then.
+  bool was_cut(base::time_point since, member_id one, member_id other) const noexcept;
+  /// Whether no fault has touched the member since then, apart from the cuts that isolate `faulty`.
+  bool was_spared(base::time_point since, member_id member, member_id faulty) const noexcept;
+  /// When the first of the member's own recent faults began; `never` if it has had none.
+  base::time_point faulty_since(base::time_point now, member_id member) const noexcept;
   /// Whether every fault was this member's, or on its paths.
   bool is_only_sick(base::time_point now, member_id member) const noexcept;
   /// Whether a firewall has rejected any packets of this member.
   bool was_rejected(base::time_point now, member_id member) const noexcept;
+  /// Whether any packets of this member were rejected or had no route.
+  bool has_had_send_errors(base::time_point now, member_id member) const noexcept;
   /// Whether the only fault was a partition into two sides, with these members on one of them.
   bool is_on_one_side(base::time_point now, member_id one, member_id other) const;
 
@@ -100,14 +112,17 @@ class faults {
     member_set to;
     protocol what;
     passage instead;
+    base::time_point began;
     std::optional<base::time_point> ended;
+    bool has_lasted_until(base::time_point time) const noexcept { return !ended || *ended >= time; }
     bool is_recent(base::time_point now) const noexcept {
-      return !ended || now - *ended <= excuse_time;
+      return has_lasted_until(now - excuse_time);
     }
   };
   /// A fault that can nest: how many are active, and when the last one ended.
   struct fault_period {
     unsigned active = 0;
+    base::time_point began{};  ///< Of the first in a series with gaps of at most `excuse_time`.
     std::optional<base::time_point> ended;
     void set(base::time_point now, bool on);
     bool within(base::time_point now, base::duration window) const noexcept;

@@ -112,6 +112,10 @@ void member_wire::send_frame(swim::stream_id stream, const swim::packet& content
   check_size(content,
              may_be_larger ? wire::packet_max : cluster_.options().profile.machine.frame_budget);
   cluster_.notify(&observer::on_sent, id_, content, encoded_.size(), true);
+  send_encoded(stream);
+}
+
+void member_wire::send_encoded(swim::stream_id stream) {
   cluster_.hosts.emit(id_, [&around = cluster_, id = id_, stream, kept = encoded_] {
     around.streams.send(id, stream, kept);
   });
@@ -128,10 +132,7 @@ void member_wire::on_frame(swim::stream_id stream, bytes_view bytes) {
   stream_state& state = found->second;
   swim::packet& content = cluster_.buffers.received;
   const auto error = codec_.decode_frame(bytes, content);
-  if (error == wire::decode_error::cannot_decrypt) {
-    if (swim::is_accepted(stream)) send_handshake(stream, wire::stream_handshake::key_mismatch());
-    return end(stream, errc::wrong_key);
-  }
+  if (error == wire::decode_error::cannot_decrypt) return on_key_mismatch(stream, bytes);
   if (error != wire::decode_error::none) return report(error);
   using step = wire::stream_handshake::step;
   switch (state.handshake.receive(codec_, content)) {
@@ -151,6 +152,19 @@ void member_wire::on_frame(swim::stream_id stream, bytes_view bytes) {
     case step::refuse:
       return end(stream, errc::wrong_key);
   }
+}
+
+void member_wire::on_key_mismatch(swim::stream_id stream, bytes_view frame) {
+  simulated_member& member = cluster_.at(id_);
+  if (swim::is_accepted(stream)) {
+    encoded_.clear();
+    codec_.encode_key_mismatch(member.machine().cluster_age_ms(cluster_.world.now()), encoded_);
+    send_encoded(stream);
+  }
+  close(stream);
+  member.handle(swim::stream_ended{.stream = stream,
+                                   .error = errc::wrong_key,
+                                   .peer_cluster_age_ms = wire::cluster_age_in(frame)});
 }
 
 void member_wire::end(swim::stream_id stream, std::error_code error) {

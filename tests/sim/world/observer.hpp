@@ -21,6 +21,9 @@ class observer {
   /// The process has ended.
   virtual void on_stopped(member_id) {}
 
+  /// Its application asks it to serve or to drain.
+  virtual void on_phase_requested(member_id, member_phase) {}
+
   /// Called after each call of a member's state machine: first its events in order, then the step
   /// as a whole. `heard` is the packet that was handed in, if it was one.
   virtual void on_event(member_id, const swim::member_changed&) {}

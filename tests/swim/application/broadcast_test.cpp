@@ -72,19 +72,106 @@ TEST_CASE("every broadcast is delivered where half of all packets are lost", "[s
   }
 }
 
-TEST_CASE("a newcomer gets no broadcasts from before its join", "[swim]") {
+TEST_CASE("a newcomer gets no broadcasts from before its start, however late it joins", "[swim]") {
+  const std::uint64_t count = GENERATE(1U, 200U, 300U);
+  const std::chrono::milliseconds age(GENERATE(10, 10'000));
+  const std::chrono::seconds delay(GENERATE(0, 60));
+  CAPTURE(count, age.count(), delay.count());
   test_cluster cluster(3);
   cluster.form();
-  broadcast_from(cluster, 0, "old", 500);
-  cluster.run_for(10s);
+  for (std::uint64_t i = 0; i < count; ++i) {
+    cluster.run_for(40ms);
+    broadcast_from(cluster, 0, "old", 500 + i);
+  }
+  cluster.run_for(age);
   const std::size_t last = cluster.add("m4");
+  cluster.run_for(delay);
   cluster.join(last, 0);
-  cluster.run_for(10s);
+  cluster.run_for(30s);
   CHECK(cluster.at(last).messages.empty());
-  broadcast_from(cluster, 0, "new", 501);
+  CHECK(cluster.machine(last).stats().broadcasts_missed == 0);
+  broadcast_from(cluster, 0, "new", 1000);
   cluster.run_for(3s);
   REQUIRE(cluster.at(last).messages.size() == 1);
   CHECK(cluster.at(last).messages.front().payload == "new");
+}
+
+TEST_CASE("a relay that was paused passes no old broadcast to a restarted member", "[swim]") {
+  config settings;
+  settings.timing.tolerated_outage = 20s;
+  test_cluster cluster(3, settings);
+  cluster.form();
+  cluster.freeze(1);
+  broadcast_from(cluster, 0, "old", 500);
+  cluster.run_for(3s);
+  cluster.restart(2);
+  cluster.join(2, 0);
+  cluster.run_for(100ms);
+  cluster.freeze(0);
+  cluster.at(2).messages.clear();
+  cluster.thaw(1);
+  cluster.run_for(10s);
+  CHECK(cluster.at(1).messages.size() == 1);
+  CHECK(cluster.at(2).messages.empty());
+}
+
+TEST_CASE("members that have just started get the first broadcast of a newcomer", "[swim]") {
+  test_cluster cluster(10);
+  cluster.form();
+  const std::size_t last = cluster.add("newcomer");
+  broadcast_from(cluster, last, "hello", 500);
+  cluster.join(last, 0);
+  cluster.run_for(5s);
+  for (std::size_t i = 0; i < last; ++i)
+    CHECK(cluster.at(i).messages.size() == 1);
+}
+
+TEST_CASE("a flood is throttled at its sender, and what was accepted is delivered", "[swim]") {
+  const std::size_t size = GENERATE(10U, 900U);
+  const std::size_t senders = GENERATE(1U, 3U);
+  CAPTURE(size, senders);
+  test_cluster cluster(8);
+  cluster.form();
+  std::size_t accepted = 0;
+  for (int second = 0; second < 12; ++second) {
+    for (std::size_t from = 0; from < senders; ++from) {
+      cluster.at(from).done.clear();
+      for (std::uint64_t i = 0; i < 300; ++i)
+        broadcast_from(cluster, from, std::string(size, 'x'), 500 + i);
+      const auto busy =
+          std::ranges::count(cluster.at(from).done, make_error_code(errc::busy), &completed::error);
+      CHECK(busy == (second % 10 == 0 ? 44 : 300));
+      accepted += 300 - static_cast<std::size_t>(busy);
+    }
+    cluster.run_for(1s);
+  }
+  cluster.run_for(30s);
+  for (std::size_t i = senders; i < cluster.size(); ++i)
+    CHECK(cluster.at(i).messages.size() == accepted);
+}
+
+TEST_CASE("each broadcast that a member misses is counted", "[swim]") {
+  test_cluster cluster(4);
+  cluster.form();
+  base::rng losses(3);
+  const bool loses_all = GENERATE(true, false);
+  cluster.filter = [&](std::size_t, std::size_t to, const packet& content) {
+    if (std::holds_alternative<broadcast_pull>(content.body)) return false;
+    return to != 3 || content.broadcasts.empty() || (!loses_all && losses.chance(1, 20));
+  };
+  for (std::uint64_t i = 0; i < 300; ++i) {
+    broadcast_from(cluster, 0, std::string(500, 'x'), 500 + i);
+    cluster.run_for(40ms);
+  }
+  if (GENERATE(true, false)) {
+    cluster.run_for(3s);
+    cluster.restart(0);
+    cluster.join(0, 1);
+  }
+  cluster.run_for(60s);
+  const std::uint64_t missed = cluster.machine(3).stats().broadcasts_missed;
+  CHECK(missed > 0);
+  CHECK(missed + cluster.at(3).messages.size() == 300);
 }
 
 TEST_CASE("a broadcast that fits into no datagram is refused and changes nothing", "[swim]") {
@@ -120,7 +207,7 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
                      {name, peer->epoch, 2, std::string(largest, 'x')}};
   cluster.inject(0, peer->address, made);
   made.broadcasts.clear();
-  made.body = broadcast_pull{name, peer->epoch, 0};
+  made.body = broadcast_pull{name, peer->epoch, 0, 1000};
   cluster.inject(0, peer->address, made);
   cluster.run_for(2s);
   CHECK(cluster.at(0).messages.size() == 2);
@@ -130,12 +217,12 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
 
 TEST_CASE("broadcasts are sent as often as the limit says, least often first", "[swim]") {
   broadcast_queue queue;
-  queue.put(numbered(1));
-  queue.put(numbered(2));
-  const std::size_t one = size_bound(numbered(1));
+  queue.put(numbered(1), false, {});
+  queue.put(numbered(2), false, {});
+  const std::size_t one = broadcast_queue::size_at_any_age(numbered(1));
   std::vector<broadcast> out;
   for (int i = 0; i < 4; ++i)
-    queue.take(one, 2, out);
+    queue.take(one, 2, {}, out);
   REQUIRE(out.size() == 4);
   CHECK(out[0].sequence == 1);
   CHECK(out[1].sequence == 2);
@@ -143,18 +230,18 @@ TEST_CASE("broadcasts are sent as often as the limit says, least often first", "
   CHECK(out[3].sequence == 2);
   CHECK(queue.waiting() == 0);
   CHECK(queue.never_sent() == 0);
-  queue.take(10'000, 2, out);
+  queue.take(10'000, 2, {}, out);
   CHECK(out.size() == 4);
 }
 
 TEST_CASE("broadcasts are kept within their limits, the newest of them", "[swim]") {
   broadcast_queue queue;
   for (std::uint64_t i = 1; i <= 1000; ++i)
-    queue.put(numbered(i, 2000));
+    queue.put(numbered(i, 2000), false, {});
   const std::uint64_t kept = queue.kept().size();
   const std::uint64_t first = queue.kept().at(0).content.sequence;
   CHECK(kept > 100);
-  CHECK(kept * size_bound(numbered(1000, 2000)) <= broadcast_queue::bytes_max);
+  CHECK(kept * size_bound(numbered(1000, 2000)) <= broadcast_queue::relayed_bytes_max);
   CHECK(first == 1000 - kept + 1);
   CHECK(queue.waiting() == kept);
 }
@@ -162,12 +249,12 @@ TEST_CASE("broadcasts are kept within their limits, the newest of them", "[swim]
 TEST_CASE("the queue keeps exactly as many broadcasts and bytes as its limits allow", "[swim]") {
   broadcast_queue small, large;
   // A size that divides the limit, so that the queue fills to the last byte.
-  const std::size_t payload = 4096 - (size_bound(numbered(1, 4000)) - 4000);
+  const std::size_t payload = 4096 - (broadcast_queue::size_at_any_age(numbered(1, 4000)) - 4000);
   for (std::uint64_t i = 0; i < 2 * broadcast_queue::kept_max; ++i) {
-    small.put(numbered(1));
-    large.put(numbered(1, payload));
+    small.put(numbered(1), false, {});
+    large.put(numbered(1, payload), false, {});
   }
   CHECK(small.kept().size() == broadcast_queue::kept_max);
-  CHECK(large.kept().size() == broadcast_queue::bytes_max / 4096);
+  CHECK(large.kept().size() == broadcast_queue::relayed_bytes_max / 4096);
   CHECK(large.never_sent() == large.kept().size());
 }

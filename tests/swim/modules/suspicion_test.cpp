@@ -94,8 +94,8 @@ TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
     CHECK(running.add({"b" + std::to_string(i), 1, false}));
   CHECK_FALSE(running.add({"one too many", 1, true}));
   CHECK(running.accusers.size() == suspicion::accusers_max);
-  CHECK(running.accused_by("a"));
-  CHECK_FALSE(running.accused_by("one too many"));
+  CHECK(running.find("a") != nullptr);
+  CHECK(running.find("one too many") == nullptr);
   CHECK(running.refusals() == 0);
 }
 

@@ -38,8 +38,8 @@ class digest {
     add(now.queued_leaves, now.queued_failures, now.queued_suspicions, now.queued_refutations,
         now.queued_joins, now.queued_metadata, now.queued_broadcasts, now.suspicions,
         now.exchanges_awaited, now.round_trip, now.round_trip_deviation, now.probe_timeout);
-    add(of.connectivity(), of.out_of_ring(), of.awaits_seed(), of.recent_refusal(),
-        of.local_health(), of.tombstones(), of.unreplaced().size(), of.updates_within(200));
+    add(of.connectivity(), of.out_of_ring(), of.awaits_seed(), of.rejection(), of.local_health(),
+        of.tombstones(), of.unreplaced().size(), of.updates_within(200));
     add(of.direct_payload_max(), of.broadcast_payload_max(), of.query_payload_max());
     of.for_each_member([this](const auto&... fields) { add(fields...); });
     for (const peer_observation& peer : of.peers())

@@ -1,0 +1,584 @@
+#include "sim/checks/guarantees.hpp"
+
+#include <algorithm>
+#include <cctype>
+#include <lifering/error.hpp>
+#include <utility>
+
+#include "base/integer_log.hpp"
+#include "sim/language/quantity.hpp"
+
+namespace lifering::sim {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr duration look_interval = 500ms;
+constexpr ppm assumed_loss_max = 100'000;
+
+bool owns_keys(const swim::record_ptr& subject) {
+  return share_of(*subject) != 0;
+}
+
+bool is_same_process(const swim::record& one, const swim::record& other) {
+  return swim::salt_of(one.epoch) == swim::salt_of(other.epoch);
+}
+
+/// The member, if the action makes exactly one hang or completely unreachable. Otherwise 0.
+member_id silenced_member(const scenario_action& action, member_id size) {
+  using kind = scenario_action::kind;
+  const auto only_member = [size](const member_set& set) {
+    const std::vector<member_id> all = set.members(size);
+    return all.size() == 1 ? all.front() : 0;
+  };
+  if (action.what == kind::vanish || action.what == kind::pause || action.what == kind::block)
+    return only_member(action.targets);
+  if (action.what != kind::cut || !action.flag || action.protocol != protocol::all) return 0;
+  if (action.targets.is_all()) return only_member(action.other);
+  return action.other.is_all() ? only_member(action.targets) : 0;
+}
+
+}  // namespace
+
+std::string counter_of(guarantee which) {
+  std::string name = "guarantee " + std::string(guarantee_names[static_cast<std::size_t>(which)]);
+  for (char& letter : name)
+    letter = letter == ' ' ? '_' : static_cast<char>(std::tolower(letter));
+  return name;
+}
+
+duration stretched(duration stated, const swim::config& machine, member_id member_count) {
+  const protocol_options usual;
+  const protocol_options& given = machine.timing;
+  const auto suspicion = [](const protocol_options& of) {
+    return of.probe_interval * of.suspicion_multiplier * of.suspicion_stretch;
+  };
+  const std::int64_t thousandths =
+      std::max<std::int64_t>({1000, 1000 * given.probe_interval / usual.probe_interval,
+                              1000 * suspicion(given) / suspicion(usual),
+                              1000 * given.tolerated_outage / usual.tolerated_outage});
+  return stated / 1000 * thousandths / 2000 *
+         std::max(base::log10_thousandths(member_count), 2000U);
+}
+
+guarantees::guarantees(cluster& of, const views& from_events, tally& counts)
+    : cluster_(of),
+      from_events_(from_events),
+      counts_(counts),
+      reachability_(of),
+      members_(of.size() + std::size_t{1}),
+      seeds_(of.options().seeds.members(of.size())) {
+  cluster_.faults.on_change = [this] { on_faults_changed(); };
+  cluster_.world.after(look_interval, [this] { look_regularly(); });
+}
+
+// What has really happened.
+
+void guarantees::violated(guarantee which, member_id at, const std::string& how) {
+  const std::string name(guarantee_names[static_cast<std::size_t>(which)]);
+  cluster_.broken.add(at, name + ": " + how);
+}
+
+duration guarantees::time(duration stated) const {
+  return stretched(stated, cluster_.options().profile.machine, cluster_.size());
+}
+
+duration guarantees::deadline(duration stated) const {
+  if (stated > guaranteed::unresponsive_member) return time(stated);
+  return time(stated) + guaranteed::round_trips * 2 * cluster_.network.options().latency_max;
+}
+
+time_point guarantees::calm_since() const {
+  return std::max(cluster_.faults.calm_since(), last_change_);
+}
+
+bool guarantees::is_network_good() const {
+  const network_options& network = cluster_.network.options();
+  return network.loss <= assumed_loss_max && network.bandwidth == 0 &&
+         !cluster_.network.has_links() &&
+         2 * network.latency_max < cluster_.options().profile.machine.timing.probe_timeout;
+}
+
+bool guarantees::is_undisturbed() const {
+  return planned_since_ != base::never && planned_since_ > cluster_.faults.calm_since() &&
+         is_network_good();
+}
+
+bool guarantees::runs(const swim::record& subject) const {
+  const member_id which = id_of_name(subject.name());
+  return cluster_.running(which) && is_same_process(*cluster_.at(which).machine().self(), subject);
+}
+
+bool guarantees::owns_keys_at(member_id at, const swim::record& subject) const {
+  const auto shown =
+      cluster_detail::find_member(*cluster_.at(at).published().members, subject.name());
+  return shown && is_same_process(*shown, subject) && owns_keys(shown);
+}
+
+std::vector<member_id> guarantees::running_members() const {
+  std::vector<member_id> all;
+  for (member_id at = 1; at <= cluster_.size(); ++at)
+    if (cluster_.running(at)) all.push_back(at);
+  return all;
+}
+
+void guarantees::before(const scenario_action& action) {
+  if (!action.disturbs() || action.what == scenario_action::kind::heal) return;
+  const bool has_recovered = is_undisturbed() || converged_since_ <= now() - guaranteed::recovery;
+  if (has_recovered && why_not_converged().empty()) disturbances_ = {.began = now()};
+  converged_since_ = base::never;
+  if (action.what == scenario_action::kind::crash) {
+    disturbances_.has_crashes = true;
+  } else if (const member_id silenced = silenced_member(action, cluster_.size());
+             silenced == 0 || std::exchange(disturbances_.unresponsive_member, silenced) != 0) {
+    disturbances_.has_others = true;
+  }
+  if (action.what == scenario_action::kind::forget) {
+    for (const member_id at : action.other.members(cluster_.size()))
+      members_[at].has_forced_leaves = true;
+  }
+  for (process& each : members_) {
+    const member_set newcomer(each.met_newcomer);
+    if (action.targets != newcomer && action.other != newcomer) each.met_newcomer = 0;
+  }
+  if (!action.is_misconfigured || !is_undisturbed()) return;
+  for (const member_id at : running_members())
+    if (cluster_.at(at).published().is_ready())
+      members_[at].met_newcomer = action.targets.greatest();
+}
+
+void guarantees::on_command() {
+  last_change_ = now();
+  settled_since_ = base::never;
+}
+
+void guarantees::on_started(member_id which) {
+  const simulated_member& member = cluster_.at(which);
+  const bool is_formed = member.published().members->size() > 1;
+  members_[which] = {
+      .started = now(), .requested_phase = member.options().phase, .has_had_peers = is_formed};
+  members_[which].started_mismatched = cluster_.has_misconfigured() && from_events_.live() > 1;
+  if (!is_formed) disturbances_.has_others = true;
+  if (cluster_.is_misconfigured(which)) planned_since_ = base::never;
+  on_command();
+  on_faults_changed();
+  check_waits_for_seeds(which);
+}
+
+void guarantees::on_stopping(member_id which) {
+  on_command();
+  const simulated_member& member = cluster_.at(which);
+  if (member.life().stage() < life_stage::left) {
+    planned_since_ = base::never;
+    expect_failover(member.machine().self(), true);
+  } else if (is_undisturbed()) {
+    left_gracefully_.insert(swim::salt_of(member.machine().self()->epoch));
+  }
+}
+
+void guarantees::on_stopped(member_id which) {
+  for (const member_id at : running_members()) {
+    if (members_[at].rejected_by == which) members_[at].rejected_by = 0;
+    check_no_request_lost(at);
+  }
+  on_faults_changed();
+}
+
+void guarantees::on_phase_requested(member_id at, member_phase phase) {
+  members_[at].requested_phase = phase;
+  members_[at].phase_requested_at = now();
+  if (phase != member_phase::draining || !is_undisturbed()) return;
+  cluster_.world.after(deadline(guaranteed::drain),
+                       [this, drained = cluster_.at(at).machine().self(), since = now()] {
+                         check_drained(drained, since);
+                       });
+}
+
+void guarantees::on_event(member_id at, const swim::member_changed& what) {
+  const member_id subject = id_of_name(what.subject->name());
+  if (subject == 0 || subject > cluster_.size()) return;
+  const bool is_failure = what.kind == event_kind::failed;
+  if (what.kind == event_kind::joined && subject != at) members_[at].has_had_peers = true;
+  if (is_failure && is_undisturbed() &&
+      left_gracefully_.contains(swim::salt_of(what.subject->epoch)))
+    violated(guarantee::graceful_changes, at, name_of(subject) + " has left, but is failed here");
+  if (!runs(*what.subject)) return;
+  const bool is_suspicion = what.kind == event_kind::suspected;
+  if (is_suspicion && !why_healthy(at, subject).empty()) applies(guarantee::no_collateral_failures);
+  if ((is_suspicion || is_failure) && members_[at].isolated_since == base::never)
+    members_[subject].last_accused = now();
+  // A member that takes itself out of the ring is judged by its own event.
+  const bool is_forced = what.kind == event_kind::left && !cluster_.at(subject).stopping();
+  const bool is_dropped = is_failure || (is_forced && !members_[at].has_forced_leaves);
+  if (!is_dropped || (subject != at && cluster_.at(subject).machine().out_of_ring())) return;
+  if (is_failure && subject != at) check_no_takeover(at, subject);
+  if (const std::string why = why_healthy(at, subject); !why.empty())
+    violated(guarantee::no_collateral_failures, at, name_of(subject) + " has left the ring " + why);
+}
+
+void guarantees::on_published(member_id at) {
+  process& own = members_[at];
+  const bool is_ready = cluster_.at(at).published().is_ready();
+  if (std::exchange(own.is_ready, is_ready) && !is_ready && is_network_good()) on_unready(at);
+  own.has_been_ready = own.has_been_ready || is_ready;
+  check_no_request_lost(at);
+  check_waits_for_seeds(at);
+  check_rejected_is_unready(at);
+}
+
+void guarantees::on_unready(member_id at) {
+  const process& own = members_[at];
+  if (disturbances_.has_crashes && disturbances_.has_only_crashes())
+    violated(guarantee::failover, at, "it became unready after peers crashed");
+  const std::error_code rejection = cluster_.at(at).life().status().refusal;
+  const bool is_mismatch = rejection == errc::wrong_key || rejection == errc::wrong_placement;
+  if (own.met_newcomer != 0 || (is_mismatch && !own.started_mismatched))
+    violated(guarantee::safe_joins, at, "it became unready after a misconfigured member started");
+}
+
+void guarantees::look_regularly() {
+  cluster_.world.after(look_interval, [this] { look_regularly(); });
+  check_convergence();
+  for (const member_id at : running_members()) {
+    check_isolation(at);
+    check_damping(at);
+    check_rejected_is_unready(at);
+  }
+}
+
+bool guarantees::is_settled() const {
+  if (settled_since_ != base::never) return now() - settled_since_ >= 2s;
+  // The cluster may never converge, for example if no seed is running.
+  const auto is_damped = [this](member_id at) { return cluster_.at(at).machine().is_damped(); };
+  return calm_since() < now() - time(guaranteed::convergence) - 2s &&
+         std::ranges::none_of(running_members(), is_damped);
+}
+
+// Graceful changes.
+
+/// A request is lost if the member that receives it has an empty ring, or forwards it to a process
+/// that has terminated. Every member of a ring owns some keys, so no keys need to be drawn.
+void guarantees::check_no_request_lost(member_id at) {
+  const simulated_member& member = cluster_.at(at);
+  if (!members_[at].has_been_ready || member.stopping() || !is_undisturbed()) return;
+  applies(guarantee::graceful_changes);
+  for (const swim::record_ptr& each : *member.published().members) {
+    if (!owns_keys(each) || runs(*each)) continue;
+    planned_since_ = base::never;
+    return violated(guarantee::graceful_changes, at,
+                    "it forwards requests to " + std::string(each->name()) + ", which has exited");
+  }
+  if (member.published().ring != 0) return;
+  for (const swim::record_ptr& each : *member.published().members) {
+    if (!runs(*each)) continue;
+    const simulated_member& peer = cluster_.at(id_of_name(each->name()));
+    if (peer.published().ready_since > now() - time(1s) || !owns_keys(peer.life().self())) continue;
+    planned_since_ = base::never;
+    return violated(
+        guarantee::graceful_changes, at,
+        "its ring is empty, although " + std::string(each->name()) + " has long been ready");
+  }
+}
+
+void guarantees::check_drained(const swim::record_ptr& drained, time_point since) {
+  const process& own = members_[id_of_name(drained->name())];
+  if (!runs(*drained) || own.phase_requested_at != since ||
+      own.requested_phase != member_phase::draining || !is_undisturbed())
+    return;
+  for (const member_id at : running_members()) {
+    if (!owns_keys_at(at, *drained) || cluster_.at(at).stopping()) continue;
+    return violated(guarantee::graceful_changes, at,
+                    std::string(drained->name()) + " is drained, but still owns keys");
+  }
+}
+
+// Failover.
+
+void guarantees::on_faults_changed() {
+  if (std::exchange(is_reachability_outdated_, true)) return;
+  // One action may change many paths, and is not complete yet.
+  cluster_.world.after({}, [this] {
+    is_reachability_outdated_ = false;
+    for (const member_id lost : reachability_.update())
+      expect_failover(cluster_.at(lost).machine().self(), false);
+    // A path may be open for so short a time that no regular look notices it.
+    for (const member_id at : running_members())
+      if (members_[at].isolated_since != base::never) check_isolation(at);
+  });
+}
+
+void guarantees::expect_failover(const swim::record_ptr& lost, bool has_terminated) {
+  const auto check_after = [&](duration limit, auto is_deadline) {
+    cluster_.world.after(deadline(limit), [=, this, since = now()] {
+      // A member that has terminated meanwhile has new deadlines.
+      if (is_deadline() && is_network_good() && (has_terminated || runs(*lost)))
+        check_failover(lost, since, limit);
+    });
+  };
+  check_after(guaranteed::crash,
+              [=, this] { return has_terminated && disturbances_.has_only_crashes(); });
+  check_after(guaranteed::unresponsive_member, [this] { return disturbances_.has_one_fault(); });
+  check_after(guaranteed::any_failover, [] { return true; });
+}
+
+void guarantees::check_failover(const swim::record_ptr& lost, time_point since, duration limit) {
+  const member_id subject = id_of_name(lost->name());
+  const auto is_healthy = [&](member_id at) {
+    if (limit == guaranteed::any_failover) return has_had_witness(at, since);
+    return disturbances_.began <= since && at != disturbances_.unresponsive_member &&
+           !cluster_.at(at).machine().is_damped();
+  };
+  for (const member_id at : running_members()) {
+    if (runs(*lost) && reachability_.lost_since(at, subject) != since) continue;
+    if (members_[at].started > since || cluster_.at(at).stopping()) continue;
+    if (!is_healthy(at) || cluster_.faults.was_rejected(now(), at)) continue;
+    applies(guarantee::failover);
+    if (!owns_keys_at(at, *lost)) continue;
+    return violated(guarantee::failover, at,
+                    name_of(subject) + " still owns keys after " + to_string(time(limit)));
+  }
+}
+
+bool guarantees::has_had_witness(member_id at, time_point since) const {
+  const faults& past = cluster_.faults;
+  const auto is_witness = [&](const swim::record_ptr& each) {
+    const member_id peer = id_of_name(each->name());
+    return peer != at && runs(*each) && members_[peer].started <= since &&
+           !past.was_sick(now(), peer, now() - since) && !past.was_cut(since, at, peer);
+  };
+  return !past.was_sick(now(), at, now() - since) &&
+         std::ranges::any_of(*cluster_.at(at).published().members, is_witness);
+}
+
+// Convergence.
+
+std::string guarantees::why_not_converged() const {
+  if (!cluster_.faults.calm()) return "a fault is active";
+  if (from_events_.live() > 0 && !from_events_.agreed()) {
+    return std::to_string(from_events_.distinct_views()) + " member lists and " +
+           std::to_string(from_events_.distinct_rings()) + " rings";
+  }
+  for (const member_id at : running_members())
+    if (const std::string why = why_not_converged(at); !why.empty()) return name_of(at) + ' ' + why;
+  return {};
+}
+
+std::string guarantees::why_not_converged(member_id at) const {
+  const simulated_member& member = cluster_.at(at);
+  const published_view& shown = member.published();
+  // The view is the true one, so this ring has only running members.
+  if (shown.ring != from_events_.share(at)) return "has an outdated ring";
+  if (member.life().status().is_leaving) return "is still leaving";
+  if (member.machine().is_damped()) return {};
+  const bool must_serve = members_[at].requested_phase == member_phase::serving;
+  const bool has_keys = owns_keys_at(at, *member.machine().self());
+  if (!must_serve) return has_keys || shown.is_ready() ? "serves, although it should not" : "";
+  // With serve_alone off, a member that has never found a cluster must wait.
+  if (!member.life().may_own_keys() &&
+      from_events_.live() < std::max(2U, member.options().bootstrap_expect))
+    return {};
+  if (!has_keys && !member.life().self()->weight.owns_nothing()) return "owns no keys";
+  return shown.is_ready() ? "" : "is not ready";
+}
+
+bool guarantees::has_lone_survivor() const {
+  if (from_events_.live() != 1) return false;
+  bool has_lost_host = false;
+  cluster_.at(running_members().front())
+      .machine()
+      .for_each_member([&](const swim::record_ptr& peer, std::uint64_t, member_state state) {
+        if (state != member_state::left && cluster_.hosts.at(peer->address) == presence::silent)
+          has_lost_host = true;
+      });
+  return has_lost_host;
+}
+
+void guarantees::check_convergence() {
+  const time_point calm = calm_since();
+  const std::string why = why_not_converged();
+  if (why.empty()) {
+    if (std::exchange(last_converged_, now()) <= calm) applies(guarantee::convergence);
+    converged_since_ = std::min(converged_since_, now());
+    const bool is_final = std::ranges::none_of(
+        running_members(), [&](member_id at) { return cluster_.at(at).machine().is_damped(); });
+    settled_since_ = is_final ? std::min(settled_since_, now()) : base::never;
+    if (planned_since_ == base::never || planned_since_ <= cluster_.faults.calm_since())
+      planned_since_ = now() - calm >= excuse_time ? now() : base::never;
+    return;
+  }
+  converged_since_ = settled_since_ = base::never;
+  const bool has_seed = std::ranges::any_of(seeds_, [&](auto at) { return cluster_.running(at); });
+  if (calm == base::never || !has_seed || cluster_.has_misconfigured() || has_lone_survivor())
+    return;
+  if (now() - std::max(calm, last_converged_) <= time(guaranteed::convergence)) return;
+  last_converged_ = now();
+  violated(guarantee::convergence, 0,
+           why + ", although all is calm since " + to_string(calm - world_begin));
+}
+
+void guarantees::check_damping(member_id at) {
+  process& own = members_[at];
+  const simulated_member& member = cluster_.at(at);
+  const bool is_damped = member.machine().is_damped();
+  if (is_damped && calm_since() < now() - guaranteed::longest_damping &&
+      calm_since() >= now() - guaranteed::longest_damping - look_interval)
+    violated(guarantee::convergence, at, "flap damping still excludes it");
+  if (!is_damped || member.published().ring != 0 || !owns_keys(member.life().self()) ||
+      cluster_.hosts.is_stalled(at)) {
+    own.without_ring_since = base::never;
+    return;
+  }
+  own.without_ring_since = std::min(own.without_ring_since, now());
+  if (now() - own.without_ring_since < time(guaranteed::damping_yields)) return;
+  own.without_ring_since = base::never;
+  violated(guarantee::convergence, at, "flap damping excludes it, although its ring is empty");
+}
+
+// No collateral failures.
+
+std::string guarantees::why_healthy(member_id at, member_id subject) const {
+  const faults& past = cluster_.faults;
+  if (!is_network_good()) return {};
+  if (past.was_calm(now())) return "without any fault";
+  // One of a pair can't tell whose fault it is that its peer does not count it as a member.
+  if (at == subject && cluster_.at(at).machine().peers().size() == 1) return {};
+  if (past.is_on_one_side(now(), at, subject)) return "on its own side of a partition";
+  for (member_id faulty = 1; faulty <= cluster_.size(); ++faulty) {
+    if (faulty != at && faulty != subject && past.is_only_sick(now(), faulty))
+      return "although only " + name_of(faulty) + " is faulty";
+  }
+  return {};
+}
+
+// No takeover.
+
+bool guarantees::can_respond(member_id to, member_id from) const {
+  const faults& past = cluster_.faults;
+  if (cluster_.hosts.at(cluster_.hosts.address(to)) == presence::silent ||
+      cluster_.hosts.blocked(from) || std::max(past.loss_in(from), past.loss_out(from)) == certain)
+    return false;
+  return std::ranges::any_of(std::array{protocol::datagrams, protocol::streams}, [&](auto by) {
+    return !is_lost(past.path(from, to, by)) && !is_lost(past.path(to, from, by));
+  });
+}
+
+void guarantees::check_isolation(member_id at) {
+  process& own = members_[at];
+  const simulated_member& member = cluster_.at(at);
+  bool is_exempt = cluster_.options().profile.machine.take_all_when_isolated ||
+                   cluster_.faults.was_rejected(now(), at);
+  for (member_id peer = 1; peer <= cluster_.size() && !is_exempt; ++peer)
+    is_exempt = peer != at && can_respond(peer, at);
+  if (is_exempt) {
+    own.isolated_since = base::never;
+    return;
+  }
+  const record_list& shown = *member.published().members;
+  const auto is_peer = [&](const swim::record_ptr& each) {
+    return each->name() != member.options().name;
+  };
+  if (own.isolated_since == base::never) {
+    own.isolated_since = now();
+    // A peer that was isolated first may have had a witness against it, whom we no longer hear.
+    for (process& peer : members_)
+      if (peer.isolated_since < now()) peer.last_accused = now();
+    own.had_two_peers = std::ranges::count_if(shown, [&](const auto& each) {
+                          return is_peer(each) && runs(*each);
+                        }) >= 2;
+    if (own.had_two_peers) applies(guarantee::no_takeover);
+  }
+  // A paused process serves nothing, and is checked when it resumes.
+  const duration allowed = time(guaranteed::unready_when_isolated);
+  if (!own.had_two_peers || own.has_forced_leaves || member.options().serve_alone ||
+      !member.published().is_ready() || std::ranges::none_of(shown, is_peer) ||
+      now() - own.isolated_since < allowed || cluster_.hosts.paused(at))
+    return;
+  own.had_two_peers = false;
+  violated(guarantee::no_takeover, at,
+           "it is ready, although it has been isolated for " + to_string(allowed));
+}
+
+void guarantees::check_no_takeover(member_id at, member_id failed) {
+  const faults& past = cluster_.faults;
+  const process& own = members_[at];
+  if (own.has_forced_leaves) return;  // Its operator has overruled this guarantee.
+  if (own.isolated_since != base::never && own.had_two_peers) {
+    // It may rightly conclude what it has found earlier, or what it hears from the others.
+    if (members_[failed].last_accused < own.isolated_since - excuse_time)
+      return violated(guarantee::no_takeover, at,
+                      "it is isolated, and has declared " + name_of(failed) + " failed");
+  }
+  // A member that was paused, or whose responses are only scarce, takes no keys of a healthy peer.
+  const time_point faulty_since = past.faulty_since(now(), at);
+  const bool is_impaired = own.isolated_since != base::never || past.is_only_sick(now(), at) ||
+                           past.was_stalled(now(), at, excuse_time);
+  if (!is_impaired || faulty_since == base::never ||
+      !past.was_spared(faulty_since - excuse_time, failed, at) || past.was_rejected(now(), at) ||
+      !is_network_good() || cluster_.options().profile.machine.take_all_when_isolated)
+    return;
+  const bool has_other_peer =
+      std::ranges::any_of(*cluster_.at(at).published().members, [&](const swim::record_ptr& each) {
+        const member_id peer = id_of_name(each->name());
+        return peer != at && peer != failed && runs(*each) && !cluster_.at(peer).stopping();
+      });
+  if (has_other_peer)
+    violated(guarantee::no_takeover, at,
+             "it has declared the healthy " + name_of(failed) + " failed");
+}
+
+// Safe joins.
+
+void guarantees::check_waits_for_seeds(member_id at) {
+  const process& own = members_[at];
+  const simulated_member& member = cluster_.at(at);
+  if (own.has_had_peers) return;
+  const auto is_other = [at](member_id seed) { return seed != at; };
+  if (!cluster_.options().profile.machine.serve_alone && member.published().ring != 0 &&
+      std::ranges::any_of(seeds_, is_other))
+    violated(guarantee::safe_joins, at, "it owns keys before it has joined, with serve_alone off");
+  // It need not wait for a seed whose port is closed, or to which it has no route.
+  const auto may_respond = [&](member_id seed) {
+    return seed != at && cluster_.running(seed) && members_[seed].started <= own.started &&
+           !cluster_.faults.has_had_send_errors(now(), at);
+  };
+  if (now() - own.started >= guaranteed::wait_for_seeds ||
+      !std::ranges::any_of(seeds_, may_respond))
+    return;
+  applies(guarantee::safe_joins);
+  if (member.published().is_ready())
+    violated(guarantee::safe_joins, at, "it is ready, although its seeds have not admitted it yet");
+}
+
+bool guarantees::is_rejecting(member_id seed, member_id at) const {
+  const faults& past = cluster_.faults;
+  const auto is_older = [&](const swim::record_ptr& each) {
+    return runs(*each) && members_[id_of_name(each->name())].started < members_[at].started;
+  };
+  return seed != at && cluster_.running(seed) &&
+         std::ranges::any_of(*cluster_.at(seed).published().members, is_older) &&
+         (cluster_.is_misconfigured(seed) || cluster_.is_misconfigured(at)) &&
+         past.path(at, seed, protocol::streams) == passage::open &&
+         !is_lost(past.path(seed, at, protocol::streams)) && !past.was_sick(now(), seed, 1s) &&
+         !past.was_sick(now(), at, 1s);
+}
+
+void guarantees::check_rejected_is_unready(member_id at) {
+  process& own = members_[at];
+  if (own.has_had_peers || !is_network_good()) return;
+  // Once it has been rejected, only the end of that seed excuses it, or what looks like its end.
+  const bool is_lasting =
+      now() >= own.unready_from && own.rejected_by != 0 &&
+      cluster_.faults.path(at, own.rejected_by, protocol::streams) != passage::refused;
+  if (own.rejected_by == 0 || (!is_lasting && !is_rejecting(own.rejected_by, at))) {
+    const auto seed = std::ranges::find_if(seeds_, [&](auto id) { return is_rejecting(id, at); });
+    own.rejected_by = seed == seeds_.end() ? 0 : *seed;
+    own.unready_from = now() + time(guaranteed::unready_when_rejected);
+  }
+  if (own.rejected_by == 0 || now() < own.unready_from) return;
+  applies(guarantee::safe_joins);
+  if (!cluster_.at(at).published().is_ready()) return;
+  violated(guarantee::safe_joins, at,
+           "it is ready, although " + name_of(std::exchange(own.rejected_by, 0)) + " rejects it");
+}
+
+}  // namespace lifering::sim

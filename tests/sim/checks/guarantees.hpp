@@ -1,0 +1,191 @@
+// The core guarantees of examples/guide/choosing.md, checked in every run.
+//
+// A checker first compares the guarantee's condition with the faults that have really happened, and
+// then judges what the members show to their applications. It may demand more than the page, but
+// never less: its only exceptions are the physical limits that the page lists.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "sim/checks/reachability.hpp"
+#include "sim/checks/tally.hpp"
+#include "sim/checks/views.hpp"
+#include "sim/language/scenario.hpp"
+#include "sim/world/cluster.hpp"
+
+namespace lifering::sim {
+
+enum class guarantee : std::uint8_t {
+  graceful_changes,
+  failover,
+  convergence,
+  no_collateral_failures,
+  no_takeover,
+  safe_joins,
+};
+
+/// The guarantees' names on the page, in the order of `guarantee`.
+inline constexpr std::array<std::string_view, 6> guarantee_names{
+    "Graceful changes",       "Failover",    "Convergence",
+    "No collateral failures", "No takeover", "Safe joins"};
+
+/// The name of the counter of how often a guarantee's condition has held.
+std::string counter_of(guarantee which);
+
+/// The times that the page states, for the default options and up to 100 members.
+namespace guaranteed {
+inline constexpr std::chrono::seconds drain{3};
+inline constexpr std::chrono::seconds crash{3};
+inline constexpr std::chrono::seconds unresponsive_member{5};
+inline constexpr std::chrono::seconds recovery{5};  ///< Until then, another fault overlaps.
+inline constexpr std::chrono::seconds any_failover{60};
+inline constexpr std::chrono::seconds convergence{60};
+inline constexpr std::chrono::minutes longest_damping{16};
+inline constexpr std::chrono::seconds damping_yields{2};
+inline constexpr std::chrono::seconds unready_when_isolated{15};
+inline constexpr std::chrono::seconds wait_for_seeds{10};
+inline constexpr std::chrono::seconds unready_when_rejected{20};
+/// The deadlines of a few seconds are extended by this many round trips.
+inline constexpr int round_trips = 10;
+}  // namespace guaranteed
+
+/// A stated time, stretched for slower options and larger clusters.
+duration stretched(duration stated, const swim::config& machine, member_id member_count);
+
+class guarantees final : public observer {
+ public:
+  guarantees(cluster& of, const views& from_events, tally& counts);
+
+  /// The scenario is about to perform this action.
+  void before(const scenario_action& action);
+  /// The scenario has given a running member a command, such as a drain.
+  void on_command();
+
+  /// Whether the run may end, because no guarantee has a deadline pending.
+  bool is_settled() const;
+
+  void on_started(member_id which) override;
+  void on_stopping(member_id which) override;
+  void on_stopped(member_id which) override;
+  void on_phase_requested(member_id at, member_phase phase) override;
+  void on_event(member_id at, const swim::member_changed& what) override;
+  void on_published(member_id at) override;
+
+ private:
+  /// What is known about a member's current process.
+  struct process {
+    time_point started{};
+    member_phase requested_phase{};
+    time_point phase_requested_at{};
+    bool is_ready = false;
+    bool has_been_ready = false;
+    bool started_mismatched = false;  ///< A member with other settings was running at its start.
+    bool has_had_peers = false;
+    bool has_forced_leaves = false;  ///< Its operator has run a force-leave there.
+    time_point isolated_since = base::never;
+    bool had_two_peers = false;  ///< When it became isolated.
+    time_point last_accused{};   ///< By a member that is not isolated.
+    time_point without_ring_since = base::never;
+    /// The seed that rejects it, and from when it must therefore be unready.
+    member_id rejected_by = 0;
+    time_point unready_from = base::never;
+    /// A misconfigured member that started while this one was ready, if nothing else has happened.
+    member_id met_newcomer = 0;
+  };
+
+  /// What has happened since the cluster last recovered. It selects the deadline of a failover.
+  struct disturbances {
+    time_point began{};
+    bool has_crashes = false;
+    member_id unresponsive_member = 0;  ///< It hangs, or is completely unreachable.
+    bool has_others = false;
+
+    bool has_only_crashes() const noexcept { return unresponsive_member == 0 && !has_others; }
+    bool has_one_fault() const noexcept {
+      return unresponsive_member != 0 && !has_crashes && !has_others;
+    }
+  };
+
+  // Graceful changes.
+  void check_no_request_lost(member_id at);
+  void check_drained(const swim::record_ptr& drained, time_point since);
+
+  // Failover.
+  void on_faults_changed();
+  /// Checks, at each deadline that may apply, that `lost` owns no keys. It has terminated, or has
+  /// just become unreachable from some members.
+  void expect_failover(const swim::record_ptr& lost, bool has_terminated);
+  void check_failover(const swim::record_ptr& lost, time_point since, duration limit);
+  /// Whether `at` has been healthy since then, and has had a healthy peer that it can reach.
+  bool has_had_witness(member_id at, time_point since) const;
+
+  // Convergence.
+  void check_convergence();
+  void check_damping(member_id at);
+  /// Whether only one member is running, and the host of one of its peers has disappeared.
+  bool has_lone_survivor() const;
+  /// What keeps the cluster from being converged. Empty if nothing does.
+  std::string why_not_converged() const;
+  std::string why_not_converged(member_id at) const;
+
+  // No collateral failures.
+  /// Why `subject` must stay in the ring of `at`, as the end of a sentence. Empty if it need not.
+  std::string why_healthy(member_id at, member_id subject) const;
+
+  // No takeover.
+  void check_isolation(member_id at);
+  void check_no_takeover(member_id at, member_id failed);
+  /// Whether `to` or its host can respond to `from` in any way, if only with a closed port.
+  bool can_respond(member_id to, member_id from) const;
+
+  // Safe joins.
+  void check_waits_for_seeds(member_id at);
+  void check_rejected_is_unready(member_id at);
+  /// Whether this seed's cluster is older than the member, and the seed tells it of its rejection.
+  bool is_rejecting(member_id seed, member_id at) const;
+
+  void on_unready(member_id at);
+  void look_regularly();
+  void applies(guarantee which) { counts_.add(counter_of(which)); }
+  void violated(guarantee which, member_id at, const std::string& how);
+
+  time_point now() const noexcept { return cluster_.world.now(); }
+  duration time(duration stated) const;
+  /// Like time(), but with the round trips that the page adds to short deadlines.
+  duration deadline(duration stated) const;
+  /// The end of the last fault, or the last start, stop or command. `never` during a fault.
+  time_point calm_since() const;
+  /// Whether the network as a whole meets the page's assumptions.
+  bool is_network_good() const;
+  /// Whether all members are healthy, and all changes since then have been planned ones.
+  bool is_undisturbed() const;
+  /// Whether the process that has this record is running.
+  bool runs(const swim::record& subject) const;
+  /// Whether the process that has this record owns keys in the ring of `at`.
+  bool owns_keys_at(member_id at, const swim::record& subject) const;
+  std::vector<member_id> running_members() const;
+
+  cluster& cluster_;
+  const views& from_events_;
+  tally& counts_;
+  reachability reachability_;
+  bool is_reachability_outdated_ = false;
+  std::vector<process> members_;  // By member_id.
+  const std::vector<member_id> seeds_;
+  disturbances disturbances_;
+  time_point last_change_ = world_begin;  ///< The last start, stop or command.
+  time_point last_converged_ = world_begin;
+  time_point converged_since_ = base::never;
+  time_point settled_since_ = base::never;  ///< Converged, and without flap damping.
+  /// Since when all changes have been planned ones; `never` until the last fault has been overcome.
+  time_point planned_since_ = world_begin;
+  std::set<std::uint32_t> left_gracefully_;  ///< The salts of those processes' epochs.
+};
+
+}  // namespace lifering::sim

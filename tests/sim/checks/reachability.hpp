@@ -1,0 +1,34 @@
+// Which running members can exchange packets, directly or through other members.
+#pragma once
+
+#include <vector>
+
+#include "sim/world/cluster.hpp"
+
+namespace lifering::sim {
+
+/// Follows the strongly connected components of the network. A member that is paused or blocked is
+/// connected to nobody. Clusters of more than `members_max` always count as connected, because an
+/// update takes cubic time.
+class reachability {
+ public:
+  static constexpr member_id members_max = 128;
+
+  explicit reachability(const cluster& of);
+
+  /// Looks at the current faults. Returns the members that some member has lost since the last
+  /// call.
+  std::vector<member_id> update();
+
+  /// Since when `at` and `subject` have been unable to exchange packets; `never` if they can.
+  time_point lost_since(member_id at, member_id subject) const noexcept;
+
+ private:
+  /// Whether packets get directly from one member to the other, over UDP or TCP.
+  bool has_path(member_id from, member_id to) const noexcept;
+
+  const cluster& cluster_;
+  std::vector<std::vector<time_point>> lost_since_;  // By member_id, twice.
+};
+
+}  // namespace lifering::sim
