@@ -458,7 +458,7 @@ TEST_CASE("an isolated member advises a force-leave, and can't be forced to rota
   lifering::testing::network network;
   std::map<char, operated_member> all;
   for (const char name : std::string("abc")) {
-    auto options = operated_options({name});
+    auto options = member_options({name});
     options.bind = "10.0.0." + std::to_string(name - 'a' + 1) + ":7946";
     options.seeds = {"10.0.0.1"};
     all.try_emplace(name, network.attach(options));

@@ -242,12 +242,11 @@ TEST_CASE("The frame that refuses an unknown sender's stream is worth nothing as
   caller.async_read_some(asio::buffer(answer), [&](std::error_code, std::size_t n) { size = n; });
   REQUIRE(run_until(all.context, [&] { return size > 0; }));
   answer.resize(size);
-  // The frame has handshake numbers only, so replaying it anywhere changes nothing.
+  // The frame is no packet, even for a member with the key, so replaying it changes nothing.
   wire::codec holder("test", all.rings[0]);
   swim::packet said;
-  REQUIRE(holder.decode_frame(answer, said) == wire::decode_error::none);
-  CHECK(holder.last_receipt().handshake.echo != 0);
-  CHECK(std::holds_alternative<std::monostate>(said.body));
+  CHECK(holder.decode_frame(answer, said) == wire::decode_error::cannot_decrypt);
+  CHECK(holder.decode(answer, said) == wire::decode_error::cannot_decrypt);
 }
 
 TEST_CASE("Frames that were recorded on one encrypted stream are refused on another",

@@ -55,9 +55,16 @@ struct lone_member {
       life->on_effect(effect);
       if (std::holds_alternative<swim::resolve_seed>(effect)) inputs.emplace_back(lookup);
       if (const auto* open = std::get_if<swim::open_stream>(&effect); open && seed_answer)
-        inputs.emplace_back(swim::stream_ended{open->stream, seed_answer, "so it says"});
+        inputs.emplace_back(swim::stream_ended{.stream = open->stream,
+                                               .error = seed_answer,
+                                               .detail = "so it says",
+                                               .peer_cluster_age_ms = seed_age_ms()});
     }
     effects.clear();
+  }
+
+  std::uint64_t seed_age_ms() const {
+    return static_cast<std::uint64_t>((now - seed_started) / 1ms);
   }
 
   void run_for(base::duration time) {
@@ -84,6 +91,7 @@ struct lone_member {
   life_cycle::component_reports components;
   swim::seed_resolved lookup{"seed", {endpoint::v4({10, 0, 0, 2}, 7946)}, {}};
   std::error_code seed_answer;  ///< How the seed ends each stream. Without an error it is silent.
+  base::time_point seed_started = began - 1min;
   bool publishes = true;
   std::uint64_t unpublished = 0;
   std::map<swim::command_id, outcome> ended;
@@ -152,21 +160,20 @@ TEST_CASE("a member that its seed refuses is unready until that seed is gone", "
   CHECK(member.is_ready() == (end != "no name server"));
 }
 
-TEST_CASE("one misconfigured newcomer doesn't make the first seed unready, but two do",
+TEST_CASE("seeds that reject a member make it unready only if they have started before it",
           "[life_cycle]") {
   lone_member member;
-  const bool is_seed = GENERATE(true, false);
-  if (is_seed) member.lookup.addresses.push_back(member.life->self()->address);
+  member.lookup.addresses.push_back(endpoint::v4({10, 0, 0, 3}, 7946));
+  if (GENERATE(true, false)) member.lookup.addresses.push_back(member.life->self()->address);
   member.seed_answer = errc::unreachable;
   member.life->join(first_call, {"seed"}, 10s);
   member.settle();
   member.run_for(10s);
+  const bool are_newcomers = GENERATE(true, false);
+  if (are_newcomers) member.seed_started = member.now;
   member.seed_answer = errc::wrong_key;
   member.run_for(1min);
-  CHECK(member.is_ready() == is_seed);
-  member.lookup.addresses.push_back(endpoint::v4({10, 0, 0, 3}, 7946));
-  member.run_for(1min);
-  CHECK_FALSE(member.is_ready());
+  CHECK(member.is_ready() == are_newcomers);
 }
 
 TEST_CASE("a mistaken join doesn't make a serving member unready", "[life_cycle]") {
