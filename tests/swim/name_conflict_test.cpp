@@ -116,6 +116,18 @@ TEST_CASE("a member raises its epoch above a newer process of its name that answ
   CHECK(tested.count(event_kind::superseded) == 0);
 }
 
+TEST_CASE("a member stays in the ring while its peers still list its dead predecessor",
+          "[swim][name_conflict]") {
+  running_fixture tested(600s);
+  const record_fields predecessor = rival_of(tested);
+  const bool is_listed = GENERATE(true, false);
+  if (is_listed) tested.receive(1, update_of(predecessor));
+  tested.denies_membership = true;
+  tested.run_for(9s);
+  // Without a predecessor to explain them, the same denials take the member out of the ring.
+  CHECK(tested.machine.out_of_ring() == !is_listed);
+}
+
 TEST_CASE("forged newer processes of its name don't make a member ping more often",
           "[swim][name_conflict]") {
   running_fixture tested(600s);

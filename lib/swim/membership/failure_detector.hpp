@@ -129,7 +129,10 @@ class failure_detector {
   void expire(suspicion& running);
   /// Declares the suspect failed, which ends the suspicion.
   void conclude(const suspicion& running);
-  /// Whether somebody else bears out that the suspect's silence is its own fault, and not ours.
+  /// When a refutation should have arrived, if the suspect is running.
+  base::time_point refutation_due(const suspicion& running) const noexcept;
+  /// Whether somebody else bears out that the suspect's silence is its own fault, and not ours. A
+  /// peer must have answered us late enough to pass on a refutation.
   bool has_witness(const suspicion& running) const noexcept;
   /// Whether we have found the suspect's port closed ourselves, and believe it.
   bool has_closed_port(const suspicion& running) const noexcept;

@@ -139,7 +139,7 @@ void fixture::answer(std::size_t peer, std::uint64_t sequence) {
   if (silent.count(peer) != 0) return;
   if (answers_indirectly.contains(peer)) peer = 1;
   packet made = packet_from(peer);
-  made.body = ack{sequence};
+  made.body = ack{sequence, denies_membership};
   receive(peer, made);
 }
 

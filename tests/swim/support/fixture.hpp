@@ -60,6 +60,8 @@ class fixture {
   std::set<std::size_t> answers_indirectly;
   /// Whether peers report the silence of a member that they are asked to probe.
   bool sends_nacks = false;
+  /// Whether peers say in their acks that the tested member is not a member.
+  bool denies_membership = false;
   /// No peer answers.
   void silence();
   /// The tested member gets an ack for its last ping now.
