@@ -93,6 +93,12 @@ with contextlib.ExitStack() as cleanup:
             ("'k', repeat('x', 30000000)::bytea)" if KIND == "PostgreSQL" else "x'00', zeroblob(30000000))"))
         with steady_writes(comes_to):
             run(BACK_UP)
+        # A backup that fails, here because of a file size limit, preserves the previous one.
+        backup = pathlib.Path("backup.sql" if KIND == "PostgreSQL" else "backup.db")
+        written_at = backup.stat().st_mtime_ns
+        subprocess.run(["sh", "-c", 'trap "" XFSZ; ulimit -f 1000; exec "$@"', "sh", *(each for each in client if each != "-bail")],
+                       input=BACK_UP, text=True, capture_output=True, timeout=servers.PATIENCE)
+        assert backup.stat().st_mtime_ns == written_at
         run("DELETE FROM lifering_tenants WHERE tenant_group = 'ballast'")
         comes_to("erase busy", "")
         run(BACK_UP)
