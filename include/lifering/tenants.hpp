@@ -158,7 +158,7 @@ struct LIFERING_API tenants_options {
 
 /// The options of one request.
 struct request_options {
-  /// The client's name for this change, up to 255 bytes, or empty. A repeat with the same key, for
+  /// The client's name for this change, up to 255 bytes, or empty. A retry with the same key, for
   /// the same tenant and through any member, changes nothing and gets the first response. That is
   /// how a client retries safely after an error. Reads ignore it.
   std::string idempotency_key{};
@@ -172,7 +172,8 @@ struct request_options {
 ///
 /// Overload makes the member unhealthy until 10 s after its last sign. The signs are that a
 /// request has waited for 1 s while all `threads_max` workers are busy, or that at least three, and
-/// more than one in 20, of the recent requests made through it have timed out.
+/// more than one in 20, of the recent requests made through it have timed out. That count restarts
+/// after a minute without timeouts. It excludes reads that run on the calling thread.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
   std::string trouble{};         ///< What was wrong in the last 10 s, if anything.
@@ -197,7 +198,7 @@ struct tenants_status {
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
 ///   - errc::busy: the requests made through this member have reached `queue_max`.
 ///
-/// After these errors it may have been applied, so repeat a change only with its idempotency key:
+/// After these errors it may have been applied, so retry a change only with its idempotency key:
 ///   - errc::timed_out, with the reason in the message. The change won't be applied after one that
 ///     you make later, provided that the holder's monotonic clock runs. After the errors below,
 ///     that can happen until the change's timeout has passed.
@@ -248,7 +249,7 @@ class LIFERING_API tenants {
   /// A change that removes the tenant's state and the content of its stored responses, so that it
   /// is like a new one. It doesn't call the factory, so it works even if the state can't be
   /// decoded. The tenant's key stays in the store for a minute, and with each idempotency key until
-  /// that expires. They prevent a former holder, or a repeat of an earlier change, from bringing
+  /// that expires. They prevent a former holder, or a retry of an earlier change, from bringing
   /// the state back.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);

@@ -24,6 +24,8 @@ constexpr milliseconds expiry_margin{30'000};
 /// A request that crashes its holder would crash each next one. But one repeat is needed, so that
 /// the other requests of that holder outlast the crash.
 constexpr std::size_t silent_holders_max = 2;
+/// Timeouts that are this far apart are unrelated; see caller::has_frequent_timeouts().
+constexpr milliseconds unrelated_timeouts_gap{60'000};
 
 }  // namespace
 
@@ -55,9 +57,9 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
   pending_bytes_ += queued_size_of(asked);
   asked.caller = id_;
   asked.number = number;
-  const time_point deadline =
-      now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1});
-  call& pending = calls_.emplace(number, call{std::move(asked), deadline}).first->second;
+  timeout = std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1});
+  call& pending =
+      calls_.emplace(number, call{std::move(asked), now + timeout, timeout}).first->second;
   make_attempt(pending, now);
   return number;
 }
@@ -138,8 +140,13 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
                      " have fallen silent with this request, so it is not given to a third"},
                 {}});
   }
-  std::erase(pending.silent_holders, got.new_ticket.member);
+  const bool had_ticket = std::erase(pending.silent_holders, got.new_ticket.member) != 0;
   pending.may_be_executed |= got.type == reply_type::retry || pending.asked.is_repeat;
+  // A request expires at its holder slightly before our deadline; see use_ticket(). Resending it
+  // for the remaining time would only add to the overload that has delayed it.
+  if (got.type == reply_type::needs_ticket && had_ticket &&
+      now >= pending.deadline - pending.timeout / 32)
+    return schedule(pending, pending.deadline, "");
   if (got.type != reply_type::retry && ++pending.hops <= hops_max) {
     schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
     // An attempt at this member is left to advance(), or the driver could recurse without end.
@@ -181,6 +188,7 @@ void caller::advance(time_point now) {
       make_attempt(pending, now);
       continue;
     }
+    if (now >= std::exchange(last_timeout_, now) + unrelated_timeouts_gap) timeout_score_ = 0;
     const std::string why = pending.last_error.empty()
                                 ? "the tenant is busy or is moving to another member"
                                 : pending.last_error;

@@ -65,7 +65,8 @@ class caller {
 
   time_point next_deadline() const { return due_.empty() ? base::never : due_.begin()->first; }
   effects& out() { return out_; }
-  /// Whether at least three of the recent requests, and more than one in 20, have timed out.
+  /// Whether at least three of the recent requests, and more than one in 20, have timed out. A
+  /// timeout that follows a minute without timeouts restarts the count.
   bool has_frequent_timeouts() const { return timeout_score_ > 2 * score_per_timeout; }
 
  private:
@@ -78,6 +79,7 @@ class caller {
   struct call {
     request asked;
     time_point deadline;
+    milliseconds timeout;
     time_point due{};       ///< When the next attempt is made, or the request times out.
     std::string address{};  ///< Where the next attempt goes.
     /// How many times in a row the request was resent at once, after a redirect or with a new
@@ -108,6 +110,7 @@ class caller {
   std::uint64_t pending_bytes_ = 0;  ///< The size of all pending requests.
   /// Each timeout adds `score_per_timeout`, up to a limit, and each other result subtracts one.
   unsigned timeout_score_ = 0;
+  time_point last_timeout_{};
   std::map<std::uint64_t, call> calls_;  ///< The pending requests, by number.
   /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;

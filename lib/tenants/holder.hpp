@@ -85,6 +85,7 @@ class holder {
 
   /// Destroys the application's object. It is created again when a request needs it.
   void discard_object();
+  bool has_object() const { return object_ != nullptr; }
 
   /// What has to be loaded. It is valid until loaded().
   state_query query() const {

@@ -248,7 +248,9 @@ class links::driver {
   /// Whether `size` more bytes fit into the buffer whose content `buffered` measures.
   bool has_room(const link& at, std::size_t size, std::size_t (link::*buffered)() const) const {
     if ((at.*buffered)() + size <= own_bytes_max) return true;
-    for (const link_ptr& each : all_links())
+    for (const auto& [address, each] : dialed_)
+      size += (*each.*buffered)();
+    for (const auto& [id, each] : accepted_)
       size += (*each.*buffered)();
     return size <= shared_bytes_max_;
   }
@@ -286,7 +288,7 @@ class links::driver {
     reply& made = message.made;
     // The substitute is always sent. It is small, and `write_time_max` limits how many pile up.
     if (made.text.size() > small_reply_max && !has_room(*to, made.text.size(), &link::unsent)) {
-      made.type = reply_type::retry;
+      made.type = made.text.size() > shared_bytes_max_ ? reply_type::too_large : reply_type::retry;
       made.text = "the response of " + std::to_string(made.text.size()) +
                   " bytes does not fit into its holder's send buffer of " +
                   std::to_string(shared_bytes_max_) + " bytes";
@@ -343,7 +345,7 @@ class links::driver {
         (!checked.protocol.is_authenticated() &&
          time >= checked.began + port::authentication_timeout) ||
         time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
-    if (is_unresponsive) return "it is unresponsive: frozen, partitioned, or behind a firewall";
+    if (is_unresponsive) return "it is unresponsive: suspended, partitioned, or behind a firewall";
     return time - write_time_max >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
 

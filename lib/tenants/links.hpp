@@ -7,7 +7,7 @@
 // Callers don't resend on a live connection, so every request must end with a reply or a reported
 // failure. A proxy accepts connections and bytes for a dead peer. So a dialer that awaits replies
 // sends a heartbeat every second, the acceptor confirms what it reads, and the dialer closes a
-// connection that stays silent.
+// connection whose peer is unresponsive.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@
 
 namespace lifering::tenants_detail {
 
-/// Sends requests and replies, on a thread of its own. Thread-safe.
+/// Sends requests and replies, on a dedicated thread. Thread-safe.
 class links {
  public:
   /// Identifies a connection that a peer has dialed.
@@ -59,7 +59,8 @@ class links {
 
   /// Ends with listener::on_reply() or listener::on_failure().
   void send(std::string address, request asked);
-  /// If the reply doesn't fit into the send buffer, the caller is told to retry instead.
+  /// If the send buffer is temporarily too full for the reply, the caller gets reply_type::retry
+  /// instead. If the reply exceeds the size of the whole buffer, it gets reply_type::too_large.
   void respond(link_id to, reply made);
 
  private:

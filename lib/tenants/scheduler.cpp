@@ -58,6 +58,8 @@ resident& scheduler::open(std::string key) {
 void scheduler::close(resident& tenant, time_point now) {
   LIFERING_CHECK(!tenant.is_busy);
   set_memory(tenant, 0);
+  // While all workers are stuck, such tenants would otherwise accumulate without limit.
+  if (!tenant.machine.has_object()) return void(resting_.erase(tenant.position));
   tenant.is_closed = true;
   make_ready(tenant, now);  // The destructor is the application's code, so it needs a worker.
 }

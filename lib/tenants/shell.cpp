@@ -296,11 +296,11 @@ void shell::serve(origin_id from, request asked) {
   keys_->enter(
       key, watch_.may_serve() ? holder_check_interval - 100ms : 50ms,
       [self = shared_from_this(), from, asked = std::move(asked)](result<entry> entered) mutable {
-        self->admit_or_refuse(from, std::move(asked), std::move(entered));
+        self->admit_or_reject(from, std::move(asked), std::move(entered));
       });
 }
 
-void shell::admit_or_refuse(origin_id from, request asked, result<entry> entered) {
+void shell::admit_or_reject(origin_id from, request asked, result<entry> entered) {
   guard& held = entered.value.guard;
   if (held && !is_stopped_ && watch_.may_serve()) {
     return drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
@@ -310,13 +310,13 @@ void shell::admit_or_refuse(origin_id from, request asked, result<entry> entered
     });
   }
   if (from == this_member && entered.error == errc::stopped) return end(asked.number, entered);
-  reply made = refusal_for(entered);
+  reply made = rejection_for(entered);
   made.caller = asked.caller;
   made.number = asked.number;
   respond(from, std::move(made));
 }
 
-reply shell::refusal_for(const result<entry>& entered) {
+reply shell::rejection_for(const result<entry>& entered) {
   if (is_stopped_) return {reply_type::retry, stopped_text};
   if (const auto& other = entered.value.holder) {
     const auto port = other->services.find(port_service_);
@@ -344,6 +344,8 @@ resident& shell::resident_of(const tenure& held) {
         });
       }
     };
+    // Assigning the state outside an `acquire` handler is safe here: only this function accesses
+    // it, always under `mutex_`, and the caller's guard prevents its destruction.
     held.state() = std::shared_ptr<resident>(&scheduler_.open(held.key()), close);
   }
   return *held.get<std::shared_ptr<resident>>();

@@ -88,9 +88,9 @@ class shell final : public std::enable_shared_from_this<shell>,
   void end(std::uint64_t number, const result<>& error);
   /// Passes the request to the scheduler if we hold its tenant, and otherwise redirects it.
   void serve(origin_id from, request asked);
-  void admit_or_refuse(origin_id from, request asked, result<entry> entered);
+  void admit_or_reject(origin_id from, request asked, result<entry> entered);
   /// The reply to a request whose tenant we can't serve.
-  reply refusal_for(const result<entry>& entered);
+  reply rejection_for(const result<entry>& entered);
   void respond(origin_id to, reply made);
   /// The scheduler's state for this tenure, which lasts until the tenure ends.
   resident& resident_of(const tenure& held) LIFERING_REQUIRES(mutex_);
@@ -150,7 +150,7 @@ class shell final : public std::enable_shared_from_this<shell>,
   std::map<std::uint64_t, result_handler> result_handlers_ LIFERING_GUARDED_BY(mutex_);
 
   std::condition_variable timer_wakeup_;
-  /// When the sleeping timer thread will wake up by itself.
+  /// When the sleeping timer thread will wake up unless it is notified.
   time_point timer_deadline_ LIFERING_GUARDED_BY(mutex_){};
   std::condition_variable store_wakeup_;
   /// The scheduler::next_call_at() for which a store thread has been woken.

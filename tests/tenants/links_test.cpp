@@ -195,7 +195,7 @@ TEST_CASE("A message that doesn't fit into the send buffer is reported to its ca
   b.port.respond(b.await_requests(1),
                  {reply_type::succeeded, std::string(too_many_bytes, 'x'), {}, 1, 2});
   REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
-  CHECK(a.seen().replies.at(0) == reply{reply_type::retry,
+  CHECK(a.seen().replies.at(0) == reply{reply_type::too_large,
                                         "the response of 67112961 bytes does not fit into its "
                                         "holder's send buffer of 67112960 bytes",
                                         {},

@@ -550,6 +550,31 @@ TEST_CASE("Timeouts are frequent from the third on, if they are more than one in
   CHECK_FALSE(end_requests(60, {}));
 }
 
+TEST_CASE("Timeouts that are a minute apart are not frequent") {
+  const milliseconds gap = GENERATE(59'999ms, 60'000ms);
+  caller calls(1, 1 << 20);
+  for (int i = 0; i < 3; ++i) {
+    calls.begin({operation::read, "acme"}, 1s, time_point(i * gap));
+    calls.advance(time_point(i * gap + 1s));
+  }
+  CHECK(calls.has_frequent_timeouts() == (gap < 60s));
+}
+
+TEST_CASE("A request that expires at its holder just before its deadline is not resent") {
+  const bool is_late = GENERATE(true, false);
+  const ticket of_b{7, 0, store_time(1s)};
+  caller calls(1, 1 << 20);
+  calls.take_ticket("b", of_b, {});
+  calls.begin({operation::change, "acme", "body"}, 640ms, {});
+  calls.handle_reply(1, "", {reply_type::redirect, "b"}, {});
+  calls.out() = {};
+  calls.handle_reply(1, "b", {reply_type::needs_ticket, "", of_b, 1, 1},
+                     time_point(is_late ? 620ms : 619ms));
+  calls.advance(time_point(640ms));
+  CHECK(calls.out().attempts.empty() == is_late);
+  CHECK(calls.out().results.at(0).second.error == errc::timed_out);
+}
+
 TEST_CASE("Each reply that ends a request has the error code that the header names") {
   const std::pair<reply_type, std::error_code> cases[] = {
       {reply_type::rejected, make_error_code(std::errc::invalid_argument)},

@@ -266,6 +266,13 @@ TEST_CASE("A store that returns too few results fails the call") {
   CHECK(at.replies().at(0).ends_with("it returned 0 results for 1 tenants"));
 }
 
+TEST_CASE("A tenant that was never loaded is removed without a worker") {
+  member_fixture at;
+  at.machine.close(at.tenant_of("a"), at.now);
+  CHECK_FALSE(at.starts_worker());
+  CHECK(at.machine.is_idle());
+}
+
 TEST_CASE("Beyond memory_max, the idle tenants that were used least recently are unloaded") {
   member_fixture at({.memory_max = 20'000});
   const auto unloaded = [&] {

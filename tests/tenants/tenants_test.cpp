@@ -151,6 +151,16 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK_THROWS_WITH(all.add("b", {.state_max = 1}), "state_max is 1; it must be 1024 to 268435456");
 }
 
+TEST_CASE("A forwarded read fails without retries if its response exceeds the whole send buffer") {
+  group all;
+  all.make = [](const std::string&, std::string_view) {
+    return std::make_unique<notebook>(std::string(65 << 20, 'x'));
+  };
+  all.add("a", {.request_max = 1024, .state_max = 1024});
+  tenants& books = group::outsider(all.add("b"));
+  CHECK(books.read("acme", "", patient).error == errc::message_too_large);
+}
+
 TEST_CASE("The options have the ranges that the header names") {
   const auto has_range = [](auto option, auto least, auto most) {
     const auto is_valid = [&](auto value) {
@@ -670,6 +680,21 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
             .message.ends_with("unable to open database file"));
 #endif
 }
+
+#if defined(LIFERING_SQLITE)
+TEST_CASE("SQLite's cleanup keeps up with the saved responses, up to a limit for each call") {
+  const scratch_folder folder;
+  const auto store = sqlite_state_store(folder / "db");
+  std::vector<stored_response> expired;
+  while (expired.size() < 2800)
+    expired.push_back({std::to_string(expired.size()), "bytes", store_time(1s)});
+  state_write write{"acme", 0, 1, "bytes"};
+  write.responses = expired;
+  REQUIRE(store->save("g", {&write, 1}, 120s).or_throw().at(0));
+  for (const bool has_more : {true, true, false})  // The calls remove 2500, 250 and 50 rows.
+    CHECK(store->remove_expired(120s).or_throw() == has_more);
+}
+#endif
 
 }  // namespace
 }  // namespace lifering_test

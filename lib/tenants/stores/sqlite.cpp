@@ -1,6 +1,7 @@
 // A state store in a file of SQLite. Each save is one transaction.
 #include <sqlite3.h>
 
+#include <algorithm>
 #include <lifering/tenants/sqlite.hpp>
 #include <memory>
 #include <mutex>
@@ -93,8 +94,10 @@ class sqlite_states final : public state_store {
     return call(writer_, timeout, [&](connection& link) {
       std::vector<bool> made;
       run(link, "BEGIN IMMEDIATE");
-      for (const state_write& each : writes)
+      for (const state_write& each : writes) {
         made.push_back(write(link, group, each));
+        if (made.back()) new_responses_ += std::ssize(each.responses);
+      }
       run(link, "COMMIT");
       return made;
     });
@@ -102,7 +105,9 @@ class sqlite_states final : public state_store {
 
   result<bool> remove_expired(milliseconds timeout) override {
     return call(writer_, timeout, [&](connection& link) {
-      constexpr std::int64_t limit = 250;  // It is small because all saves wait meanwhile.
+      // The limit is small because all saves wait meanwhile. It increases with the write rate, so
+      // that cleanup keeps up with sustained writes.
+      const auto limit = std::min<std::int64_t>(250 + std::exchange(new_responses_, 0), 2500);
       bool has_more = false;
       for (const char* statement :
            {"DELETE FROM lifering_tenants WHERE rowid IN (SELECT rowid FROM lifering_tenants "
@@ -252,6 +257,8 @@ class sqlite_states final : public state_store {
 
   const std::string path_;
   connection reader_, writer_;
+  /// The number of responses saved since the last remove_expired(). The writer's mutex guards it.
+  std::int64_t new_responses_ = 0;
 };
 
 }  // namespace
