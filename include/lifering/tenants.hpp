@@ -33,6 +33,8 @@
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
 //   - A member takes no tenants, and is not ready, if its state store is not the one that its group
 //     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
+//     So does any store in the first seconds after the lease store has been wiped, if its member
+//     starts then.
 //   - A member that alone can't read the state store hands its tenants to the others after about
 //     5 s, or 15 s if its calls hang. One that only can't write reports that, but keeps them.
 //   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
@@ -63,9 +65,9 @@ class shell;  ///< The implementation of `tenants`.
 /// They must have no effect outside the object, because a change that was not stored is applied
 /// again to a fresh object. Requests, responses and states are any bytes.
 ///
-/// These functions, the destructor and the factory must not call any `tenants` object, not even to
-/// read. Such a call fails immediately with errc::would_deadlock. To use data from two tenants,
-/// read one of them first, and pass the result in the request to the other:
+/// These functions, the destructor and the factory must not make a request to any `tenants` object,
+/// not even a read. Such a request fails immediately with errc::would_deadlock. To use data from
+/// two tenants, read one of them first, and pass the result in the request to the other:
 ///
 ///     const std::string price = all.read("prices", "anvil").or_throw();
 ///     all.change("acme", "add anvil at " + price);
@@ -160,7 +162,8 @@ struct LIFERING_API tenants_options {
 struct request_options {
   /// The client's name for this change, up to 255 bytes, or empty. A retry with the same key, for
   /// the same tenant and through any member, changes nothing and gets the first response. That is
-  /// how a client retries safely after an error. Reads ignore it.
+  /// how a client retries safely after an error. A rejection by tenant::change() is a response too,
+  /// so a corrected request needs a new key. Reads ignore the key.
   std::string idempotency_key{};
   /// The request's time limit, up to 1 h. The default is enough for a failed member's tenants to
   /// move.
@@ -212,8 +215,8 @@ class LIFERING_API tenants {
  public:
   /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
   /// have been started, and must outlive this object. The member takes tenants while its phase is
-  /// `serving`. Throws what the constructor of `ownership` throws, and the error of a port that
-  /// can't be opened.
+  /// `serving`, and the first request of a new group waits for about one `lease`. Throws what the
+  /// constructor of `ownership` throws, and the error of a port that can't be opened.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 
