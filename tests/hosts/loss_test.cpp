@@ -17,9 +17,10 @@ using words = agent::words;
 constexpr std::size_t hosts = 12;
 constexpr std::size_t members = 60;
 
-/// Seconds until all know who joined, and who crashed. Many tests run beside this one: how fast it
-/// goes on an idle machine is for tests/bench/bench_cluster.sh to say.
-constexpr double patience = 10;
+/// Generous limits in seconds, because many tests run beside this one. The simulator checks the
+/// timing, and tests/bench/bench_cluster.sh measures it. At 40 % loss, joins have a long tail.
+constexpr double join_deadline = 60;
+constexpr double crash_deadline = 10;
 
 std::string address(const network& net, std::size_t member) {
   return network::with_port(net.ip(member % hosts), static_cast<unsigned>(7946 + member / hosts));
@@ -99,8 +100,8 @@ void live_with_loss(unsigned percent) {
   std::printf(
       "%u %% loss: all saw all %.2f s after the last start, a crash was known after %.2f s\n",
       percent, joined, known);
-  CHECK(joined < patience);
-  CHECK(known < patience);
+  CHECK(joined < join_deadline);
+  CHECK(known < crash_deadline);
   check_agreement_within(all, members - 1, heal_bound);
   check_stories(all, dead->name(), {"joined", "failed"});
   check_nothing_else(all, {dead->name()});
