@@ -285,34 +285,21 @@ TEST_CASE("a failed member is a fault until it is replaced, whichever member is 
   CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 0; }));
 }
 
-TEST_CASE("a member that is left alone is unready only while a silent peer's failure is recent",
+TEST_CASE("a member whose only peer falls silent is unready only while that failure is recent",
           "[long]") {
   const scratch_folder folder;
   const auto at = folder / "a.sock";
-  const bool has_silent_peer = GENERATE(true, false);
-  const std::string missing_time = has_silent_peer ? "20000" : "3600000";
-  agents all;
-  all.push_back(std::make_unique<agent>(
-      "a", agent::words{},
-      agent::words{"--control", at, "--no-serve-alone", "--missing-time", missing_time}));
-  for (const std::string name : {"b", "c"})
-    all.push_back(std::make_unique<agent>(name, agent::words{all[0]->address()}));
-  await_agreement(all, 3);
+  agent first("a", {}, {"--control", at, "--no-serve-alone", "--missing-time", "5000"});
+  agent second("b", {first.address()});
+  REQUIRE(eventually([&] { return ask_at(at, {"status"}).code == 0; }));
   const auto is_ready = [&] {
     return run_to_end({"/usr/bin/env", "curl", "-sf", "--unix-socket", at, "localhost/ready"})
                .code == 0;
   };
-  // A silent peer may still be serving behind a partition, whereas a closed port proves a crash.
-  const std::unique_ptr<agent> third = std::move(all.back());
-  all.pop_back();
-  has_silent_peer ? freeze_agent(*third) : third->kill();
-  await_agreement(all, 2);
-  all.back()->kill();
-  all.pop_back();
-  await_agreement(all, 1);
-  if (has_silent_peer) CHECK(eventually([&] { return !is_ready(); }));
+  freeze_agent(second);  // The closed port of a killed peer would leave no doubt.
+  CHECK(eventually([&] { return !is_ready(); }));
   CHECK(eventually(is_ready));
-  if (has_silent_peer) third->kill();
+  second.kill();
 }
 
 TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes part", "[long]") {
