@@ -27,7 +27,7 @@ void check_noticed(const std::string& text, const std::string& words,
   std::string found;
   for (const violation& each : broken.run().violations)
     found += each.what + '\n';
-  CHECK_THAT(found, Catch::Contains(words));
+  CHECK_THAT(found, Catch::Matchers::ContainsSubstring(words));
 }
 
 /// Changes what a member shows to its application, behind its back.
@@ -201,7 +201,7 @@ TEST_CASE("the page states each guarantee with the times that its checker allows
     REQUIRE(begin != std::string::npos);
     const std::string item = page.substr(begin, page.find('\n', begin) - begin);
     for (const std::string& time : times)
-      CHECK_THAT(item, Catch::Contains(' ' + time));
+      CHECK_THAT(item, Catch::Matchers::ContainsSubstring(' ' + time));
   };
   const auto text = [](std::chrono::seconds time) { return std::to_string(time.count()) + " s"; };
   check_states(guarantee::graceful_changes, {text(guaranteed::drain)});
@@ -214,7 +214,8 @@ TEST_CASE("the page states each guarantee with the times that its checker allows
   check_states(guarantee::no_takeover, {text(guaranteed::unready_when_isolated)});
   check_states(guarantee::safe_joins,
                {text(guaranteed::wait_for_seeds), text(guaranteed::unready_when_rejected)});
-  CHECK_THAT(page, Catch::Contains(' ' + std::to_string(guaranteed::round_trips) + " round trips"));
+  CHECK_THAT(page, Catch::Matchers::ContainsSubstring(
+                       ' ' + std::to_string(guaranteed::round_trips) + " round trips"));
 }
 
 }  // namespace
