@@ -90,7 +90,7 @@ class LIFERING_API tenant {
 /// Makes a tenant from what encode() has returned, or from no bytes if it is new or was erased.
 /// Throw if you can't decode them; the record is then changed only by tenants::erase(), which never
 /// calls the factory. So roll out a version that reads a new format before one that writes it. It
-/// is called on several threads at once.
+/// is called concurrently on several threads.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
