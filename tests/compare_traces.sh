@@ -57,6 +57,11 @@ trace() {
       "$program" run "$root/tests/sim/scenarios/${run%:*}.scenario" --seed "${run#*:}" --json |
         sed -n "s,.*\"trace\":\"\([0-9a-f]*\)\".*,\1 ${run#*:} ${run%:*},p" >>"$3" || echo "sim: ${run%:*} fails in $1"
     done
+    # Drawing a random scenario is much cheaper than running it, so many more seeds are compared without running them.
+    for run in {1..300}; do
+      echo "$("$program" run "$root/tests/sim/scenarios/mixed/random.scenario" --seed "$run" --print | cksum | tr ' ' -)" \
+        "$run the text of mixed/random" >>"$3"
+    done
   else
     [[ $2 == balancer ]] || filter=("~[long]~[.]") # The other parts' long cases repeat the short ones at a larger size.
     LIFERING_TRACES=$3 "$program" "${filter[@]}" >/dev/null || echo "$2: some tests of $program fail"

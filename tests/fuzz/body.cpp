@@ -14,6 +14,8 @@ void run(bytes_view input) {
   const auto error = with.decode(bytes, packet);
   if (error == wire::decode_error::none) {
     check_accepted(with, packet);
+  } else if (error == wire::decode_error::not_encrypted) {
+    LIFERING_CHECK(input.size() == 9 && input[0] == 0);  // A key mismatch notice.
   } else {
     LIFERING_CHECK(error == wire::decode_error::malformed_body ||
                    error == wire::decode_error::over_limit ||

@@ -21,6 +21,8 @@ constexpr std::string_view fault_names[] = {
     "ready",  "drain",     "forget",      "encrypted", "misconfigured", "latency",
 };
 
+/// No expression may draw twice, because compilers evaluate operands in different orders and a seed
+/// must give the same scenario everywhere.
 class drawer {
  public:
   drawer(const scenario& given, std::uint64_t seed)
@@ -373,12 +375,14 @@ class drawer {
     const member_set odd(draw_member());
     // In a rollout of a single replica, only one member is running when the newcomer starts.
     result_.absent = random_.chance(1, 3) ? all_but(draw_other(odd.greatest())) : odd;
-    scenario_action start = action(kind::start, draw_begin() + draw_gap(15s), odd);
+    scenario_action start = action(kind::start, draw_begin(), odd);
+    start.at += draw_gap(15s);
     start.is_misconfigured = !masked("misconfigured");
     add("", start);
     const base::duration at = random_.chance(1, 2) ? start.at - 1s : start.at + 21s;
-    const scenario_action cut =
-        draw_cut(at, odd, member_set::all(), draw_length(200) + one_of({0s, 25s}));
+    base::duration length = draw_length(200);
+    length += one_of({0s, 25s});
+    const scenario_action cut = draw_cut(at, odd, member_set::all(), length);
     if (random_.chance(3, 4)) add("cut", cut);
     add("",
         action(kind::crash,
