@@ -10,9 +10,8 @@ broadcast broadcast_queue::entry::as_of(base::time_point now) const {
   return result;
 }
 
-std::size_t broadcast_queue::size_at_any_age(broadcast content) noexcept {
-  content.age_ms = ~std::uint64_t{0};
-  return size_bound(content);
+std::size_t broadcast_queue::size_at_any_age(const broadcast& content) noexcept {
+  return size_bound(content, ~std::uint64_t{0});
 }
 
 void broadcast_queue::put(const broadcast& content, bool is_own, base::time_point now) {

@@ -29,7 +29,7 @@ class broadcast_queue {
   };
 
   /// An upper bound of the broadcast's encoded size at any age.
-  static std::size_t size_at_any_age(broadcast content) noexcept;
+  static std::size_t size_at_any_age(const broadcast& content) noexcept;
 
   /// Queues a broadcast that is not in the queue yet. If that exceeds a limit, the oldest ones are
   /// forgotten. Our own broadcasts and relayed ones have separate limits.

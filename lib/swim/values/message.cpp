@@ -116,8 +116,12 @@ std::size_t size_bound(const update& value) noexcept {
 }
 
 std::size_t size_bound(const broadcast& value) noexcept {
+  return size_bound(value, value.age_ms);
+}
+
+std::size_t size_bound(const broadcast& value, std::uint64_t age_ms) noexcept {
   return nested(bytes(value.origin) + number(value.origin_epoch) + number(value.sequence) +
-                bytes(value.payload) + number(value.age_ms));
+                bytes(value.payload) + number(age_ms));
 }
 
 std::size_t size_bound(const view_row& value) noexcept {

@@ -357,6 +357,8 @@ struct packet {
 
 std::size_t size_bound(const update& value) noexcept;
 std::size_t size_bound(const broadcast& value) noexcept;
+/// The bound that the broadcast would have at another age.
+std::size_t size_bound(const broadcast& value, std::uint64_t age_ms) noexcept;
 std::size_t size_bound(const view_row& value) noexcept;
 std::size_t size_bound(const sender& value) noexcept;
 std::size_t size_bound(const body& value) noexcept;

@@ -63,9 +63,7 @@ struct lone_member {
     effects.clear();
   }
 
-  std::uint64_t seed_age_ms() const {
-    return static_cast<std::uint64_t>((now - seed_started) / 1ms);
-  }
+  std::uint64_t seed_age_ms() const { return base::to_milliseconds(now - seed_started); }
 
   void run_for(base::duration time) {
     for (const auto end = now + time; now < end;) {
