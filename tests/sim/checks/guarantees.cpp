@@ -516,6 +516,11 @@ void guarantees::check_no_takeover(member_id at, member_id failed) {
       !past.was_spared(faulty_since - excuse_time, failed, at) || past.was_rejected(now(), at) ||
       !is_network_good() || cluster_.options().profile.machine.take_all_when_isolated)
     return;
+  // If its own paths were failing before it became isolated, and its witness was faulty too, then
+  // nobody could reach the peer. The peer was not healthy, and the isolation was not the cause.
+  if (own.isolated_since != base::never && faulty_since < own.isolated_since - look_interval &&
+      !past.is_only_sick(now(), at))
+    return;
   const bool has_other_peer =
       std::ranges::any_of(*cluster_.at(at).published().members, [&](const swim::record_ptr& each) {
         const member_id peer = id_of_name(each->name());
