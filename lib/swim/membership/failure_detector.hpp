@@ -53,6 +53,9 @@ class failure_detector {
   /// This present member has responded to a request that we sent at `asked`. With no_row: we have
   /// no peers.
   void on_answer(row_id id, base::time_point asked);
+  /// A datagram to this address was rejected. That confirms the failure of a member that had the
+  /// address and was declared failed without a witness.
+  void on_port_closed(const endpoint& address);
   /// Checks a doubtful accusation: asks the accused member to refute it, and probes that member.
   void verify_accusation(row_id id, std::uint64_t incarnation);
 

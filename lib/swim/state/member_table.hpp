@@ -101,7 +101,7 @@ class member_table {
   /// Notes that another process answers at this failed member's address, so we stop contacting it.
   void mark_address_reused(row_id id) noexcept { rows_[id].address_reused = true; }
   // These two marks last until the member's state changes.
-  void mark_unconfirmed(row_id id) noexcept { rows_[id].is_unconfirmed = true; }
+  void mark_unconfirmed(row_id id, bool value) noexcept { rows_[id].is_unconfirmed = value; }
   void mark_forced(row_id id, bool is_forced) noexcept { rows_[id].is_forced = is_forced; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
