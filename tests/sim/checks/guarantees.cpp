@@ -420,8 +420,8 @@ void guarantees::check_damping(member_id at) {
   process& own = members_[at];
   const simulated_member& member = cluster_.at(at);
   const bool is_damped = member.machine().is_damped();
-  if (is_damped && calm_since() < now() - guaranteed::longest_damping &&
-      calm_since() >= now() - guaranteed::longest_damping - look_interval)
+  const time_point limit = now() - time(guaranteed::convergence) - guaranteed::longest_damping;
+  if (is_damped && calm_since() < limit && calm_since() >= limit - look_interval)
     violated(guarantee::convergence, at, "flap damping still excludes it");
   if (!is_damped || member.published().ring != 0 || !owns_keys(member.life().self()) ||
       cluster_.hosts.is_stalled(at)) {

@@ -339,7 +339,9 @@ class drawer {
   void draw_partition() {
     const member_id border = 1 + static_cast<member_id>(random_.below(result_.member_count - 1));
     const base::duration at = draw_begin();
-    const base::duration length = draw_fault_length(one_of({80, 300}));
+    // Some partitions end just when the sides declare each other failed.
+    const base::duration length =
+        random_.chance(1, 3) ? 1500ms + draw_length(20) : draw_fault_length(one_of({80, 300}));
     scenario_action cut = draw_cut(at, {1, border}, {border + 1, result_.member_count}, length);
     if (random_.chance(2, 3)) {
       cut.what = kind::cut;
@@ -503,7 +505,8 @@ class drawer {
     scenario_action restart = action(kind::restart, end_ + 100ms, {1, result_.member_count});
     restart.flag = random_.chance(1, 3) && !masked("moved");
     if (random_.chance(3, 4)) result_.actions.push_back(restart);
-    result_.until = end_ + default_leave_timeout + guaranteed::longest_damping + 2s;
+    result_.until =
+        end_ + default_leave_timeout + guaranteed::convergence + guaranteed::longest_damping + 2s;
     result_.ends_when_settled = true;
   }
 

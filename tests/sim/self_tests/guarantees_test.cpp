@@ -85,7 +85,7 @@ TEST_CASE("a member that doesn't serve as requested violates Convergence", "[gua
 }
 
 TEST_CASE("endless flap damping violates Convergence", "[guarantees]") {
-  check_noticed("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 1000s or settled",
+  check_noticed("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 1060s or settled",
                 "Convergence: flap damping still excludes it",
                 [](sim::cluster& all) { all.initial(5).protocol.hold_down = 1h; });
 }
