@@ -440,8 +440,10 @@ std::string guarantees::why_healthy(member_id at, member_id subject) const {
   const faults& past = cluster_.faults;
   if (!is_network_good()) return {};
   if (past.was_calm(now())) return "without any fault";
-  // One of a pair can't tell whose fault it is that its peer does not count it as a member.
-  if (at == subject && cluster_.at(at).machine().peers().size() == 1) return {};
+  // A member with one running peer can't tell whose fault it is that the peer does not count it.
+  const auto is_running = [this](const swim::peer_observation& peer) { return runs(*peer.record); };
+  if (at == subject && std::ranges::count_if(cluster_.at(at).machine().peers(), is_running) == 1)
+    return {};
   if (past.is_on_one_side(now(), at, subject)) return "on its own side of a partition";
   for (member_id faulty = 1; faulty <= cluster_.size(); ++faulty) {
     if (faulty != at && faulty != subject && past.is_only_sick(now(), faulty))
