@@ -52,7 +52,7 @@ int main() {
   static event_loop loop;
   static lifering::cluster cluster({.name = "a", .cluster = "embedding", .bind = "127.0.0.1:0"});
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
-  cluster.wait_for_end([](const lifering::result<>& outcome) {
+  cluster.wait_for_termination([](const lifering::result<>& outcome) {
     loop.post([outcome] {
       std::cout << "the member has ended: " << outcome << '\n';
       loop.stop();

@@ -33,7 +33,7 @@ class dht_member {
   std::string ask_owner(const std::string& key, std::string topic, std::string payload) {
     const std::string owner = cluster_.owner(key).value().name;
     auto replies = messages_.query({topic, payload, {owner}}).or_throw();
-    return replies.answers.contains(owner) ? replies.answers[owner] : "no answer";
+    return replies.responses.contains(owner) ? replies.responses[owner] : "no answer";
   }
 
   std::map<std::string, std::string> table_;

@@ -145,7 +145,7 @@ int main(int argc, char** argv) try {
   });
   cluster.start().serve_when_joined();
   if (cluster.self().phase == lifering::member_phase::joining)
-    cluster.wait_for_end().or_throw();  // A seed has refused us; this throws the reason.
+    cluster.wait_for_termination().or_throw();  // A seed has refused us; this throws the reason.
 
   std::cin.ignore(std::numeric_limits<std::streamsize>::max());  // Waits for the end of stdin.
   if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';

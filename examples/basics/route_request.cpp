@@ -54,7 +54,7 @@ int main() {
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.start();  // Joins in the background.
   const auto server = start_your_server(cluster);
-  cluster.serve_when_joined();        // Takes its share of the keys.
-  cluster.wait_for_end().or_throw();  // Returns when the others have taken them over.
+  cluster.serve_when_joined();                // Takes its share of the keys.
+  cluster.wait_for_termination().or_throw();  // Returns when the others have taken them over.
   std::cout << "left\n";
 }

@@ -46,7 +46,7 @@ groups:
           summary: "The application of {{ $labels.instance }} reports a fault, and the others have its keys; read its log"
 
       # Counts rejected senders. A single burst has left the 2-minute window before the alert can fire.
-      - alert: LiferingDecoys
+      - alert: LiferingReceiveErrors
         expr: |
           sum by (job) (increase(lifering_dropped_total{
             reason=~"wrong_cluster|wrong_version|wrong_placement|not_encrypted|cannot_decrypt|not_allowed"}[2m])) > 0
@@ -115,7 +115,7 @@ groups:
           summary: "{{ $labels.instance }} keeps failing to acquire or release keys; its log has the errors"
 
       # In a long rollout shards move all the time, but their number changes.
-      - alert: LiferingHandOverStalled
+      - alert: LiferingHandoffStalled
         expr: |
           count by (job, group) (lifering_ownership_shards_moving > 0 and changes(lifering_ownership_shards_moving[2m]) == 0)
         for: 5m
@@ -127,14 +127,14 @@ groups:
     rules:
       # A cache that isn't serving loads every key from the database, and its process stays ready. So no other alert may show this.
       - alert: LiferingCacheNotServing
-        expr: lifering_shards_serving == 0
+        expr: lifering_cache_serving == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "The cache of {{ $labels.instance }} doesn't reach a majority of its nodes; run lifering status there"
 
       - alert: LiferingCacheRequestsFailing
-        expr: sum by (job, service) (increase(lifering_shards_failed_total[2m])) > 0
+        expr: sum by (job, service) (increase(lifering_cache_request_failures_total[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -151,14 +151,14 @@ groups:
 
       # A single crash has left the 10-minute window before the alert can fire.
       - alert: LiferingCacheKeepsLosingEntries
-        expr: sum by (job, service) (increase(lifering_shards_lost_total[10m])) > 0
+        expr: sum by (job, service) (increase(lifering_cache_shards_lost_total[10m])) > 0
         for: 12m
         labels: {severity: warning}
         annotations:
           summary: "The cache of {{ $labels.job }} loses entries again and again; look for a member that crashes"
 
       - alert: LiferingCacheMoveStalled
-        expr: count by (job, service) (lifering_shards_moving > 0 and changes(lifering_shards_moving[2m]) == 0)
+        expr: count by (job, service) (lifering_cache_shards_moving > 0 and changes(lifering_cache_shards_moving[2m]) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -95,7 +95,7 @@ tests:
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
-        exp_samples: [{labels: '{alertname="LiferingDecoys"}', value: 1}]
+        exp_samples: [{labels: '{alertname="LiferingReceiveErrors"}', value: 1}]
 
   - name: a long rollout, a restart of the lease store, one crash and a short pause fire nothing
     interval: 1m
@@ -109,10 +109,10 @@ tests:
       - {series: 'lifering_ownership_stuck_keys{job="shop", instance="a", group="ownership"}', values: 0 1 0+0x28}
       - {series: 'lifering_ownership_handler_failures_total{job="shop", instance="a", group="ownership"}', values: 0 30+0x29}
       - {series: 'lifering_ownership_shards_moving{job="shop", instance="a", group="ownership"}', values: 300-10x30}
-      - {series: 'lifering_shards_serving{job="shop", instance="a", service="cache"}', values: 1 0 1+0x28}
-      - {series: 'lifering_shards_moving{job="shop", instance="a", service="cache"}', values: 300-10x30}
-      - {series: 'lifering_shards_failed_total{job="shop", instance="a", service="cache"}', values: 0 500+0x29}
-      - {series: 'lifering_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0 300+0x29}
+      - {series: 'lifering_cache_serving{job="shop", instance="a", service="cache"}', values: 1 0 1+0x28}
+      - {series: 'lifering_cache_shards_moving{job="shop", instance="a", service="cache"}', values: 300-10x30}
+      - {series: 'lifering_cache_request_failures_total{job="shop", instance="a", service="cache"}', values: 0 500+0x29}
+      - {series: 'lifering_cache_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0 300+0x29}
       - {series: 'lifering_cache_loads_total{job="shop", instance="a", service="cache", cache="users"}', values: 0+1000x30}
       - {series: 'lifering_cache_load_failures_total{job="shop", instance="a", service="cache", cache="users"}', values: 0+10x30}
       - {series: 'lifering_balancer_relative_load{job="shop", instance="a"}', values: 1 4 4 3 1.1+0x26}
@@ -199,13 +199,13 @@ tests:
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
         eval_time: 30m
-        exp_samples: [{labels: '{alertname="LiferingHandOverStalled"}', value: 1}]
+        exp_samples: [{labels: '{alertname="LiferingHandoffStalled"}', value: 1}]
 
   - name: a node of the cache is in a minority
     interval: 1m
     input_series:
-      - {series: 'lifering_shards_serving{job="shop", instance="a", service="cache"}', values: 1+0x30}
-      - {series: 'lifering_shards_serving{job="shop", instance="b", service="cache"}', values: 0+0x30}
+      - {series: 'lifering_cache_serving{job="shop", instance="a", service="cache"}', values: 1+0x30}
+      - {series: 'lifering_cache_serving{job="shop", instance="b", service="cache"}', values: 0+0x30}
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
         eval_time: 30m
@@ -214,8 +214,8 @@ tests:
   - name: a firewall blocks the cache's port
     interval: 1m
     input_series:
-      - {series: 'lifering_shards_failed_total{job="shop", instance="a", service="cache"}', values: 0+100x30}
-      - {series: 'lifering_shards_moving{job="shop", instance="a", service="cache"}', values: 340+0x30}
+      - {series: 'lifering_cache_request_failures_total{job="shop", instance="a", service="cache"}', values: 0+100x30}
+      - {series: 'lifering_cache_shards_moving{job="shop", instance="a", service="cache"}', values: 340+0x30}
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
         eval_time: 30m
@@ -236,7 +236,7 @@ tests:
   - name: a node of the cache crashes every five minutes
     interval: 1m
     input_series:
-      - {series: 'lifering_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0+0x4 300+0x4 600+0x4 900+0x4 1200+0x10}
+      - {series: 'lifering_cache_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0+0x4 300+0x4 600+0x4 900+0x4 1200+0x10}
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
         eval_time: 30m

@@ -32,7 +32,7 @@ int main() try {
   const web::server http(cluster.self().service, {{web::verb::get, "/tenants/{name}", locate}});
 
   cluster.serve_when_joined();
-  return exit_code(cluster.wait_for_end());
+  return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "pins: " << error.what() << '\n';
   return 2;

@@ -25,8 +25,8 @@ int main() try {
     std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  lifering::balancer balancer(
-      cluster, {.max_width = 2, .least_load = 1.0 * number_variable("LEAST_LOAD", 50)});
+  lifering::balancer balancer(cluster,
+                              {.max_width = 2, .min_load = 1.0 * number_variable("MIN_LOAD", 50)});
 
   const std::string here = cluster.self().service;
   const auto serve_tenant = [&](web::request& in) -> web::awaitable<web::response> {
@@ -45,7 +45,7 @@ int main() try {
   const web::server http(here, {{web::verb::get, "/tenants/{name}", serve_tenant}});
 
   cluster.serve_when_joined();
-  return exit_code(cluster.wait_for_end());
+  return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "route_tenants: " << error.what() << '\n';
   return 2;

@@ -157,7 +157,7 @@ int main() try {
                           {web::verb::get, "/cart", show_cart}});
 
   cluster.serve_when_joined();
-  return exit_code(cluster.wait_for_end());
+  return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "shop: " << error.what() << '\n';
   return 2;

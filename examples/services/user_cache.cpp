@@ -42,7 +42,7 @@ int main() try {
                           {web::verb::delete_, "/users/{name}", remove_user}});
 
   cluster.serve_when_joined();
-  return exit_code(cluster.wait_for_end());
+  return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "user_cache: " << error.what() << '\n';
   return 2;

@@ -285,11 +285,11 @@ auto async_serve_when_joined(cluster& member, Token&& token) {
       std::forward<Token>(token));
 }
 
-/// Asynchronous cluster::wait_for_end(). Completes with `result<>`.
+/// Asynchronous cluster::wait_for_termination(). Completes with `result<>`.
 template <class Token>
-auto async_wait_for_end(cluster& member, Token&& token) {
+auto async_wait_for_termination(cluster& member, Token&& token) {
   return async_call<result<>>(
-      [&member](auto&& done) { return member.wait_for_end(std::move(done)); },
+      [&member](auto&& done) { return member.wait_for_termination(std::move(done)); },
       std::forward<Token>(token));
 }
 
@@ -305,16 +305,16 @@ auto async_leave(cluster& member, Token&& token) {
   return async_leave(member, default_leave_timeout, std::forward<Token>(token));
 }
 
-/// Asynchronous cluster::agreed(). Completes with `result<member_names>`.
+/// Asynchronous cluster::await_agreement(). Completes with `result<member_names>`.
 template <class Token>
-auto async_agreed(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
+auto async_await_agreement(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
   return async_call<result<member_names>>(
-      [&member, timeout](auto&& done) { return member.agreed(timeout, std::move(done)); },
+      [&member, timeout](auto&& done) { return member.await_agreement(timeout, std::move(done)); },
       std::forward<Token>(token));
 }
 template <class Token>
-auto async_agreed(cluster& member, Token&& token) {
-  return async_agreed(member, default_timeout, std::forward<Token>(token));
+auto async_await_agreement(cluster& member, Token&& token) {
+  return async_await_agreement(member, default_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous messenger::broadcast(). Completes with `result<>`.

@@ -56,7 +56,7 @@ struct balancer_options {
   /// A member whose load is below this gives no tenants away. At least 0.001. It should amount to
   /// at least 200 requests per `interval`, or random noise moves tenants. The default suits a cost
   /// of 1 for each request.
-  double least_load = 50;
+  double min_load = 50;
 
   /// Applies when the busiest member has had a hot tenant for 24 intervals, and can neither move
   /// nor share it. If true, the member gives all its small tenants away instead. That protects them

@@ -5,12 +5,12 @@
 //     if (const auto user = users.get(id)) show(user.value);
 //
 // Guarantees:
-//   - The cache never makes its member unready. While the local loader works and `requests_max`
+//   - The cache never makes its member unready. While the local loader works and `max_requests`
 //     isn't reached, get() never fails because of another member: after half of its timeout it also
 //     loads the key locally, without storing it. So allow twice as long as a load takes.
 //   - Concurrent gets of a missing key cause one load in the whole cluster, as long as the key's
 //     owner answers and has room, the load succeeds within half of their timeout, and the waiting
-//     gets stay below half of `requests_max`.
+//     gets stay below half of `max_requests`.
 //   - After a successful remove(), get() on any member returns only values whose load began after
 //     remove() was called. set() and clear() give the same guarantee. All members need the same
 //     `near_time` for that.
@@ -161,7 +161,7 @@ class LIFERING_API cache {
   /// and a missing one is loaded for later.
   ///
   /// Errors: not_found; the loader's error; std::errc::value_too_large; timed_out; busy beyond
-  /// `cache_node_options::requests_max`; stopped.
+  /// `cache_node_options::max_requests`; stopped.
   result<std::string> get(std::string_view key, std::optional<milliseconds> timeout = {});
   pending_call get(std::string_view key, callback<result<std::string>> done);
   pending_call get(std::string_view key, std::optional<milliseconds> timeout,

@@ -11,7 +11,7 @@
 //     cluster.start();  // Joins the seeds in the background, and owns no keys yet.
 //     // Make the cache or other components here, and start your own server.
 //     cluster.serve_when_joined();        // Takes its share of the keys.
-//     cluster.wait_for_end().or_throw();  // Keep serving requests until this returns.
+//     cluster.wait_for_termination().or_throw();  // Keep serving requests until this returns.
 //
 // Meanwhile, your server does this for each request:
 //
@@ -169,7 +169,7 @@ class LIFERING_API cluster {
   /// list with this member. The value is 1, or 0 if there is no seed but this member.
   ///
   /// After these errors the member runs alone and keeps trying:
-  ///   - no_seed_answered, which is normal for a cluster's first member;
+  ///   - no_seed_responded, which is normal for a cluster's first member;
   ///   - wrong_cluster, wrong_version, wrong_placement, wrong_key, too_many_members, and
   ///     invalid_address (the seed can't reach the advertised address).
   ///
@@ -184,8 +184,9 @@ class LIFERING_API cluster {
   /// Waits up to `default_timeout` for the seeds to answer, and then calls serve(). Start in the
   /// phase `joining`, and call this once your own port is open.
   ///
-  /// If a seed refuses the member, it leaves instead, and wait_for_end() returns the refusal. A
-  /// leave, stop() or drain() also ends the wait without serving. The callback then gets an error.
+  /// If a seed refuses the member, it leaves instead, and wait_for_termination() returns the
+  /// refusal. A leave, stop() or drain() also ends the wait without serving. The callback then gets
+  /// an error.
   void serve_when_joined();
   pending_call serve_when_joined(callback<result<>> done);
 
@@ -203,15 +204,15 @@ class LIFERING_API cluster {
   pending_call leave(callback<result<leave_report>> done);
   pending_call leave(std::chrono::milliseconds timeout, callback<result<leave_report>> done);
 
-  /// Begins a leave and returns at once; wait_for_end() reports the outcome. It is
+  /// Begins a leave and returns at once; wait_for_termination() reports the outcome. It is
   /// async-signal-safe, and may be called repeatedly, even during or after the destruction of a
   /// `static` object. Before start(), it makes start() leave instead of joining.
   void begin_leave(std::chrono::milliseconds timeout = default_leave_timeout) noexcept;
 
   /// Waits until the member has left or stopped, and returns end_event::outcome. The process should
   /// then finish its requests and exit. May be called at any time, by several threads.
-  result<> wait_for_end();
-  pending_call wait_for_end(callback<result<>> done);
+  result<> wait_for_termination();
+  pending_call wait_for_termination(callback<result<>> done);
 
   /// Closes the port and stops for good without leaving, which peers see as a crash. members() and
   /// ring() keep their last values. Waits until earlier events and messages are delivered, unless a
@@ -277,8 +278,8 @@ class LIFERING_API cluster {
   pending_call update(member_update change, callback<result<>> done);
 
   /// Changes the phase to `serving`, so that this member takes its share of the keys. This also
-  /// ends flap damping; see `protocol_options::hold_down`. The phase changes only once the member
-  /// is healthy and no longer waits for the bootstrap, and not during a leave.
+  /// ends flap damping; see `protocol_options::flap_damping_time`. The phase changes only once the
+  /// member is healthy and no longer waits for the bootstrap, and not during a leave.
   void serve();
   pending_call serve(callback<result<>> done);
 
@@ -289,13 +290,14 @@ class LIFERING_API cluster {
   pending_call drain(callback<result<>> done);
 
   /// Waits until every peer has confirmed that it has the same rings as this member, including the
-  /// effect of earlier calls. After drain() and agreed(), no peer routes new requests here, and
-  /// components have handed over their data. Pings every peer.
+  /// effect of earlier calls. After drain() and await_agreement(), no peer routes new requests
+  /// here, and components have handed over their data. Pings every peer.
   ///
   /// Errors: timed_out, with the unconfirmed peers as the value; stopped after a leave.
-  result<member_names> agreed(std::chrono::milliseconds timeout = default_timeout);
-  pending_call agreed(callback<result<member_names>> done);
-  pending_call agreed(std::chrono::milliseconds timeout, callback<result<member_names>> done);
+  result<member_names> await_agreement(std::chrono::milliseconds timeout = default_timeout);
+  pending_call await_agreement(callback<result<member_names>> done);
+  pending_call await_agreement(std::chrono::milliseconds timeout,
+                               callback<result<member_names>> done);
 
  private:
   friend class cluster_detail::engine;

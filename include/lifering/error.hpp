@@ -9,7 +9,7 @@
 // Either way you get a code to compare with `errc`, and a message that names the wrong value.
 //
 //     if (const auto joined = cluster.join({"10.0.0.1:7946"}); !joined) {
-//       if (joined.error != lifering::errc::no_seed_answered) std::cerr << joined.message << '\n';
+//       if (joined.error != lifering::errc::no_seed_responded) std::cerr << joined.message << '\n';
 //     }
 #pragma once
 
@@ -54,12 +54,12 @@ enum class errc {
   would_deadlock,   ///< The call would block the thread that has to do its work.
 
   // The network.
-  address_in_use,    ///< Another process holds the port. Nothing was opened.
-  no_seed_answered,  ///< No seed answered in time; the member keeps trying.
-  timed_out,         ///< The deadline passed before the operation was complete.
-  canceled,          ///< The caller or `stop()` ended the operation.
-  unreachable,       ///< The connection was refused, or there is no route to the host.
-  not_a_member,      ///< The process at that address speaks another protocol.
+  address_in_use,     ///< Another process holds the port. Nothing was opened.
+  no_seed_responded,  ///< No seed answered in time; the member keeps trying.
+  timed_out,          ///< The deadline passed before the operation was complete.
+  canceled,           ///< The caller or `stop()` ended the operation.
+  unreachable,        ///< The connection was refused, or there is no route to the host.
+  not_a_member,       ///< The process at that address speaks another protocol.
 
   // A seed refused the join. Except after name_in_use, the member stays alone and keeps trying.
   wrong_cluster,     ///< The seed belongs to another cluster.

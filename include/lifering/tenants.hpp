@@ -130,11 +130,11 @@ struct LIFERING_API tenants_options {
   /// Beyond this many bytes, the tenants that were used least recently are unloaded; at least 1
   /// KiB, with no upper limit. A tenant counts as twice its encoded state, four times its key, and
   /// 3 KiB, even if it was only read and has no state. The sum is checked four times a second.
-  std::size_t memory_max = 128 << 20;
+  std::size_t max_memory = 128 << 20;
   /// The size limit of the worker pool that runs your functions, 1 to 10,000. The pool grows on
   /// demand, and nothing else grows with the load. A function that hangs keeps its worker, and
   /// after 30 s the log and status() name its tenant.
-  unsigned threads_max = 256;
+  unsigned max_threads = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
   /// keys are only in the store. Every response, also one without a key, stays there until 30 s
@@ -142,11 +142,11 @@ struct LIFERING_API tenants_options {
   /// backlog within minutes.
   std::chrono::milliseconds idempotency_time = std::chrono::hours{24};
 
-  std::size_t request_max = 64 << 10;  ///< The largest request, or response to a change.
-  std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
+  std::size_t max_request_size = 64 << 10;  ///< The largest request, or response to a change.
+  std::size_t max_state_size = 1 << 20;     ///< No change may make encode() grow beyond this.
   /// The most bytes of requests that may wait for one tenant. Each request counts as its size plus
   /// 1 KiB. All requests that are made through one member may take 64 times as much.
-  std::size_t queue_max = 4 << 20;
+  std::size_t max_queue_size = 4 << 20;
 
   /// How many loads and saves may run at once, each on a thread of its own. 1 to 256. One more
   /// thread checks the store and removes what has expired.
@@ -174,12 +174,12 @@ struct request_options {
 /// shows the same in `lifering status` and in /metrics.
 ///
 /// Overload makes the member unhealthy until 10 s after its last sign. The signs are that a
-/// request has waited for 1 s while all `threads_max` workers are busy, or that at least three, and
+/// request has waited for 1 s while all `max_threads` workers are busy, or that at least three, and
 /// more than one in 20, of the recent requests made through it have timed out. That count restarts
 /// after a minute without timeouts. It excludes reads that run on the calling thread.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
-  std::string trouble{};         ///< What was wrong in the last 10 s, if anything.
+  std::string error_message{};   ///< What was wrong in the last 10 s, if anything.
 
   std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
   std::uint64_t conflicts = 0;     ///< Saves refused, because the stored record had changed.
@@ -199,7 +199,7 @@ struct tenants_status {
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
-///   - errc::busy: the requests made through this member have reached `queue_max`.
+///   - errc::busy: the requests made through this member have reached `max_queue_size`.
 ///
 /// After these errors it may have been applied, so retry a change only with its idempotency key:
 ///   - errc::timed_out, with the reason in the message. The change won't be applied after one that

@@ -28,7 +28,7 @@ std::optional<problem> balancer_options::validate() const {
   base::option_checks check;
   check.range("max_width", max_width, 1, UINT32_MAX);
   check.real_range("tolerance", tolerance, 0.02, 1);
-  check.real_range("least_load", least_load, 0.001, 1e15);
+  check.real_range("min_load", min_load, 0.001, 1e15);
   check.range("interval", interval, 10ms, 10min);
   return check.result();
 }

@@ -37,7 +37,7 @@ class counter {
 
   explicit counter(const placement_options& placement)
       : empty_ring_(hash_ring(placement).snapshot()),
-        sums_(std::size_t{1} << std::max(placement.segments, named_ring_bits_max)) {}
+        sums_(std::size_t{1} << std::max(placement.segments, max_named_ring_bits)) {}
 
   /// Drops all counts, and from now on counts by the segments of another ring. Its placement must
   /// be the one given to the constructor, or `slots` with the default hash function.

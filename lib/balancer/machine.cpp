@@ -230,8 +230,8 @@ std::optional<question> machine::begin_round(const ring_table& ring,
     capacity_ = capacity_of(*self);
     // When traffic returns after an idle time, the old averages are useless, so we restart them.
     // The segments that were moved to us stay with us.
-    if (has_measured() && average_load_ < options_.least_load &&
-        counted_load_ > 2 * options_.least_load) {
+    if (has_measured() && average_load_ < options_.min_load &&
+        counted_load_ > 2 * options_.min_load) {
       rounds_ = untracked_load_.samples = 0;
       for (auto& [segment, tracked] : tracked_)
         tracked.load.samples = 0;
@@ -270,7 +270,7 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
   check_arrivals(ring, counted);
   shorten_waits_if_quiet();
 
-  const double scale = std::max(counted_load_, options_.least_load);
+  const double scale = std::max(counted_load_, options_.min_load);
   const double least_jump = options_.tolerance * scale;
   untracked_load_.add(untracked, least_jump);
   average_load_ = untracked_load_.value;
@@ -427,7 +427,7 @@ bool machine::is_cold(const tracked_segment& tracked) const {
 /// the last of its members withdraws, so that not all go at once. `rank` is our position among
 /// them.
 bool machine::should_withdraw(const tracked_segment& tracked, std::size_t rank) const {
-  const bool is_idle = counted_load_ < options_.least_load && usual_load_ < 2 * options_.least_load;
+  const bool is_idle = counted_load_ < options_.min_load && usual_load_ < 2 * options_.min_load;
   const unsigned wait = is_idle               ? idle_rounds_until_withdrawal
                         : tracked.fan_out > 1 ? shared_rounds_until_withdrawal
                                               : rounds_until_withdrawal;
@@ -468,7 +468,7 @@ question machine::ask_for_pause_command(std::vector<std::string> peers) {
 
 bool machine::learn_pause_command(const query_result& replies) {
   bool has_learned = false;
-  for (const auto& [name, payload] : replies.answers) {
+  for (const auto& [name, payload] : replies.responses) {
     const auto reply = decode_reply(payload);
     if (!reply) continue;
     pause_ = std::max(pause_, reply->pause);
@@ -482,7 +482,7 @@ bool machine::learn_pause_command(const query_result& replies) {
 void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   peers_.clear();
   std::vector<double> normalized_loads;
-  for (const auto& [name, payload] : replies.answers) {
+  for (const auto& [name, payload] : replies.responses) {
     const auto reply = decode_reply(payload);
     const ring_node* node = ring.find(name);
     if (!reply || node == nullptr) continue;
@@ -505,7 +505,7 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   for (const double load : normalized_loads)
     sum += std::min(load, 2 * normalized_loads[normalized_loads.size() / 2]);
   const double mean =
-      std::max({sum / static_cast<double>(normalized_loads.size()), options_.least_load,
+      std::max({sum / static_cast<double>(normalized_loads.size()), options_.min_load,
                 average_load_ / static_cast<double>(serving_members_)});
   // From round to round `mean` varies by a few per cent, so we smooth it. If it changes by a factor
   // of more than 1.5, the whole cluster's load has changed, and we adopt the new value at once.
@@ -539,7 +539,7 @@ std::optional<question> machine::resume(const ring_table& ring, const query_resu
 ///   4. If a very busy segment can't be shared or moved for minutes, we give all small ones away.
 void machine::plan(const ring_table& ring) {
   offers_left_ = offers_per_round;
-  const bool has_enough_load = low_load() >= options_.least_load;
+  const bool has_enough_load = low_load() >= options_.min_load;
   overloaded_rounds_ = has_enough_load && is_overloaded_by(1) ? overloaded_rounds_ + 1 : 0;
   decay_stale_move_cost();
   // update_evacuation() may give all our small segments away. It runs before the planning below, so
@@ -717,7 +717,7 @@ void machine::evacuate() {
   for (auto at = tracked_.begin(); at != tracked_.end();) {
     tracked_segment& tracked = at->second;
     if (!tracked.is_claimed && !tracked.is_pinned && is_large(tracked) &&
-        claimed < claimed_segments_max) {
+        claimed < max_claimed_segments) {
       tracked.is_claimed = true;
       ++claimed;
     }
@@ -738,7 +738,7 @@ void machine::evacuate() {
 std::optional<double> machine::target_limit(offer_kind kind, const tracked_segment& tracked) const {
   const double own = low_load() / capacity_, relief = tracked.share() / capacity_;
   if (kind == offer_kind::share) {
-    if (!tracked.is_claimed && claims().segments.size() >= claimed_segments_max)
+    if (!tracked.is_claimed && claims().segments.size() >= max_claimed_segments)
       return std::nullopt;
     // Normally a peer must have room for its part of a shared segment. We allow it to become
     // overloaded for a while in three cases:
@@ -879,8 +879,9 @@ std::optional<question> machine::make_offer(const ring_table& ring, const planne
 
 void machine::note_offer_reply(const query_result& replies) {
   const auto target = peers_.begin() + static_cast<std::ptrdiff_t>(*std::exchange(asked_peer_, {}));
-  const auto answer = replies.answers.find(target->name);
-  const auto reply = answer != replies.answers.end() ? decode_reply(answer->second) : std::nullopt;
+  const auto answer = replies.responses.find(target->name);
+  const auto reply =
+      answer != replies.responses.end() ? decode_reply(answer->second) : std::nullopt;
   if (reply && reply->has_accepted) {
     planned_offer& accepted = planned_offers_.front();
     tracked_segment& tracked = tracked_.at(accepted.segment);
@@ -915,10 +916,10 @@ void machine::ring_changed(const ring_table& ring) {
 
 bool machine::accepts_offers() const {
   // Each segment that we accept must be listed (claimed) in our member record, which has room for
-  // `claimed_segments_max`. While we await a peer's answer to a request of our own, we keep one
+  // `max_claimed_segments`. While we await a peer's answer to a request of our own, we keep one
   // entry free as a precaution, since sharing one of our segments needs an entry too.
   return has_measured() && !is_paused() && backoff_.refusing_rounds() == 0 &&
-         claims().segments.size() + (asked_peer_ ? 1U : 0U) < claimed_segments_max;
+         claims().segments.size() + (asked_peer_ ? 1U : 0U) < max_claimed_segments;
 }
 
 /// Whether we may accept another segment with the load `share`, although requests for segments that

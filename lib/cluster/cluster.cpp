@@ -23,8 +23,8 @@ request<result<leave_report>> leave_request(engine& impl, milliseconds timeout) 
   return make_request<leave_report>(impl, &engine::leave, clamp_timeout(timeout));
 }
 
-/// Prepares the operation behind cluster::wait_for_end(), which completes when the member has left
-/// or stopped.
+/// Prepares the operation behind cluster::wait_for_termination(), which completes when the member
+/// has left or stopped.
 request<result<>> end_request(engine& impl) {
   return {impl, [&impl](const auto& done) { impl.await_end(done); }};
 }
@@ -113,11 +113,11 @@ void cluster::begin_leave(milliseconds timeout) noexcept {
   --leave_callers_;
 }
 
-result<> cluster::wait_for_end() {
+result<> cluster::wait_for_termination() {
   return cluster_detail::end_request(*engine_).wait();
 }
 
-pending_call cluster::wait_for_end(callback<result<>> done) {
+pending_call cluster::wait_for_termination(callback<result<>> done) {
   return cluster_detail::end_request(*engine_).then(done);
 }
 
@@ -133,15 +133,15 @@ pending_call cluster::leave(milliseconds timeout, callback<result<leave_report>>
   return cluster_detail::leave_request(*engine_, timeout).then(done);
 }
 
-result<member_names> cluster::agreed(milliseconds timeout) {
+result<member_names> cluster::await_agreement(milliseconds timeout) {
   return cluster_detail::agreed_request(*engine_, timeout).wait();
 }
 
-pending_call cluster::agreed(callback<result<member_names>> done) {
+pending_call cluster::await_agreement(callback<result<member_names>> done) {
   return cluster_detail::agreed_request(*engine_, default_timeout).then(done);
 }
 
-pending_call cluster::agreed(milliseconds timeout, callback<result<member_names>> done) {
+pending_call cluster::await_agreement(milliseconds timeout, callback<result<member_names>> done) {
   return cluster_detail::agreed_request(*engine_, timeout).then(done);
 }
 

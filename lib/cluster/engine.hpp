@@ -294,9 +294,9 @@ class engine : public std::enable_shared_from_this<engine> {
   std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
   /// Keeps the HTTP control server running. Its type is erased, and it is null if there is none.
   std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
-  /// The result for wait_for_end(). Set once the member has left or stopped.
+  /// The result for wait_for_termination(). Set once the member has left or stopped.
   std::optional<result<>> end_outcome_ LIFERING_GUARDED_BY(mutex_);
-  /// The pending calls of wait_for_end().
+  /// The pending calls of wait_for_termination().
   std::map<swim::command_id, std::shared_ptr<async_detail::completion<result<>>>> end_waits_
       LIFERING_GUARDED_BY(mutex_);
   /// The copy of the protocol's state that state() returns. Only the strand writes it, under the

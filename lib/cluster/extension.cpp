@@ -206,11 +206,11 @@ result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segm
 }
 
 result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const {
-  if (ring.empty() || bits > named_ring_bits_max) {
+  if (ring.empty() || bits > max_named_ring_bits) {
     throw_if(problem{errc::invalid_claim, "the ring " + base::quoted(ring) + " can't have 2^" +
                                               std::to_string(bits) +
                                               " segments; a service ring can have up to 2^" +
-                                              std::to_string(named_ring_bits_max)});
+                                              std::to_string(max_named_ring_bits)});
   }
   return change_own_claims(engine::of(*cluster_), ring,
                            [bits](ring_claims& claims) { claims.segment_bits = bits; });

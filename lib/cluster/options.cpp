@@ -97,7 +97,8 @@ void check_protocol(const protocol_options& config, option_checks& check) {
   });
   check.range("protocol.indirect_probes", config.indirect_probes, 0, 16);
   check.range("protocol.suspicion_multiplier", config.suspicion_multiplier, 1, 100);
-  check.range("protocol.suspicion_stretch", config.suspicion_stretch, 1, 100);
+  check.range("protocol.suspicion_max_timeout_multiplier", config.suspicion_max_timeout_multiplier,
+              1, 100);
   check.range("protocol.tolerated_outage", config.tolerated_outage, 0ms, 1h);
   check.range("protocol.gossip_interval", config.gossip_interval, 1ms, 1min);
   check.range("protocol.gossip_peers", config.gossip_peers, 1, 100);
@@ -106,7 +107,7 @@ void check_protocol(const protocol_options& config, option_checks& check) {
   check.range("protocol.stream_timeout", config.stream_timeout, 10ms, 10min);
   check.range("protocol.missing_time", config.missing_time, 0ms, 168h);
   check.range("protocol.tombstone_time", config.tombstone_time, 10 * config.probe_interval, 168h);
-  check.zero_or_range("protocol.hold_down", config.hold_down, 1s, 1h);
+  check.zero_or_range("protocol.flap_damping_time", config.flap_damping_time, 1s, 1h);
 }
 
 void check_limits(const options& config, option_checks& check) {

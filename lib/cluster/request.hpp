@@ -95,8 +95,8 @@ inline request<result<>> ended_request(const engine& impl, outcome ended) {
 }
 
 /// Prepares an operation that waits for a confirmation from all peers. `wanted` selects what they
-/// confirm: that they have the same rings as we do (for cluster::agreed()), or that they know this
-/// member's latest change (for extension::confirmed()).
+/// confirm: that they have the same rings as we do (for cluster::await_agreement()), or that they
+/// know this member's latest change (for extension::confirmed()).
 inline auto agreed_request(engine& impl, milliseconds timeout,
                            swim::confirmation wanted = swim::confirmation::same_rings) {
   return make_request<member_names>(impl, &engine::agree, clamp_timeout(timeout), wanted);

@@ -116,7 +116,8 @@ std::string to_string(const incoming_query& asked) {
 }
 
 std::string to_string(const query_result& replies) {
-  return fields("answers", replies.answers, "declined", replies.declined, "silent", replies.silent);
+  return fields("responses", replies.responses, "declined", replies.declined, "unresponsive",
+                replies.unresponsive);
 }
 
 std::string to_string(const component_report& report) {

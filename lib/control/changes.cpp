@@ -6,8 +6,8 @@
 
 namespace lifering::control {
 
-/// POST /drain makes this member give its keys away, and POST /ready makes it take them back.
-response post_drain_or_ready(context& shared, const request& asked) {
+/// POST /drain makes this member give its keys away, and POST /uncordon makes it take them back.
+response post_drain_or_uncordon(context& shared, const request& asked) {
   cluster& local = shared.cluster;
   const auto phase = asked.path == "/drain" ? member_phase::draining : member_phase::serving;
   accept_only(asked, {"wait", "timeout_ms"});
@@ -65,20 +65,20 @@ response post_join(context& shared, const request& asked) {
   for (std::string seed; std::getline(comma_separated, seed, ',');)
     seeds.push_back(seed);
   const auto answered = shared.cluster.join(std::move(seeds), timeout_parameter(asked)).or_throw();
-  return reply({{"answered", answered}, {"members", shared.cluster.members().size()}});
+  return reply({{"responded", answered}, {"members", shared.cluster.members().size()}});
 }
 
-/// POST /forget: declares that a failed member won't return.
-response post_forget(context& shared, const request& asked) {
+/// POST /force-leave: declares that a failed member won't return.
+response post_force_leave(context& shared, const request& asked) {
   accept_only(asked, {"name"});
   const auto& name = parameter(asked, "name");
-  const auto forgotten = monitor(shared.cluster).forget(name);
+  const auto forgotten = monitor(shared.cluster).force_leave(name);
   if (forgotten.error == errc::unknown_member) {
     throw http_error(404, "no failed or suspected member is called " + base::quoted(name) +
                               "; lifering members --all lists them");
   }
   forgotten.or_throw();
-  return reply({{"forgotten", name}});
+  return reply({{"name", name}});
 }
 
 /// POST /log: sets the log level.

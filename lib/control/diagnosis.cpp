@@ -134,7 +134,7 @@ finding explain_silence(const process_evidence& evidence) {
   text += ": its host is down or cut off; ";
   if (evidence.other_failures < 2)
     return {"host_gone", "there",
-            text + "bring the host back, or force the member to leave with lifering forget."};
+            text + "bring the host back, or force the member to leave with lifering force-leave."};
   text += "since " + std::to_string(evidence.other_failures) + " other members have failed too";
   return {"host_gone", "there", text + ", look for a partition first."};
 }
@@ -196,10 +196,10 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
   if (evidence.flap_damping_left) {
-    return finding{"held_down", side,
+    return finding{"flap_damped", side,
                    target + " runs, but is " + describe_flap_damping(*evidence.flap_damping_left) +
                        ": it then returns by itself, or at once if you restart it or run lifering "
-                       "ready for it; look for pauses "
+                       "uncordon for it; look for pauses "
                        "or packet loss on that host."};
   }
   // An isolated member has joined, and the verdict reports its isolation.
@@ -253,7 +253,7 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
   const char* side = evidence.inspected.name == evidence.self.name ? "here" : "there";
   for (const fault& each : evidence.health.faults) {
     if (std::ranges::count(each.members, evidence.inspected.name) == 0) continue;
-    if (each.cause == "silent" && findings.empty()) {
+    if (each.cause == "unresponsive" && findings.empty()) {
       findings.push_back({"no_queries", side,
                           target + " is a member, but answers no queries in time: look at its "
                                    "load and its threads, or restart it."});
@@ -298,10 +298,11 @@ finding unknown_name_finding(const std::string& name) {
 }
 
 finding address_taken_finding(const member& known, const std::string& answering_name) {
-  return {"process_gone", "there",
-          describe_process(known.name, known.address) + " is not running, and " +
-              base::quoted(answering_name) +
-              " answers there: start it elsewhere, or force it to leave with lifering forget."};
+  return {
+      "process_gone", "there",
+      describe_process(known.name, known.address) + " is not running, and " +
+          base::quoted(answering_name) +
+          " answers there: start it elsewhere, or force it to leave with lifering force-leave."};
 }
 
 }  // namespace lifering::control

@@ -26,11 +26,11 @@ constexpr route routes[] = {
     {"GET", "/metrics", get_metrics},
     {"GET", "/services", get_services},
     {"GET", "/ready", get_ready},
-    {"POST", "/drain", post_drain_or_ready},
-    {"POST", "/ready", post_drain_or_ready},
+    {"POST", "/drain", post_drain_or_uncordon},
+    {"POST", "/uncordon", post_drain_or_uncordon},
     {"POST", "/leave", post_leave},
     {"POST", "/join", post_join},
-    {"POST", "/forget", post_forget},
+    {"POST", "/force-leave", post_force_leave},
     {"POST", "/log", post_log},
     {"GET", "/status", get_status},
     {"GET", "/confirmed", get_confirmed},
@@ -78,7 +78,7 @@ int status_of(const std::error_code& error) {
   if (error == unknown_member) return 404;
   for (const errc code : {invalid_seed, empty_key, invalid_claim})
     if (error == code) return 400;
-  for (const errc code : {not_started, busy, no_seed_answered, timed_out, canceled, unreachable})
+  for (const errc code : {not_started, busy, no_seed_responded, timed_out, canceled, unreachable})
     if (error == code) return 503;
   return error.category() == error_category() ? 409 : 500;
 }

@@ -103,7 +103,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     throw std::runtime_error("the encryption mode is " + std::string(to_string(keys.mode())) +
                              ", not require");
   if (step == "check") {
-    if (keys.ids().size() == keyring::keys_max)
+    if (keys.ids().size() == keyring::max_keys)
       throw std::runtime_error(
           "the keyring is full; delete unused keys from the file and reload it");
     return keys.check_save().or_throw();
@@ -156,11 +156,11 @@ key_report parse_key_report(const std::string& answer) try {
 key_reports send_step_to_all(cluster& local, std::string step, std::chrono::milliseconds timeout) {
   const auto replies = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
   key_reports reports;
-  for (const auto& [name, answer] : replies.answers)
+  for (const auto& [name, answer] : replies.responses)
     reports[name] = parse_key_report(answer);
   for (const auto& name : replies.declined)
     reports[name].problem = "no control address, without which keys are not managed";
-  for (const auto& name : replies.silent)
+  for (const auto& name : replies.unresponsive)
     reports[name].problem = "no answer";
   return reports;
 }
@@ -266,7 +266,7 @@ void require_whole_cluster(cluster& local, bool is_forced) {
   // and that somebody is locked out already, as the holder of a leaked key should be. Any other
   // fault may hide a member that would miss the new key. For example, a degraded component may know
   // of a member that gossip doesn't reach.
-  constexpr std::string_view harmless[] = {"no_owners", "unsettled", "unhealthy", "stalled",
+  constexpr std::string_view harmless[] = {"no_owners", "rebalancing", "unhealthy", "stalled",
                                            "split"};
   std::string faults;
   for (const fault& each : health.faults) {

@@ -146,12 +146,13 @@ response post_balancer_command(context& shared, const request& asked) {
   const question query{topic::balancer, command};
   const auto replies =
       messenger(shared.cluster).query(query, query_timeout(shared.cluster)).or_throw();
-  if (replies.answers.empty() && replies.silent.empty())
+  if (replies.responses.empty() && replies.unresponsive.empty())
     throw http_error(409, "no member has a lifering::balancer");
-  json answer{{"members", replies.answers.size()}, {"silent", replies.silent}};
-  if (replies.silent.empty()) return reply(answer);
-  answer["error"] = std::to_string(replies.answers.size()) +
-                    " members have applied the command, but " + base::name_list(replies.silent) +
+  json answer{{"members", replies.responses.size()}, {"unresponsive", replies.unresponsive}};
+  if (replies.unresponsive.empty()) return reply(answer);
+  answer["error"] = std::to_string(replies.responses.size()) +
+                    " members have applied the command, but " +
+                    base::name_list(replies.unresponsive) +
                     " did not answer; a balancer also learns of the command from its peers";
   return reply(answer, 503);
 }

@@ -130,12 +130,12 @@ response get_services(context& shared, const request& asked);
 response get_ready(context& shared, const request& asked);
 
 // changes.cpp
-/// POST /drain makes this member give its keys away, and POST /ready makes it take them back.
-response post_drain_or_ready(context& shared, const request& asked);
+/// POST /drain makes this member give its keys away, and POST /uncordon makes it take them back.
+response post_drain_or_uncordon(context& shared, const request& asked);
 response post_leave(context& shared, const request& asked);
 response post_join(context& shared, const request& asked);
-/// POST /forget: declares that a failed member won't return.
-response post_forget(context& shared, const request& asked);
+/// POST /force-leave: declares that a failed member won't return.
+response post_force_leave(context& shared, const request& asked);
 /// POST /log: sets the log level.
 response post_log(context& shared, const request& asked);
 

@@ -42,8 +42,8 @@ std::vector<endpoint> suspects_of_other_key(const cluster& local) {
   };
   for (const rejection& each : evidence) {
     for (const member& absent : gone) {
-      // After `lifering forget`, only a process that connects to us counts. Another cluster that
-      // has merely got the address doesn't do that. The port of such a process is unknown.
+      // After `lifering force-leave`, only a process that connects to us counts. Another cluster
+      // that has merely got the address doesn't do that. The port of such a process is unknown.
       const bool has_connected =
           each.address.port == 0 && each.address.bytes == absent.address.bytes;
       if (has_connected || (absent.state == member_state::failed && each.address == absent.address))
@@ -149,8 +149,8 @@ class surveyor {
     const question query{member_condition::topic, "", {declined_.begin(), declined_.end()}};
     const query_result replies =
         messenger(local_).query(query, query_timeout(local_, declined_.size())).or_throw();
-    results.silent.insert(replies.silent.begin(), replies.silent.end());
-    for (const auto& [name, bytes] : replies.answers)
+    results.silent.insert(replies.unresponsive.begin(), replies.unresponsive.end());
+    for (const auto& [name, bytes] : replies.responses)
       if (const auto condition = member_condition::decode(bytes))
         results.conditions[name] = *condition;
   }
@@ -162,7 +162,7 @@ class surveyor {
     if (tries_paths) timeout += query_timeout(local_, 0) / 2;
     const query_result replies =
         messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
-    for (const auto& [name, bytes] : replies.answers) {
+    for (const auto& [name, bytes] : replies.responses) {
       auto parsed = decode_survey_answer(bytes);
       if (!parsed) {
         declined_.insert(name);
@@ -176,7 +176,7 @@ class surveyor {
       stored = *std::move(parsed);
     }
     declined_.insert(replies.declined.begin(), replies.declined.end());
-    for (const std::string& name : replies.silent) {
+    for (const std::string& name : replies.unresponsive) {
       results.silent.insert(name);
       results.answers.erase(name);
     }
@@ -212,7 +212,7 @@ class surveyor {
     }
     if (const std::size_t count = without_control.size()) {
       const question query{topic::balancer, "status", std::move(without_control)};
-      statuses.merge(messenger(local_).query(query, query_timeout(local_, count)).value.answers);
+      statuses.merge(messenger(local_).query(query, query_timeout(local_, count)).value.responses);
     }
     std::map<std::string, member_names> names_by_status;
     for (const auto& [name, status] : statuses)
@@ -234,7 +234,7 @@ survey take_survey(cluster& local, const member_names& names, const std::string&
 
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   const question query{topic::reach, path.to, {path.from}};
-  const auto answers = messenger(local).query(query, query_timeout(local, 1)).or_throw().answers;
+  const auto answers = messenger(local).query(query, query_timeout(local, 1)).or_throw().responses;
   const auto reach = answers.empty() ? std::nullopt : decode_reachability(answers.begin()->second);
   if (!reach || reach->is_complete()) return std::nullopt;
   // Even with both protocols blocked, the two can remain members, because a third member relays
@@ -286,10 +286,10 @@ void peer_service::answer_view(const incoming_query& query) {
     if (!answer.condition.is_stalled) {
       const question status{topic::balancer, "status", {cluster_.name()}};
       auto replies = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
-      answer.balancer_status = replies.value.answers[cluster_.name()];
+      answer.balancer_status = replies.value.responses[cluster_.name()];
     }
   }
-  query.respond(encode(std::move(answer), query.answer_max));
+  query.respond(encode(std::move(answer), query.max_response_size));
 }
 
 }  // namespace lifering::control

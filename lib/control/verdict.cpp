@@ -148,7 +148,7 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
       " hang in a listener or callback");
   add(&member_condition::is_degraded, "degraded", " has a degraded component",
       " have degraded components");
-  add(&member_condition::is_rebalancing, "unsettled", " is moving data or can't serve it",
+  add(&member_condition::is_rebalancing, "rebalancing", " is moving data or can't serve it",
       " are moving data or can't serve it");
 }
 
@@ -222,7 +222,7 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   for (const auto& [name, remaining] : extension(local).hold_downs()) {
     // One that doesn't answer is a failed member like any other, which a new one can replace.
     if (name != local.name() && !responses.held_down.contains(name)) continue;
-    add_fault(health, "held_down", {name},
+    add_fault(health, "flap_damped", {name},
               base::quoted(name) + " is " + describe_flap_damping(remaining));
   }
   auto absent = absent_by_state(local, responses, counted);
@@ -231,7 +231,7 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   member_names silent;
   for (const std::string& name : responses.silent)
     if (members.find(name) && !health.unhealthy.contains(name)) silent.push_back(name);
-  add_members_fault(health, "silent", silent, " does not answer", " do not answer");
+  add_members_fault(health, "unresponsive", silent, " does not answer", " do not answer");
   add_self_reported_faults(health, local, responses);
   add_disagreements(health, responses);
 
@@ -278,7 +278,8 @@ std::string advice_when_isolated(const std::string& own_name, const member_list&
     if (each.name != own_name) peers.push_back(each.name);
   return "no peer responds, so check the network of this host first; if all peers (" +
          base::name_list(peers) +
-         ") are permanently gone, force-leave each one on this member with: lifering forget NAME";
+         ") are permanently gone, force-leave each one on this member with: lifering force-leave "
+         "NAME";
 }
 
 std::string describe_flap_damping(std::chrono::milliseconds remaining) {

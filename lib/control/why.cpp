@@ -39,7 +39,7 @@ std::vector<reported_rejection> collect_rejections(cluster& local, const std::st
   std::vector<reported_rejection> all;
   const auto replies =
       messenger(local).query({topic::rejections, target}, query_timeout(local) / 2).or_throw();
-  for (const auto& [reporter, answer] : replies.answers) {
+  for (const auto& [reporter, answer] : replies.responses) {
     try {
       for (const auto& row : parse_answer(answer)) {
         const auto address = endpoint::parse(row.at(1).get<std::string>());
@@ -130,7 +130,7 @@ class investigation {
     const question query{topic::reach, name, std::move(peers)};
     const auto replies =
         messenger(cluster_).query(query, query_timeout(cluster_) * 3 / 2).or_throw();
-    for (const auto& [reporter, answer] : replies.answers)
+    for (const auto& [reporter, answer] : replies.responses)
       if (const auto reach = decode_reachability(answer)) all[reporter] = *reach;
     return all;
   }
@@ -348,7 +348,7 @@ void peer_service::answer_rejections(const incoming_query& query) {
     if (age.count() <= (each.reason == errc::name_in_use ? 300 : 30))
       rows.push_back({each.reason.value(), each.address.to_string(), each.name, age.count()});
   }
-  while (!rows.empty() && reply(rows).body.size() > query.answer_max)
+  while (!rows.empty() && reply(rows).body.size() > query.max_response_size)
     rows.erase(rows.size() - 1);
   query.respond(reply(rows).body);
 }

@@ -581,7 +581,7 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
       count >= std::max<std::size_t>(2, settings_.calls_max / 4)) {
     text += ' ' + std::to_string(count) +
             " such calls are running at once. If that floods your database, lower "
-            "ownership_options::threads_max from " +
+            "ownership_options::max_threads from " +
             std::to_string(settings_.calls_max) + '.';
   }
   log(notice::kind::handler_is_stuck, std::move(text));

@@ -76,7 +76,7 @@ std::optional<problem> ownership_options::validate() const {
   check.range("release_timeout", release_timeout, 1ms, 1h);
   check.range("handler_timeout", handler_timeout, 1ms, 1h);
   check.zero_or_range("idle_timeout", idle_timeout, 10ms, std::chrono::years{1});
-  check.range("threads_max", threads_max, 1, 10'000);
+  check.range("max_threads", max_threads, 1, 10'000);
   return check.result();
 }
 
@@ -90,7 +90,7 @@ std::string to_string(const ownership_status& state) {
          std::to_string(state.members) + " members, " + std::to_string(state.active_keys) +
          " active keys, " + std::to_string(state.shards_moving) + " shards moving" +
          (state.waiting_for.empty() ? "" : ", waiting for " + base::name_list(state.waiting_for)) +
-         (state.trouble.empty() ? "" : "; " + state.trouble);
+         (state.error_message.empty() ? "" : "; " + state.error_message);
 }
 
 ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,

@@ -66,19 +66,19 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
                    errc::invalid_placement);
   }
   for (const auto& [key, generation] : claims.pins) {
-    if (generation > pin_generation_max) {
+    if (generation > max_pin_generation) {
       return invalid("has a pin of generation " + to_string(generation) + "; use at most " +
-                     to_string(pin_generation_max));
+                     to_string(max_pin_generation));
     }
-    if (key.empty() || key.size() > pinned_key_max) {
+    if (key.empty() || key.size() > max_pinned_key_size) {
       return invalid("pins a key of " + to_string(key.size()) + " bytes; use 1 to " +
-                     to_string(pinned_key_max));
+                     to_string(max_pinned_key_size));
     }
   }
   const auto& segments = claims.segments;
-  if (segments.size() > claimed_segments_max) {
+  if (segments.size() > max_claimed_segments) {
     return invalid("claims " + to_string(segments.size()) + " segments; claim at most " +
-                   to_string(claimed_segments_max));
+                   to_string(max_claimed_segments));
   }
   if (std::ranges::adjacent_find(segments, std::greater_equal{}) != segments.end())
     return invalid("claims segments out of order; list each once, in ascending order");
@@ -113,7 +113,7 @@ claim_list::claim_list(node_span nodes, const owner_table& placement_table,
     if (node->weight.owns_nothing()) continue;
     for (const auto& [key, generation] : node->claims.pins) {
       overrides.emplace_back(placement_table.hash_of(key) >> (32 - segment_bits), false,
-                             pin_generation_max - generation, node);
+                             max_pin_generation - generation, node);
     }
     if (node->claims.dedicated) continue;
     for (const std::uint32_t segment : node->claims.segments)

@@ -154,7 +154,7 @@ class rendezvous {
   std::uint32_t bound_for_score(std::uint64_t score) const noexcept;
 
   unsigned bits_ = 0;                                 ///< The ring has 2^bits_ segments.
-  std::uint32_t lightest_ = weight::thousandths_max;  ///< The smallest weight, in thousandths.
+  std::uint32_t lightest_ = weight::max_thousandths;  ///< The smallest weight, in thousandths.
   std::uint64_t weights_ = 0;                         ///< The sum of all weights, in thousandths.
   bool equal_weights_ = false;  ///< Whether there are nodes, and all have the same weight.
   std::vector<permutation> permutations_;

@@ -14,7 +14,7 @@ constexpr unsigned hops_max = 6;
 /// The range of the pause before a failed request is sent again.
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
-/// The pending requests of all tenants together may take this many times `queue_max` bytes.
+/// The pending requests of all tenants together may take this many times `max_queue_size` bytes.
 constexpr std::uint64_t full_queues_max = 64;
 /// For how long we reuse a ticket. The older it is, the more the clocks may have drifted.
 constexpr milliseconds ticket_cache_time{10'000};
@@ -48,7 +48,7 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
     const std::string subject = is_queue_full ? base::quoted(asked.key) : "all tenants together";
     out_.results.push_back({number,
                             {{errc::busy, "too many requests wait for " + subject +
-                                              "; queue_max is " + std::to_string(queue_max_)},
+                                              "; max_queue_size is " + std::to_string(queue_max_)},
                              {}}});
     return number;
   }

@@ -46,7 +46,7 @@ class caller {
   };
 
   /// No other caller may ever have the same `id`.
-  caller(std::uint64_t id, std::size_t queue_max) : id_(id), queue_max_(queue_max) {}
+  caller(std::uint64_t id, std::size_t max_queue_size) : id_(id), queue_max_(max_queue_size) {}
 
   /// Returns the request's number, and makes its first attempt, which goes to this member.
   std::uint64_t begin(request asked, milliseconds timeout, time_point now);

@@ -97,7 +97,8 @@ struct sealed_message {
   friend bool operator==(const sealed_message&, const sealed_message&) = default;
 };
 
-/// The bytes that a request counts against `tenants_options::queue_max`, with 1 KiB for overhead.
+/// The bytes that a request counts against `tenants_options::max_queue_size`, with 1 KiB for
+/// overhead.
 inline std::size_t queued_size_of(const request& asked) {
   return asked.body.size() + 1024;
 }

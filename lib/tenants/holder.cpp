@@ -211,9 +211,10 @@ reply holder::change(const request& asked, pass& current) {
   if (!ensure_object()) return {reply_type::undecodable, decoding_error_};
   reply made{reply_type::succeeded};
   const result<> ran = base::run_catching([&] { made.text = object_->change(asked.body); });
-  if (!ran) made = {reply_type::rejected, ran.message.substr(0, options_.request_max)};
-  if (made.text.size() > options_.request_max)
-    made = too_large("the response", made.text.size(), "request_max", options_.request_max);
+  if (!ran) made = {reply_type::rejected, ran.message.substr(0, options_.max_request_size)};
+  if (made.text.size() > options_.max_request_size)
+    made =
+        too_large("the response", made.text.size(), "max_request_size", options_.max_request_size);
   current.has_changes = !current.is_careful;
   if (made.type == reply_type::succeeded && current.is_careful)
     made = encode_state(current).value_or(made);
@@ -239,11 +240,11 @@ reply holder::erase(pass& current) {
 std::optional<reply> holder::encode_state(pass& current) {
   std::string encoded;
   const result<> ran = base::run_catching([&] { encoded = object_->encode(); });
-  if (!ran) return reply{reply_type::rejected, ran.message.substr(0, options_.request_max)};
-  // Refuse a state above `state_max` only if it has grown. A member with a higher limit may have
-  // stored a larger state, and changes that shrink it must still work.
-  if (encoded.size() > std::max(options_.state_max, state().size()))
-    return too_large("the state", encoded.size(), "state_max", options_.state_max);
+  if (!ran) return reply{reply_type::rejected, ran.message.substr(0, options_.max_request_size)};
+  // Refuse a state above `max_state_size` only if it has grown. A member with a higher limit may
+  // have stored a larger state, and changes that shrink it must still work.
+  if (encoded.size() > std::max(options_.max_state_size, state().size()))
+    return too_large("the state", encoded.size(), "max_state_size", options_.max_state_size);
   unsaved_ = std::move(encoded);
   current.has_changes = false;
   return std::nullopt;

@@ -65,7 +65,8 @@ class links::driver {
       : events_(events),
         envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
                   options.name),
-        shared_bytes_max_(shared_bytes_min + 4 * std::max(options.request_max, options.state_max)),
+        shared_bytes_max_(shared_bytes_min +
+                          4 * std::max(options.max_request_size, options.max_state_size)),
         mask_(monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                     : base::signal_mask::of_library()),
         port_(io_, monitor(members).settings(),

@@ -76,7 +76,7 @@ void scheduler::clean_up(time_point now) {
     return !tenant->is_busy;
   });
   for (resident& tenant : resting_) {
-    if (memory_ <= options_.memory_max) break;
+    if (memory_ <= options_.max_memory) break;
     if (tenant.is_busy || tenant.memory == 0) continue;
     set_memory(tenant, 0);
     out_.keys_to_unload.push_back(tenant.machine.known().key);
@@ -99,8 +99,8 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
              first != tenant.origins.end()) {
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
     if (std::ranges::count(first->second, from) == 0) first->second.push_back(from);
-  } else if (tenant.queued_bytes >= options_.queue_max) {
-    reject(reply_type::retry, "its queue at the holder has reached queue_max");
+  } else if (tenant.queued_bytes >= options_.max_queue_size) {
+    reject(reply_type::retry, "its queue at the holder has reached max_queue_size");
   } else {
     tenant.origins[{asked.caller, asked.number}] = {from};
     tenant.queued_bytes += queued_size_of(asked);
@@ -172,7 +172,7 @@ void scheduler::begin_running(resident& tenant, time_point now) {
 /// A task must not wait behind one that may hang. But most take less time than waking a thread
 /// does, so workers start one at a time: the next only when all others have taken a task.
 void scheduler::add_worker_if_needed() {
-  if (ready_.empty() || running_tasks_ < workers_ || workers_ == options_.threads_max) return;
+  if (ready_.empty() || running_tasks_ < workers_ || workers_ == options_.max_threads) return;
   ++workers_;
   ++out_.new_workers;
 }
@@ -211,7 +211,7 @@ void scheduler::finish_task(resident& tenant, time_point now) {
 }
 
 bool scheduler::are_workers_exhausted(time_point now) const {
-  return workers_ == options_.threads_max && !ready_.empty() &&
+  return workers_ == options_.max_threads && !ready_.empty() &&
          now >= ready_.front()->since + exhausted_after;
 }
 

@@ -68,7 +68,7 @@ struct resident {
   /// Whether its last load and its last save have failed; see store_queue::lane_id::is_suspect.
   bool has_load_failed = false;
   bool has_save_failed = false;
-  std::size_t memory = 0;  ///< What it counts against `memory_max`. 0 once it is to be unloaded.
+  std::size_t memory = 0;  ///< What it counts against `max_memory`. 0 once it is to be unloaded.
   std::list<resident>::iterator position{};
 };
 
@@ -131,7 +131,7 @@ class scheduler {
   void saved(const store_call& call, const result<std::vector<bool>>& were_made,
              const member_snapshot& member, base::time_point now);
 
-  /// Enforces `memory_max`, and drops the requests that have expired while waiting for a worker.
+  /// Enforces `max_memory`, and drops the requests that have expired while waiting for a worker.
   /// Call it a few times a second.
   void clean_up(base::time_point now);
 

@@ -59,7 +59,7 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
                const base::unique_lock lock(mutex_);
                take_notice(found, known);
              }),
-      caller_(id_, options_.queue_max),
+      caller_(id_, options_.max_queue_size),
       scheduler_(id_, options_, factory_, base::rng(base::random_seed())),
       log_(base::logger(
           [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
@@ -415,8 +415,8 @@ void shell::on_bad_message() {
 void shell::check_workers(time_point now) {
   if (scheduler_.are_workers_exhausted(now)) {
     note_trouble(trouble_kind::workers,
-                 "all worker threads are busy, and requests are waiting; threads_max is " +
-                     std::to_string(options_.threads_max));
+                 "all worker threads are busy, and requests are waiting; max_threads is " +
+                     std::to_string(options_.max_threads));
   }
   if (const auto key = scheduler_.hung_tenant(now)) {
     note_trouble(trouble_kind::hung,
@@ -487,7 +487,7 @@ tenants_status shell::status() {
   base::unique_lock lock(mutex_);
   tenants_status made = status_;
   lock.unlock();
-  made.trouble = trouble(boot_time()).first;
+  made.error_message = trouble(boot_time()).first;
   if (!is_stopped_) made.ownership = keys_->status();
   return made;
 }

@@ -136,7 +136,7 @@ class shell final : public std::enable_shared_from_this<shell>,
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
   std::optional<links> links_;
   store_watch watch_;
-  base::thread_pool workers_{"lifering-change", options_.threads_max};
+  base::thread_pool workers_{"lifering-change", options_.max_threads};
   std::vector<std::jthread> store_threads_;
   std::jthread timer_thread_;
   /// Whether the cluster has a report of ours, which report() must withdraw once the trouble is

@@ -130,7 +130,7 @@ bool store_watch::has_working_peer() {
   // A question that can't be sent is treated like one that is lost.
   static_cast<void>(base::run_catching([&] {
     const auto replies = messenger(cluster_).query({topic_, "", peers}, question_timeout);
-    for (const auto& [name, text] : replies.value.answers)
+    for (const auto& [name, text] : replies.value.responses)
       works = works || text == works_text;
   }));
   return works;

@@ -36,8 +36,8 @@ struct arguments {
     }
     if (key.empty()) return outcome{{errc::empty_key, "a tenant's key must not be empty"}, {}};
     if (key.size() > key_max) return too_large("the tenant's key", key.size(), key_max);
-    if (body.size() > driver.options().request_max)
-      return too_large("the request", body.size(), driver.options().request_max);
+    if (body.size() > driver.options().max_request_size)
+      return too_large("the request", body.size(), driver.options().max_request_size);
     if (options.idempotency_key.size() > idempotency_key_max)
       return too_large("the idempotency key", options.idempotency_key.size(), idempotency_key_max);
     auto made = type == operation::read ? driver.read_at_once(key, body) : std::nullopt;
@@ -85,11 +85,11 @@ std::optional<problem> tenants_options::validate() const {
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
-  check.range("request_max", request_max, 1 << 10, 256 << 20);
-  check.range("state_max", state_max, 1 << 10, 256 << 20);
-  check.range("queue_max", queue_max, 1 << 10, 256 << 20);
-  check.range("memory_max", memory_max, 1 << 10, SIZE_MAX);
-  check.range("threads_max", threads_max, 1, 10'000);
+  check.range("max_request_size", max_request_size, 1 << 10, 256 << 20);
+  check.range("max_state_size", max_state_size, 1 << 10, 256 << 20);
+  check.range("max_queue_size", max_queue_size, 1 << 10, 256 << 20);
+  check.range("max_memory", max_memory, 1 << 10, SIZE_MAX);
+  check.range("max_threads", max_threads, 1, 10'000);
   check.range("store_threads", store_threads, 1, 256);
   check.range("store_timeout", store_timeout, 10ms, 1min);
   return check.result();

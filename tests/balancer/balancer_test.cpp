@@ -52,7 +52,7 @@ struct two_members {
   /// Sends an operator's command from b, and returns the answer.
   std::string send_command(const char* command, const char* receiver) {
     auto replies = messenger(b).query({"lifering.balancer.operator", command, {receiver}}, 120s);
-    return replies.value.answers.emplace(receiver, "no answer").first->second;
+    return replies.value.responses.emplace(receiver, "no answer").first->second;
   }
 
   lifering_test::log_memory log;
@@ -109,8 +109,8 @@ TEST_CASE("peers are told of the load per second, of a slow start and of a pause
     return testing::eventually([&] {
       load_balancer.count("acme", 1000);  // eventually() repeats this every few milliseconds.
       const auto replies = messenger(member).query({std::string(balancer_detail::topic)}).value;
-      return !replies.answers.empty() &&
-             is_expected(balancer_detail::decode_reply(replies.answers.at("a")).value());
+      return !replies.responses.empty() &&
+             is_expected(balancer_detail::decode_reply(replies.responses.at("a")).value());
     });
   };
   CHECK(replies_with([&](const auto& reply) {
@@ -197,7 +197,7 @@ TEST_CASE("the ten hottest tenants are named, even after a stop or without a sta
 }
 
 TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
-  CHECK_FALSE(balancer_options{.tolerance = 0.02, .least_load = 0.001}.validate());
+  CHECK_FALSE(balancer_options{.tolerance = 0.02, .min_load = 0.001}.validate());
   CHECK(balancer_options{.tolerance = 2}.validate()->text ==
         "tolerance is 2; it must be 0.02 to 1");
   testing::network network;
@@ -205,7 +205,7 @@ TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]
   for (const balancer_options& wrong :
        std::vector<balancer_options>{{.max_width = 0},
                                      {.tolerance = std::numeric_limits<double>::quiet_NaN()},
-                                     {.least_load = 0.0009},
+                                     {.min_load = 0.0009},
                                      {.interval = 9ms},
                                      {.interval = 10min + 1ms}}) {
     CHECK(thrown_by([&] { return balancer(member, wrong); }) == errc::invalid_option);
@@ -281,7 +281,7 @@ TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants a
     const std::uint32_t segment = a.ring("ownership").segment(tenant);
     const std::string half = encode(balancer_detail::offer_message{segment, 2, 1, 1e9});
     const question asked{std::string(balancer_detail::topic), half, {"b"}};
-    const std::string reply = messenger(a).query(asked, 120s).value.answers.at("b");
+    const std::string reply = messenger(a).query(asked, 120s).value.responses.at("b");
     CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_accepted);
   }
 }

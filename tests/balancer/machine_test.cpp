@@ -206,7 +206,7 @@ TEST_CASE("claims are limited, and those that never reach the ring are forgotten
   measured_member a;
   for (std::uint32_t i = 0, segment = 0; i < 100; ++i) {
     segment = a.segment_of("b", segment + 1);
-    CHECK(a.accepts("b", encode(offer_message{segment, 1, 1, 1e9})) == (i < claimed_segments_max));
+    CHECK(a.accepts("b", encode(offer_message{segment, 1, 1, 1e9})) == (i < max_claimed_segments));
   }
   for (int round = 0; round < 3; ++round)
     a.balancer.begin_round(a.ring.view(), {});
@@ -310,7 +310,7 @@ TEST_CASE("random replies and ever new keys leave the state machine's memory bou
     REQUIRE(a.balancer.peer_loads().size() <= 2);
   }
   CAPTURE(offers);
-  CHECK(a.balancer.claims().segments.size() <= claimed_segments_max);
+  CHECK(a.balancer.claims().segments.size() <= max_claimed_segments);
 }
 
 namespace {

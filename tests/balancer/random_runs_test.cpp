@@ -81,7 +81,7 @@ class random_cluster {
     members_[index].balancer.emplace(
         members_[index].node.name,
         balancer_options{.max_width = setup_.max_width,
-                         .least_load = 1000,
+                         .min_load = 1000,
                          .interval = std::chrono::seconds(index % 2 == 0 ? 5 : 1)},
         base::rng(random_.next()));
     end_fault(index);
@@ -184,7 +184,7 @@ class random_cluster {
         machine& peer = *members_.at(static_cast<std::size_t>(name[0] - 'a')).balancer;
         const std::string reply = peer.answer(ring_, self.node.name, asked->payload).value();
         digest_.add(name).add(reply);
-        if (!random_.chance(1, 30)) replies.answers[name] = reply;  // Some replies are lost.
+        if (!random_.chance(1, 30)) replies.responses[name] = reply;  // Some replies are lost.
       }
       if (random_.chance(1, 8)) publish_claims();
       if (random_.chance(1, 100)) break;  // The I/O driver may abandon a round.

@@ -45,7 +45,7 @@ def start(number):
     words = [sys.argv[1], "instance" if number else "router", f"n{number}", f"127.0.0.1:{17000 + number}",
              f"127.0.0.1:{18000 + number}"]
     # The least load is low, so that the balancer also acts on a machine that manages few requests.
-    words += ["127.0.0.1:17000", "--least-load", "10"] if number else ["--timeout", "5000"]
+    words += ["127.0.0.1:17000", "--min-load", "10"] if number else ["--timeout", "5000"]
     processes[number] = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     if processes[number].stdout.readline() != "ready\n":
         sys.exit(f"n{number} did not start; run this to see why: {' '.join(words)}")

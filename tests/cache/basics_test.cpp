@@ -49,7 +49,7 @@ TEST_CASE("each option may be at either end of its range, and is named if it is 
   check_range("lease", &cache_node_options::lease, 100ms, 1min);
   check_range("partition_timeout", &cache_node_options::partition_timeout, 2s, decade);
   check_range("move_bytes", &cache_node_options::move_bytes_per_second, 0, 1'000'000'000'000);
-  check_range("requests_max", &cache_node_options::requests_max, 1, 10'000'000);
+  check_range("max_requests", &cache_node_options::max_requests, 1, 10'000'000);
   check_range("expiry", &cache_options::expiry, 0ms, decade);
   check_range("refresh_ahead", &cache_options::refresh_ahead, 0ms, decade);
   check_range("stale_if_error", &cache_options::stale_if_error, 0ms, decade);

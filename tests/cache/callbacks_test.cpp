@@ -116,7 +116,7 @@ TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack")
 }
 
 TEST_CASE("a canceled get frees its place among the waiting callers, and its load goes on") {
-  single_member a({.requests_max = 2});
+  single_member a({.max_requests = 2});
   cache& values = *a.values;
   awaited<result<std::string>> staying;
   values.get("slow", staying.callback());

@@ -194,7 +194,7 @@ TEST_CASE("a load that hangs is given up, and its thread is replaced") {
 TEST_CASE("callers stop waiting for another member's load once they take half of the places") {
   held_loads held;
   auto settings = long_timeouts();
-  settings.requests_max = 4;
+  settings.max_requests = 4;
   cache_world world(2, held.loader(), {.near_time = {}, .load_timeout = 2 * long_wait}, settings);
   world[0].get("k", [](const auto&) {});
   held.await(0);
@@ -462,7 +462,7 @@ TEST_CASE("hits without a lock keep their entry from eviction") {
       world[0].get("cold " + std::to_string(15 * round + i)).or_throw();
   }
   CHECK(world[0].stats().loads == 160);
-  CHECK(world.metric("shards_evictions") >= 100);
+  CHECK(world.metric("cache_evictions") >= 100);
 }
 
 }  // namespace

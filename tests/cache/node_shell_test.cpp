@@ -115,10 +115,10 @@ auto begin_reads(node_shell& node, const read_list& reads) {
   return begin_call<read_results>([&](multi_reply done) { node.submit_many(reads, done); });
 }
 
-TEST_CASE("a node takes exactly requests_max requests, and counts each key that fails") {
+TEST_CASE("a node takes exactly max_requests requests, and counts each key that fails") {
   nodes_in_memory nodes;
   cache_node_options two = long_timeouts();
-  two.requests_max = 2;
+  two.max_requests = 2;
   member_with_node& a = nodes.add("a", two);
   auto frozen = freeze(a.node);
   auto write = begin_write(a.node, "key");
@@ -135,7 +135,7 @@ TEST_CASE("a node takes exactly requests_max requests, and counts each key that 
   CHECK(a.node.stats().failed == 4);
   CHECK(!write_key(a.node, "key", "throw"));
   CHECK(std::ranges::count_if(extension(a.member).component_metrics(), [](const metric& each) {
-          return each.name == "shards_failed" && each.value == 5;
+          return each.name == "cache_request_failures" && each.value == 5;
         }) == 1);
 
   // clear() has more shards to ask than that, so it asks two at a time.

@@ -957,8 +957,8 @@ def metrics():
             client.makefile().read()
         figures = {line.split()[0].split("{")[0]: float(line.split()[-1]) for line in fetch("/metrics").splitlines()
                    if line.startswith("lifering_")}
-        wanted = dict(cache_hits_total=1, cache_misses_total=2, shards_entries=1, shards_evictions_total=0,
-                      shards_moved_entries_total=0)
+        wanted = dict(cache_hits_total=1, cache_misses_total=2, cache_entries=1, cache_evictions_total=0,
+                      cache_moved_entries_total=0)
         expect({name: figures[f"lifering_{name}"] for name in wanted}, wanted)
 
 

@@ -126,7 +126,7 @@ void run_group(std::uint64_t seed) {
       .lease = lease,
       .partition_timeout = lease * one_of(choices, {2, 4, 8, 20}),
       .move_bytes_per_second = one_of(choices, {0U, 3000U, 60'000U}),
-      .requests_max = one_of(choices, {4U, 1000U, 1000U})};
+      .max_requests = one_of(choices, {4U, 1000U, 1000U})};
   shard_simulator::small_group_max = one_of(choices, {2U, 3U, 6U});
   shard_simulator world(
       seed, settings, 0,
@@ -182,7 +182,7 @@ struct forwarder_outputs final : detail::effects {
 
 TEST_CASE("a forwarder completes each request once, whatever the members answer") {
   using detail::outcome;
-  const lifering::cache_node_options settings{.peer_timeout = 30ms, .requests_max = 4};
+  const lifering::cache_node_options settings{.peer_timeout = 30ms, .max_requests = 4};
   forwarder_outputs out;
   rng random(1);
   for (int run = 0; run < 100; ++run) {

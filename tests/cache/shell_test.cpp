@@ -166,7 +166,7 @@ TEST_CASE("the nodes follow their members' zones, weights and phases, and clear(
   a.member.update({.weight = 0});
   CHECK(eventually([&] { return a.node->stats().entries == 0; }));
   b.member.drain();
-  CHECK(b.member.agreed(1min));
+  CHECK(b.member.await_agreement(1min));
   CHECK(b.node->stats().shards_owned == 0);
   get_200_keys(b);
   CHECK(all.loads == 200);
@@ -179,7 +179,7 @@ TEST_CASE("the nodes follow their members' zones, weights and phases, and clear(
 TEST_CASE("a get gives its place among the waiting callers back, however it ends") {
   group all;
   cache_node_options few = unhurried_node();
-  few.requests_max = 4;
+  few.max_requests = 4;
   cache& values = *all.add(all.options_of("a"), few).values;
   CHECK(values.clear());  // It has more shards to ask than places.
   const auto ignore = [](const auto&) {};
@@ -305,18 +305,19 @@ TEST_CASE("the metrics are the counters of the node and of its cache") {
     for (const metric& each : extension(a.member).component_metrics())
       shown[each.name] = static_cast<std::uint64_t>(each.value);
     const cache_node_stats node = a.node->stats();
-    const std::map<std::string, std::uint64_t> expected{{"cache_hits", 200},
-                                                        {"cache_misses", 202},
-                                                        {"cache_loads", 201},
-                                                        {"cache_load_failures", 1},
-                                                        {"shards_serving", 1},
-                                                        {"shards_moving", 0},
-                                                        {"shards_owned", node.shards_owned},
-                                                        {"shards_moved_entries", node.entries_sent},
-                                                        {"shards_forwarded", node.forwarded},
-                                                        {"shards_entries", node.entries},
-                                                        {"shards_bytes", node.bytes},
-                                                        {"shards_lost", 0}};
+    const std::map<std::string, std::uint64_t> expected{
+        {"cache_hits", 200},
+        {"cache_misses", 202},
+        {"cache_loads", 201},
+        {"cache_load_failures", 1},
+        {"cache_serving", 1},
+        {"cache_shards_moving", 0},
+        {"cache_shards_owned", node.shards_owned},
+        {"cache_moved_entries", node.entries_sent},
+        {"cache_forwarded_requests", node.forwarded},
+        {"cache_entries", node.entries},
+        {"cache_bytes", node.bytes},
+        {"cache_shards_lost", 0}};
     return node.entries_sent > 0 && std::ranges::includes(shown, expected);
   }));
 }

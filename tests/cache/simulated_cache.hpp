@@ -111,7 +111,7 @@ class simulated_cache {
     member(simulated_cache& of, std::size_t at)
         : all(of),
           index(at),
-          machine(all.settings, all.world.settings.requests_max, all.world.random.next() >> 1,
+          machine(all.settings, all.world.settings.max_requests, all.world.random.next() >> 1,
                   *this) {}
 
     void submit(detail::shard_request request, detail::reply then) override {

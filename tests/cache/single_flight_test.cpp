@@ -205,7 +205,7 @@ TEST_CASE("no get fails on a healthy member in four hundred more runs", "[long]"
 
 TEST_CASE("callers that wait for another member's load don't use up the places for callers") {
   auto node = with_replicas(1);
-  node.requests_max = 200;
+  node.max_requests = 200;
   simulated_cache cache(1, node, 2, {});
   cache.loader_faults[0] = loader_fault::hangs;
   cache.get(0, "key");
@@ -597,7 +597,7 @@ TEST_CASE("a node that has left makes its requests through any member that still
     CHECK(left.change("second", refuse) == outcome::done);
   }
   SECTION("requests are limited, and an abort ends them") {
-    const lifering::cache_node_options only_one{.requests_max = 1};
+    const lifering::cache_node_options only_one{.max_requests = 1};
     detail::forwarder narrow(only_one, left, left.members);
     narrow.submit({.id = 8, .timeout_ms = 900});
     CHECK(narrow.next_deadline() == only_one.peer_timeout);

@@ -392,7 +392,7 @@ int main() {
   std::thread([&] { serve(instance); }).detach();
   cluster.serve_when_joined();
 
-  const auto left = cluster.wait_for_end();
+  const auto left = cluster.wait_for_termination();
   std::printf("left: %s\n", to_string(left).c_str());
   // As a server that shuts down gracefully, it answers the requests that are on their way.
   sleep_for(700ms);

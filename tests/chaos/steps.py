@@ -481,7 +481,7 @@ class Operator:
         if len(self.world.ready()) > 1:
             self.run_command(position, "drain --wait")
             time.sleep(4)
-            pod.command("ready")
+            pod.command("uncordon")
 
     @step(POD)
     def drain_repeatedly(self, position):
@@ -494,7 +494,7 @@ class Operator:
             self.run_command(position, "drain --wait --timeout 120")
             if self.is_only_step:
                 heaps.append((now(), pod.heap()))
-            self.run_command(position, "ready --wait --timeout 120")
+            self.run_command(position, "uncordon --wait --timeout 120")
         self.world.note(pod.name, f"had these KiB when it was drained: {[size for _, size in heaps]}")
         self.violations += checks.leaks_in_moves(pod.name, heaps)
 
@@ -527,7 +527,7 @@ class Operator:
             self.size -= 1
             time.sleep(10)
             self.expect_status_to_name(lost.name, self.world.ready())
-            self.run_command(0, f"forget {lost.name}")
+            self.run_command(0, f"force-leave {lost.name}")
             self.may_need_a_minute = True
 
 

@@ -118,7 +118,7 @@ TEST_CASE("a seed that has no address yet is looked for again", "[cluster][addre
   cluster joiner(options);
   joiner.start();
   const auto port = std::to_string(monitor(seed).local_address().port);
-  CHECK(joiner.join({"late.test:" + port}).error == errc::no_seed_answered);
+  CHECK(joiner.join({"late.test:" + port}).error == errc::no_seed_responded);
   names.add_v4("late.test", "127.0.0.1");
   CHECK(monitor(joiner).wait_for(2, patience));
 }
@@ -150,13 +150,13 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   closed.start();
   cluster outside(member_options("outside"));
   outside.start();
-  CHECK(outside.join(seeds_of(closed), 1s).error == errc::no_seed_answered);
+  CHECK(outside.join(seeds_of(closed), 1s).error == errc::no_seed_responded);
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
   CHECK(stat(closed, "streams_accepted") == 0);
 
   // Nor are connections opened to an address outside of them.
-  CHECK(closed.join(seeds_of(outside), 1s).error == errc::no_seed_answered);
+  CHECK(closed.join(seeds_of(outside), 1s).error == errc::no_seed_responded);
   CHECK(outside.members().size() == 1);
   CHECK(stat(outside, "streams_accepted") == 0);
 

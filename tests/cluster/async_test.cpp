@@ -39,7 +39,7 @@ TEST_CASE("use_future waits for each operation of a member", "[async]") {
   cluster second(member_options("b"));
   auto joined = lifering::async_join(second.start(), seeds_of(first.start()), asio::use_future);
   CHECK(joined.get().or_throw() == 1);
-  CHECK(lifering::async_agreed(second, patience, asio::use_future).get());
+  CHECK(lifering::async_await_agreement(second, patience, asio::use_future).get());
   CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
   CHECK(sent.get().error == errc::not_listening);
@@ -54,7 +54,7 @@ TEST_CASE("a caller's mistake is returned in the result, like a network error", 
   member.start();
   CHECK(lifering::async_join(member, {"a b"}, asio::use_future).get().error == errc::invalid_seed);
   const auto joined = lifering::async_join(member, {"127.0.0.1:1"}, asio::use_future).get();
-  CHECK(joined.error == errc::no_seed_answered);
+  CHECK(joined.error == errc::no_seed_responded);
   CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring("127.0.0.1:1"));
 }
 

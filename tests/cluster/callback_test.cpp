@@ -42,8 +42,8 @@ void call_everything(cluster& member) {
 
   CHECK(watch.wait_for(1, 1s));
   CHECK(messages.send_reliably("nobody", "from inside").error == errc::unknown_member);
-  CHECK(watch.forget("nobody").error == errc::unknown_member);
-  CHECK(member.agreed(patience));
+  CHECK(watch.force_leave("nobody").error == errc::unknown_member);
+  CHECK(member.await_agreement(patience));
   const auto join_error = member.join().error;
   CHECK((!join_error || join_error == errc::busy));
   CHECK(member.leave());
@@ -177,8 +177,9 @@ TEST_CASE("a blocking call on the protocol's thread throws instead of waiting fo
           "[callback]") {
   std::promise<std::error_code> thrown;
   cluster member(member_options("a"));
-  lifering::cluster_detail::post_to_protocol_thread(
-      member.start(), [&] { thrown.set_value(thrown_by([&] { return member.agreed(); })); });
+  lifering::cluster_detail::post_to_protocol_thread(member.start(), [&] {
+    thrown.set_value(thrown_by([&] { return member.await_agreement(); }));
+  });
   CHECK(thrown.get_future().get() == errc::would_deadlock);
 }
 
@@ -202,13 +203,13 @@ TEST_CASE("the changes of a member and of its pins have callback forms", "[callb
   pins.dedicate("a", false, patience, into(done));
   CHECK(done.get());
   CHECK(!first.self().claims_on().dedicated);
-  monitor(second).forget("a", into(done));
+  monitor(second).force_leave("a", into(done));
   CHECK(done.get().error == errc::unknown_member);
   second.drain(into(done));
   CHECK(done.get());
   CHECK(second.ring().find("b") == nullptr);
   std::future<lifering::result<lifering::member_names>> agreed;
-  second.agreed(patience, into(agreed));
+  second.await_agreement(patience, into(agreed));
   CHECK(agreed.get());
   CHECK(first.ring().find("b") == nullptr);
   second.update({.metadata = "new"}, into(done));
@@ -220,7 +221,7 @@ TEST_CASE("the changes of a member and of its pins have callback forms", "[callb
   std::future<lifering::result<lifering::leave_report>> left;
   second.leave(into(left));
   left.wait();
-  second.agreed(into(agreed));
+  second.await_agreement(into(agreed));
   CHECK(agreed.get().error == errc::stopped);
   second.stop();
   second.serve(into(done));

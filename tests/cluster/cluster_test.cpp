@@ -61,7 +61,7 @@ TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is return
   cluster member(options);
   CHECK(thrown_by([&] { return member.join(); }) == errc::not_started);
   CHECK(thrown_by([&] { return member.leave(); }) == errc::not_started);
-  CHECK(thrown_by([&] { return member.agreed(); }) == errc::not_started);
+  CHECK(thrown_by([&] { return member.await_agreement(); }) == errc::not_started);
   CHECK(thrown_by([&] { member.update({.weight = 2}); }) == errc::not_started);
   CHECK(thrown_by([&] { member.drain(); }) == errc::not_started);
   CHECK(thrown_by([&] { monitor(member).set_health(true); }) == errc::not_started);
@@ -174,7 +174,7 @@ TEST_CASE("a second process under one name is refused and told where the first i
   const auto joined = second.join(seeds_of(asks_the_first ? first : seed));
   CHECK(joined.error == errc::name_in_use);
   CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
-  CHECK(first.agreed(patience).or_throw().empty());
+  CHECK(first.await_agreement(patience).or_throw().empty());
   CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
@@ -307,7 +307,7 @@ TEST_CASE("a timeout of 0 waits for no peer, and fails only if it would have to"
   lifering::testing::network network;
   cluster first(network.attach(never_failing_options("a")));
   first.start();
-  CHECK(first.agreed(0ms));
+  CHECK(first.await_agreement(0ms));
   CHECK(monitor(first).wait_for(1, 0ms));
   CHECK_FALSE(monitor(first).wait_for(2, 0ms));
   cluster second(network.attach(never_failing_options("b")));
@@ -315,6 +315,6 @@ TEST_CASE("a timeout of 0 waits for no peer, and fails only if it would have to"
   REQUIRE(monitor(first).wait_for(2, patience));
   network.partition({"b"});
   first.drain();
-  CHECK(first.agreed(0ms).error == lifering::errc::timed_out);
-  CHECK(messenger(first).query({"topic", "", {"b"}}, 0ms).value.silent.size() == 1);
+  CHECK(first.await_agreement(0ms).error == lifering::errc::timed_out);
+  CHECK(messenger(first).query({"topic", "", {"b"}}, 0ms).value.unresponsive.size() == 1);
 }

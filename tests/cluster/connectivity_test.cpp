@@ -45,7 +45,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
     CHECK(first.owns("key"));
   }
   SECTION("one of several seeds waits for a second member, and may outlive it") {
-    CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error == errc::no_seed_answered);
+    CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error == errc::no_seed_responded);
     CHECK_FALSE(first.owner("key"));
     options.name = "b";
     cluster second(options);
@@ -76,8 +76,8 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
   CHECK_THAT(b.readiness().reason, Catch::Matchers::ContainsSubstring("than bootstrap_expect"));
 
   b.drain();  // A draining peer must not count as a sign of a bootstrapped cluster.
-  b.agreed(patience).or_throw();
-  a.agreed(patience).or_throw();
+  b.await_agreement(patience).or_throw();
+  a.await_agreement(patience).or_throw();
   CHECK(b.self().phase == lifering::member_phase::joining);
   CHECK_FALSE(a.owner("key"));
   b.serve();
@@ -113,7 +113,7 @@ TEST_CASE("with take_all_when_isolated a member that hears nobody owns every key
   cluster a(options), b(network.options("b")), c(network.options("c"));
   for (cluster* each : {&a, &b, &c})
     each->start();
-  REQUIRE(eventually([&] { return a.ring().size() == 3 && a.agreed(patience); }));
+  REQUIRE(eventually([&] { return a.ring().size() == 3 && a.await_agreement(patience); }));
   network.partition({"a"});
   CHECK(eventually([&] { return a.ring().size() == 1; }));
 }

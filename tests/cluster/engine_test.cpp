@@ -49,7 +49,7 @@ TEST_CASE("the metrics follow the protocol without any event, and are complete a
   pair_of_members both(never_failing_options("b"), never_failing_options("a"));
   cluster& member = both.first;
   events.attach(member);
-  REQUIRE(member.agreed(patience));
+  REQUIRE(member.await_agreement(patience));
   const auto probes = stat(member, "probes");
   CHECK(eventually([&] { return stat(member, "probes") > probes; }));
   CHECK(stat(member, "view_digest") != 0);
@@ -71,13 +71,14 @@ TEST_CASE("the metrics follow the protocol without any event, and are complete a
         "this member is not running");
 }
 
-TEST_CASE("the agreement is current after agreed(), and is void after a change of our ring") {
+TEST_CASE(
+    "the agreement is current after await_agreement(), and is void after a change of our ring") {
   auto options = never_failing_options("b");
   options.services = {{"db", "b:1"}};
   pair_of_members both(options, never_failing_options("a"));
   cluster& member = both.first;
   REQUIRE(eventually([&] { return member.ring().size() == 2; }));
-  REQUIRE(member.agreed(patience));
+  REQUIRE(member.await_agreement(patience));
   CHECK(monitor(member).agreement().all_agree());
   const lifering::peer_status peer = monitor(member).agreement().peers.at(0);
   CHECK(peer.agrees == true);
@@ -93,7 +94,7 @@ TEST_CASE("the agreement is current after agreed(), and is void after a change o
     CHECK(monitor(member).agreement().agreeing == 0);
     CHECK_FALSE(monitor(member).agreement().agreed_for);
   }
-  REQUIRE(member.agreed(patience));
+  REQUIRE(member.await_agreement(patience));
   const auto agreed_for = monitor(member).agreement().agreed_for.value();
   CHECK(agreed_for <= std::chrono::steady_clock::now() - changed);
 }
@@ -106,7 +107,7 @@ TEST_CASE("after a leave, operations say that the member has left") {
   CHECK(eventually([&] { return log.says("\"b\" at " + seeds_of(member)[0] + ": draining."); }));
   member.leave(patience).or_throw();
   CHECK(member.leave().message == "this member has left");
-  CHECK(member.agreed().message == "this member has left");
+  CHECK(member.await_agreement().message == "this member has left");
   CHECK(member.join().message.starts_with("this member has left its cluster"));
   std::future<lifering::result<>> serving;
   member.serve_when_joined(into(serving));
@@ -115,7 +116,7 @@ TEST_CASE("after a leave, operations say that the member has left") {
   REQUIRE(eventually([&] { return stat(both.first, "members_left") == 1; }));
   CHECK(stat(both.first, "members_unreplaced") == 0);
   CHECK(monitor(member).tombstones().empty());
-  CHECK(monitor(both.first).forget("b").message.ends_with("\"b\"; tombstones() lists them"));
+  CHECK(monitor(both.first).force_leave("b").message.ends_with("\"b\"; tombstones() lists them"));
 }
 
 TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready") {
@@ -127,7 +128,8 @@ TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready")
   cluster member(options), b(network.options("b")), c(network.options("c"));
   for (cluster* each : {&member, &b, &c})
     each->start();
-  REQUIRE(eventually([&] { return member.ring().size() == 3 && member.agreed(patience); }));
+  REQUIRE(
+      eventually([&] { return member.ring().size() == 3 && member.await_agreement(patience); }));
   network.partition({"a"});
   REQUIRE(eventually([&] { return log.says("This member is isolated: no peer answers"); }));
   CHECK(eventually([&] { return !member.readiness() && stat(member, "local_health") > 0; }));
@@ -142,7 +144,7 @@ TEST_CASE("a member that must not serve alone is not ready while its silent peer
   const bool is_missing = GENERATE(true, false);
   if (!is_missing) options.protocol.missing_time = 0ms;
   pair_of_members both(options);
-  REQUIRE(both.second.agreed(patience));
+  REQUIRE(both.second.await_agreement(patience));
   const bool has_crashed = GENERATE(true, false);
   std::optional<lifering_test::freezer> frozen;
   has_crashed ? both.first.stop() : void(frozen.emplace(both.first));
@@ -183,10 +185,10 @@ TEST_CASE("each change of our own record is one event") {
   cluster member(member_options("a"));
   events.attach(member);
   member.start().drain();
-  REQUIRE(member.agreed(patience));
+  REQUIRE(member.await_agreement(patience));
   member.update({.service = "a:1"});
   member.update({.weight = 2});
-  REQUIRE(member.agreed(patience));
+  REQUIRE(member.await_agreement(patience));
   member.stop();
   std::string seen;
   for (const auto& each : events.all_of<lifering::member_event>())
@@ -194,17 +196,17 @@ TEST_CASE("each change of our own record is one event") {
   CHECK(seen == "( 1)(a:1 1)(a:1 2)");
 }
 
-TEST_CASE("agreed() waits for the components only during a drain") {
+TEST_CASE("await_agreement() waits for the components only during a drain") {
   lifering::part component;
   cluster member(member_options("a"));
   const extension host(member.start());
   host.attach(component, "cache");
   host.report(component, {{.settled_in = member_phase::serving}});
-  CHECK(member.agreed(patience));
+  CHECK(member.await_agreement(patience));
   member.drain();
-  CHECK(member.agreed(10ms).message == "\"cache\" had not handed everything over");
+  CHECK(member.await_agreement(10ms).message == "\"cache\" had not handed everything over");
   std::future<lifering::result<lifering::member_names>> agreed;
-  member.agreed(1h, into(agreed));
+  member.await_agreement(1h, into(agreed));
   host.detach(component);
   REQUIRE(agreed.wait_for(patience) == std::future_status::ready);
   CHECK(agreed.get());
@@ -217,7 +219,7 @@ TEST_CASE("claims are sorted, and those that no ring can have are thrown") {
   CHECK(member.self().claims_on().segments == std::vector<std::uint32_t>{3, 7});
   CHECK(thrown_by([&] { return host.claim("", {1U << 30}); }) == errc::invalid_claim);
   CHECK(thrown_by([&] { return host.set_segment_bits("", 4); }) == errc::invalid_claim);
-  CHECK(thrown_by([&] { return host.set_segment_bits("db", lifering::named_ring_bits_max + 1); }) ==
+  CHECK(thrown_by([&] { return host.set_segment_bits("db", lifering::max_named_ring_bits + 1); }) ==
         errc::invalid_claim);
   REQUIRE(host.set_segment_bits("db", 4));
   CHECK(member.self().claims_on("db").segment_bits == 4);

@@ -62,12 +62,12 @@ TEST_CASE("an error, thrown or returned, has one message that names the value", 
        errc::message_too_large, "2097152 bytes; at most"},
       {"receiver", [&] { messenger(first).send("nobody", "x").or_throw(); }, errc::unknown_member,
        "\"nobody\""},
-      {"forget nobody", [&] { monitor(first).forget("nobody").or_throw(); }, errc::unknown_member,
-       "\"nobody\""},
-      {"forget oneself", [&] { monitor(first).forget("a").or_throw(); }, errc::unknown_member,
+      {"forget nobody", [&] { monitor(first).force_leave("nobody").or_throw(); },
+       errc::unknown_member, "\"nobody\""},
+      {"forget oneself", [&] { monitor(first).force_leave("a").or_throw(); }, errc::unknown_member,
        "no failed or suspected member is called \"a\""},
-      {"forget a live one", [&] { monitor(first).forget("b").or_throw(); }, errc::unknown_member,
-       "tombstones() lists"},
+      {"forget a live one", [&] { monitor(first).force_leave("b").or_throw(); },
+       errc::unknown_member, "tombstones() lists"},
       {"leave twice",
        [&] {
          second.leave().or_throw();
@@ -99,7 +99,7 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   {
     cluster member(options);
     member.start();
-    CHECK(member.join(seeds, 3s).error == errc::no_seed_answered);
+    CHECK(member.join(seeds, 3s).error == errc::no_seed_responded);
   }
   CHECK(log.says("No seed has answered yet ("));
   CHECK(log.says(seeds[0] + ": no answer in time"));
@@ -205,7 +205,7 @@ TEST_CASE("a negative timeout has already passed, and the largest one doesn't ov
   CHECK(monitor(member).wait_for(0, -1s));
   CHECK_FALSE(monitor(member).wait_for(2, least));
   auto error = member.join({"127.0.0.1:1"}, least).error;
-  CHECK((error == errc::no_seed_answered || error == errc::timed_out));
+  CHECK((error == errc::no_seed_responded || error == errc::timed_out));
   CHECK(error != errc::invalid_seed);
 
   cluster second(member_options("b"));

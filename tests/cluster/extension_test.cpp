@@ -88,7 +88,7 @@ routing_dedicated{member="a",ring=""} 1
 routing_pin{key="big",member="a",ring=""} 1
 routing_pin{key="small",member="a",ring="not offered"} 0
 )");
-  CHECK(host.set_segment_bits("history", lifering::named_ring_bits_max));
+  CHECK(host.set_segment_bits("history", lifering::max_named_ring_bits));
   REQUIRE(host.set_segment_bits("history", 0));
   CHECK_FALSE(member.self().claims.contains("history"));
   member.stop();

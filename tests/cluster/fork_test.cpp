@@ -37,7 +37,7 @@ bool fails_in_child(cluster& member) {
   lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
   member.begin_leave();  // The parent must not leave.
-  return member.wait_for_end().error == errc::stopped &&
+  return member.wait_for_termination().error == errc::stopped &&
          thrown_by([&] { member.start(); }) == errc::stopped &&
          member.join({"127.0.0.1:1"}).error == errc::stopped &&
          !monitor(member).wait_for(3, patience);

@@ -25,9 +25,9 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   second.start().join(seeds_of(first)).or_throw();
   for (int i = 0; i < 10; ++i) {
     second.serve();
-    REQUIRE(second.agreed(patience));
+    REQUIRE(second.await_agreement(patience));
     second.drain();
-    REQUIRE(second.agreed(patience));
+    REQUIRE(second.await_agreement(patience));
   }
   release.set_value();
   first.stop();
@@ -50,7 +50,7 @@ TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[
   cluster slow(member_options("slow"));
   set_ring_gather(slow, 10s);  // It delays new rings from its join on.
   slow.start().join(seeds_of(late)).or_throw();
-  REQUIRE(slow.agreed(patience));
+  REQUIRE(slow.await_agreement(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
   late.drain();
   CHECK(lifering::extension(late).confirmed(300ms).error == errc::timed_out);
@@ -70,7 +70,7 @@ TEST_CASE("a leave ends although the rings of its peers are never equal to its o
   cluster slow(member_options("slow"));
   set_ring_gather(slow, 100ms);
   slow.start().join(seeds_of(leaver)).or_throw();
-  REQUIRE(slow.agreed(patience));
+  REQUIRE(slow.await_agreement(patience));
   auto left = std::async(std::launch::async, [&] { return leaver.leave(patience); });
   for (unsigned weight = 1000; left.wait_for(1ms) != std::future_status::ready; ++weight)
     restless.update({.weight = lifering::weight::from_thousandths(weight)});
@@ -97,7 +97,7 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
     key += 'k';
   second.drain();
   CHECK_FALSE(second.owns(key));
-  REQUIRE(second.agreed(patience).or_throw().empty());
+  REQUIRE(second.await_agreement(patience).or_throw().empty());
   second.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), event_kind::updated,
                            &lifering::member_event::kind) == 3);
@@ -122,7 +122,7 @@ TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]
   second.start().join(seeds_of(first)).or_throw();
   drainer = &second;
   second.drain();
-  REQUIRE(second.agreed(patience));
+  REQUIRE(second.await_agreement(patience));
   REQUIRE(eventually([&] { return drainer == nullptr; }));
   CHECK(was_out.get_future().get());
 }
@@ -140,10 +140,10 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
                                  [](cluster& each) { return each.ring().find("m5") != nullptr; });
   };
   last.drain();
-  CHECK(last.agreed(patience));
+  CHECK(last.await_agreement(patience));
   CHECK(rings_with_last() == 0);
   last.serve();
-  CHECK(last.agreed().or_throw().empty());
+  CHECK(last.await_agreement().or_throw().empty());
   CHECK(rings_with_last() == 6);
   CHECK(monitor(last).agreement().all_agree());
   last.leave(patience).or_throw();
@@ -153,13 +153,13 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
 TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[handover]") {
   cluster first(never_failing_options("a"));
   first.start();
-  CHECK(first.agreed(patience).or_throw().empty());
+  CHECK(first.await_agreement(patience).or_throw().empty());
   CHECK_FALSE(monitor(first).agreement().all_agree());
   CHECK_FALSE(monitor(first).agreement().agreed_for);
 
   freezable_member second(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
-  REQUIRE(first.agreed(patience).or_throw().empty());
+  REQUIRE(first.await_agreement(patience).or_throw().empty());
   REQUIRE(
       eventually([&] { return monitor(first).agreement().peers.at(0).round_trip.has_value(); }));
   const auto peer = monitor(first).agreement().peers.at(0);
@@ -171,7 +171,7 @@ TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[h
   second.freeze();
   const lifering::member_names frozen{"b"};
   first.drain();
-  const auto agreed = first.agreed(50ms);
+  const auto agreed = first.await_agreement(50ms);
   CHECK(agreed.error == errc::timed_out);
   CHECK(agreed.value == frozen);
   CHECK(monitor(first).agreement().agreeing == 0);
@@ -193,7 +193,7 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   const bool is_announced = GENERATE(false, true);
   if (is_announced) {  // Then only the acks are missing.
     first.drain();
-    REQUIRE(first.agreed(patience));
+    REQUIRE(first.await_agreement(patience));
   }
   second.freeze();
   std::future<lifering::result<lifering::leave_report>> unhurried;

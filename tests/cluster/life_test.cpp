@@ -1,4 +1,5 @@
-// How an application starts and ends: serve_when_joined(), begin_leave() and wait_for_end().
+// How an application starts and ends: serve_when_joined(), begin_leave() and
+// wait_for_termination().
 #include <csignal>
 #include <future>
 #include <lifering/testing.hpp>
@@ -28,10 +29,11 @@ lifering::options service_options(std::string name, std::vector<std::string> see
   return options;
 }
 
-/// Checks that wait_for_end() and the end_event report the same end, once, also to late callers.
+/// Checks that wait_for_termination() and the end_event report the same end, once, also to late
+/// callers.
 result<> check_end(cluster& member, end_cause cause) {
   std::future<result<>> first;
-  member.wait_for_end(into(first));
+  member.wait_for_termination(into(first));
   REQUIRE(first.wait_for(patience) == std::future_status::ready);
   const result<> outcome = first.get();
   member.begin_leave();
@@ -44,7 +46,7 @@ result<> check_end(cluster& member, end_cause cause) {
   REQUIRE(ends.size() == 1);
   CHECK(ends[0].cause == cause);
   CHECK(ends[0].outcome.message == outcome.message);
-  CHECK(member.wait_for_end().error == outcome.error);
+  CHECK(member.wait_for_termination().error == outcome.error);
   return outcome;
 }
 
@@ -103,7 +105,7 @@ TEST_CASE("a member whose seeds of join() have not answered bootstraps no cluste
   auto options = service_options("a");
   options.serve_alone = false;
   cluster member(options);
-  CHECK(member.start().join({own_host() + ":1"}).error == errc::no_seed_answered);
+  CHECK(member.start().join({own_host() + ":1"}).error == errc::no_seed_responded);
   member.serve_when_joined();
   CHECK_FALSE(member.owner("key"));
 }
@@ -151,7 +153,7 @@ TEST_CASE("after a signal that comes before start(), no peer hears of the member
   seen.attach(seed);
   cluster member(service_options("a", seeds_of(seed.start())));
   std::future<result<>> ended;
-  member.wait_for_end(into(ended));
+  member.wait_for_termination(into(ended));
   member.begin_leave();
   member.start().serve_when_joined();
   CHECK(ended.get());
@@ -164,9 +166,9 @@ TEST_CASE("a member that never starts ends with stop() or its destructor", "[lif
   std::future<result<>> canceled, ended;
   {
     cluster member(member_options("a"));
-    member.wait_for_end(into(canceled)).cancel();
+    member.wait_for_termination(into(canceled)).cancel();
     CHECK(canceled.get().error == errc::canceled);
-    member.wait_for_end(into(ended));
+    member.wait_for_termination(into(ended));
     if (GENERATE(true, false)) member.stop();
   }
   CHECK(ended.get().error == errc::stopped);
@@ -186,7 +188,7 @@ TEST_CASE("signals may come at any time in the life of a static member", "[life]
       std::raise(SIGUSR1);  // The object has been destroyed.
     });
     member.load()->start().serve_when_joined();
-    if (round % 2 == 0) CHECK(member.load()->wait_for_end());
+    if (round % 2 == 0) CHECK(member.load()->wait_for_termination());
     member.load()->~cluster();
     storm = {};
     std::signal(SIGUSR1, before);
@@ -231,7 +233,7 @@ TEST_CASE("a component that gives up at its timeout still has its error reported
     extension(member).report(
         queue, {{.settled_in = member_phase::draining, .handed_over = {errc::keys_lost, "lost"}}});
     // On a busy machine our report may come too late. That attempt doesn't count.
-    return is_waiting && member.wait_for_end().error == errc::keys_lost ? 0s : 2s;
+    return is_waiting && member.wait_for_termination().error == errc::keys_lost ? 0s : 2s;
   }));
 }
 
@@ -243,7 +245,7 @@ TEST_CASE("a member that flap damping keeps out hands over and ends like any oth
   for (const char name : std::string("abcdefghi")) {
     auto options = network.attach(member_options({name}));
     options.placement.segments = 10;
-    options.protocol.hold_down = 1h;
+    options.protocol.flap_damping_time = 1h;
     all.try_emplace(name, options).first->second.start();
   }
   cluster &a = all.at('a'), &i = all.at('i');

@@ -33,13 +33,14 @@ TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "
   const auto listener = messenger(peer).on_query(
       "greet", [](const auto& query) { query.respond(query.payload + ' ' + query.from); });
   messenger(peer).on_query(
-      "most", [](const auto& query) { query.respond(std::string(query.answer_max, 'x')); });
-  messenger(peer).on_query(
-      "more", [](const auto& query) { query.respond(std::string(query.answer_max + 1, 'x')); });
+      "most", [](const auto& query) { query.respond(std::string(query.max_response_size, 'x')); });
+  messenger(peer).on_query("more", [](const auto& query) {
+    query.respond(std::string(query.max_response_size + 1, 'x'));
+  });
   const auto result = messenger(asker).query({"greet", "hello"}, patience).or_throw();
-  CHECK(result.answers.at("peer") == "hello asker");
+  CHECK(result.responses.at("peer") == "hello asker");
   CHECK(result.declined == std::vector<std::string>{"asker"});
-  CHECK(messenger(asker).query({"most"}, patience).or_throw().answers.at("peer").size() > 1250);
+  CHECK(messenger(asker).query({"most"}, patience).or_throw().responses.at("peer").size() > 1250);
   CHECK(messenger(asker).query({"more"}, patience).or_throw().declined.size() == 2);
   CHECK(stat(peer, "callbacks_thrown") == 1);
   CHECK(messenger(asker).query({"other"}, patience).or_throw().declined.size() == 2);
@@ -56,7 +57,7 @@ TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread",
   const auto query = arrived.get();
   query.respond("first");
   query.respond("second");
-  CHECK(result.get().or_throw().answers.at("peer") == "first");
+  CHECK(result.get().or_throw().responses.at("peer") == "first");
 }
 
 TEST_CASE_METHOD(query_pair, "cancellation and stop() end a query", "[query]") {

@@ -77,10 +77,10 @@ TEST_CASE("tombstones are listed with how they went, and forgotten ones as left"
   CHECK(tombstones[1].name == "gone");
   CHECK(tombstones[1].state == lifering::member_state::left);
 
-  CHECK(monitor(first).forget("crashed"));
+  CHECK(monitor(first).force_leave("crashed"));
   CHECK(monitor(first).tombstones()[0].state == lifering::member_state::left);
-  CHECK(monitor(first).forget("crashed").error == errc::unknown_member);
-  CHECK(monitor(first).forget("nobody").error == errc::unknown_member);
+  CHECK(monitor(first).force_leave("crashed").error == errc::unknown_member);
+  CHECK(monitor(first).force_leave("nobody").error == errc::unknown_member);
 }
 
 TEST_CASE("a crashed member is unreplaced, but missing only if it had keys", "[role][long]") {
@@ -89,7 +89,7 @@ TEST_CASE("a crashed member is unreplaced, but missing only if it had keys", "[r
   pair_of_members both;
   if (role == "drained") both.second.drain();
   if (role == "observer") both.second.update({.weight = 0});
-  REQUIRE(both.second.agreed(patience));
+  REQUIRE(both.second.await_agreement(patience));
   both.second.stop();
   REQUIRE(eventually([&] { return lifering::extension(both.first).unreplaced().size() == 1; }));
   CHECK(lifering::extension(both.first).missing().empty() == (role != "serving"));

@@ -65,11 +65,11 @@ void pin_with_generation(cluster& asker, const std::string& key, const std::stri
   const std::string request = std::string{'p', '\0'} + std::to_string(generation) + ' ' + key;
   REQUIRE(messenger(asker)
               .query({"lifering.pin", request, {target}}, long_enough)
-              .value.answers.size() == 1);
+              .value.responses.size() == 1);
 }
 
 /// The generation of a pin that was made by a clock thousands of years ahead.
-constexpr std::uint64_t far_ahead = pin_generation_max / 2;
+constexpr std::uint64_t far_ahead = max_pin_generation / 2;
 
 /// A key other than `other` that is in the same segment.
 std::string neighbour_of(const ring_table& ring, const std::string& other) {
@@ -87,7 +87,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
   for (const std::string target : {"b", "c", "a", "a"}) {
     REQUIRE(routing(a).pin("big", target, long_enough));
     CHECK(a.ring().owns(target, "big"));
-    REQUIRE(a.agreed(long_enough));
+    REQUIRE(a.await_agreement(long_enough));
     CHECK(b.ring().owns(target, "big"));
     const auto pins = routing(c).pins();
     REQUIRE(pins.size() == 1);
@@ -120,7 +120,7 @@ TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routi
     CAPTURE(before);
     REQUIRE((before.empty() ? routing(a).unpin("big", long_enough)
                             : routing(a).pin("big", before, long_enough)));
-    REQUIRE(a.agreed(long_enough));
+    REQUIRE(a.await_agreement(long_enough));
     auto other =
         std::async(std::launch::async, [&] { return routing(b).pin("big", "d", long_enough); });
     const result<> to_c = routing(a).pin("big", "c", long_enough), to_d = other.get();
@@ -167,7 +167,7 @@ TEST_CASE("a pin outranks one from a clock that is ahead, and a losing pin() get
   CHECK(pinned_members(a, "big") == member_names{"a"});
 
   // No generation is above this one, so b drops its new pin at once, as if it had lost a race.
-  pin_with_generation(a, "big", "a", pin_generation_max);
+  pin_with_generation(a, "big", "a", max_pin_generation);
   CHECK(routing(a).pin("big", "b", long_enough).error == errc::pin_conflict);
   CHECK(pinned_members(a, "big") == member_names{"a"});
 }
@@ -197,7 +197,7 @@ TEST_CASE(
     all.add(config);
   }
   cluster& b = *all.members[1];
-  REQUIRE(b.agreed(long_enough));
+  REQUIRE(b.await_agreement(long_enough));
   CHECK(b.ring().owns("a", "big"));
   CHECK(pinned_members(b, "big") == member_names{"a", "b"});
 }
@@ -351,7 +351,7 @@ TEST_CASE("a dedicated member takes only its pins, which fall back when it goes"
   REQUIRE(routing(a).dedicate("canary", false, long_enough));
   CHECK(a.ring().share("canary") > 1U << 30);
   canary.drain();
-  REQUIRE(canary.agreed(long_enough));
+  REQUIRE(canary.await_agreement(long_enough));
   CHECK(to_string(routing(a).pins().at(0)) == R"("big" is pinned to "canary", but owned by "a")");
   CHECK(extension(canary).component_metrics().at(0).value == 0);  // The pin has no effect.
 
@@ -374,7 +374,7 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
     ++count;
   CHECK(pinned.error == errc::too_many_claims);
   CHECK(count == 3);
-  REQUIRE(a.agreed(long_enough));
+  REQUIRE(a.await_agreement(long_enough));
   CHECK(routing(a).pins().size() == count);
 }
 
@@ -423,17 +423,18 @@ TEST_CASE("a service ring has the members of one service, and events of its own"
   CHECK(a.ring("nothing").empty());
   CHECK(routing(a, "history").pin("k", "b").error == errc::unknown_member);
 
-  // This changes no owner of the cluster ring, so only the services can make agreed() wait.
+  // This changes no owner of the cluster ring, so only the services can make await_agreement()
+  // wait.
   b.update({.services = {{"history", "b:2"}}});
-  REQUIRE(b.agreed(long_enough));
+  REQUIRE(b.await_agreement(long_enough));
   CHECK(a.ring("history").size() == 2);
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
   CHECK_THROWS(extension(a).set_segment_bits("", 6));
-  CHECK_THROWS(extension(a).set_segment_bits("history", named_ring_bits_max + 1));
+  CHECK_THROWS(extension(a).set_segment_bits("history", max_named_ring_bits + 1));
   REQUIRE(extension(a).set_segment_bits("history", 6));  // The smallest value applies.
   REQUIRE(extension(b).set_segment_bits("history", 4));
   REQUIRE(routing(b, "history").pin("k", "b", long_enough));
-  REQUIRE(b.agreed(long_enough));
+  REQUIRE(b.await_agreement(long_enough));
   CHECK(a.ring("history").points() == 16);
   CHECK(routing(a, "history").owner("k").value().services.at("history") == "b:2");
   CHECK(a.ring().claims().empty());

@@ -13,7 +13,7 @@ namespace {
 /// The errors that are legitimate while other threads join, leave and stop the object.
 bool is_expected(std::error_code error) {
   for (const auto code :
-       {errc::stopped, errc::busy, errc::canceled, errc::unknown_member, errc::no_seed_answered,
+       {errc::stopped, errc::busy, errc::canceled, errc::unknown_member, errc::no_seed_responded,
         errc::timed_out, errc::unreachable, errc::name_in_use}) {
     if (error == code) return true;
   }
@@ -53,7 +53,7 @@ std::error_code change_everything(cluster& member, int round) {
   if (round % 10 == 0) note(messenger(member).broadcast("hello all").error);
   if (round % 10 == 5) note(messenger(member).send_reliably("a", std::string(5000, 'x')).error);
   // This call waits, so that requests don't pile up in front of the joining threads.
-  note(monitor(member).forget("nobody").error);
+  note(monitor(member).force_leave("nobody").error);
   messenger(member).send_reliably("a", "hello", ignore_result);
   return found;
 }

@@ -35,7 +35,7 @@ TEST_CASE("without a bearer token, other hosts get only the probes") {
   CHECK(status_under({}, {"GET", "/ready"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, {"GET", "/metrics"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, read_members, client_at("192.0.2.1")) == 403);
-  CHECK(status_under({}, {"POST", "/ready"}, client_at("192.0.2.1")) == 403);
+  CHECK(status_under({}, {"POST", "/uncordon"}, client_at("192.0.2.1")) == 403);
   CHECK(status_under({}, make_leave, client_at("127.0.0.1")) == 200);
 }
 
@@ -83,7 +83,7 @@ TEST_CASE("the allow list covers every route but GET /ready, with any bearer tok
   for (const char* ip : {"192.0.2.1", "127.0.0.6"}) {
     CHECK(status_under(settings, {"GET", "/ready"}, client_at(ip)) == 200);
     CHECK(status_under(settings, {"GET", "/metrics"}, client_at(ip)) == 403);
-    CHECK(status_under(settings, {"POST", "/ready"}, client_at(ip, "secret")) == 403);
+    CHECK(status_under(settings, {"POST", "/uncordon"}, client_at(ip, "secret")) == 403);
     CHECK(status_under(settings, read_members, client_at(ip, "guess")) == 403);
   }
   CHECK(status_under(settings, make_leave, client_at("10.1.2.3", "secret")) == 200);

@@ -50,7 +50,7 @@ TEST_CASE("lifering controls an agent from its join to its leave") {
   CHECK(eventually_logs(first, "Control request from user " + std::to_string(::getuid())));
 
   freeze_agent(second);
-  const auto unconfirmed = ask_at(at, {"ready", "--wait", "--timeout=0.1", "--json"});
+  const auto unconfirmed = ask_at(at, {"uncordon", "--wait", "--timeout=0.1", "--json"});
   CHECK(unconfirmed.code == 75);
   CHECK(unconfirmed.answer()["lagging"][0].text() == second.name());
 
@@ -59,8 +59,8 @@ TEST_CASE("lifering controls an agent from its join to its leave") {
     return line.find("Z  failed") != line.npos;
   };
   REQUIRE(watch.wait_for_line(says_failed, agent_patience));
-  CHECK(ask_at(at, {"forget", second.name()}).code == 0);
-  CHECK(ask_at(at, {"forget", "nobody"}).code == 1);
+  CHECK(ask_at(at, {"force-leave", second.name()}).code == 0);
+  CHECK(ask_at(at, {"force-leave", "nobody"}).code == 1);
   CHECK(ask_at(at, {"leave", "b"}).code == 2);
   CHECK(ask_at(at, {"leave"}).out == "a has left.\n");
   CHECK(first.exit_code() == 0);
@@ -349,8 +349,8 @@ TEST_CASE("drains, pins and a rolling restart go on while other rings keep chang
   };
   const std::pair<agent::words, const char*> steps[] = {
       {{"drain", "b", "--wait"}, "every member has the new ring"},
-      {{"ready", "b", "--wait"}, "every member has the new ring"},
-      {{"ready", "--wait"}, "every member has the new ring"},
+      {{"uncordon", "b", "--wait"}, "every member has the new ring"},
+      {{"uncordon", "--wait"}, "every member has the new ring"},
       {{"dedicate", "b"}, "takes only the keys"},
       {{"pin", "acme", "b"}, "The pin survives"},
       {{"unpin", "acme"}, "it now belongs to"},
@@ -391,7 +391,7 @@ TEST_CASE("a drain doesn't succeed if the member serves again before all have co
   REQUIRE(a_comes_to_see_b("draining"));
   // This gives the command time to begin its wait for the confirmation. It fails in either case.
   CHECK_FALSE(drain.wait(std::chrono::seconds(4)) == 0);
-  REQUIRE(ask_at(folder / "b.sock", {"ready"}).code == 0);
+  REQUIRE(ask_at(folder / "b.sock", {"uncordon"}).code == 0);
   REQUIRE(a_comes_to_see_b("serving"));
   all[2]->own().signal(SIGCONT);
   CHECK(drain.wait(agent_patience) == 75);

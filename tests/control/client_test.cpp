@@ -61,7 +61,7 @@ struct served_cluster {
       return std::ranges::all_of(members, [&](auto& m) { return m.second.ring().size() == size; });
     }));
     for (auto& [name, member] : members)
-      REQUIRE(member.agreed(agent_patience));
+      REQUIRE(member.await_agreement(agent_patience));
   }
 
   lifering::testing::network network;

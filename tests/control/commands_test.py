@@ -81,7 +81,7 @@ def member(name, phase="serving", epoch=1, weight=1, address="10.0.0.1:7946"):
 
 def status(*members, problems=(), **fields):
     return {"self": "a", "members": members, "problems": problems, "well": not problems, "changing": False,
-            "differing": [], "silent": [], "unsettled": [], **fields}
+            "differing": [], "unresponsive": [], "rebalancing": [], **fields}
 
 
 class Changes(Case):
@@ -90,10 +90,10 @@ class Changes(Case):
         pins_file = "The pin survives a restart of b only if that has a --pins-file."
         for line, answer, request, *lines in [
             ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
-            ("ready --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/ready?timeout_ms=600000&wait=1",
+            ("uncordon --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/uncordon?timeout_ms=600000&wait=1",
              "a is serving, and every member has the new ring."),
             ("drain b", {}, "/phase?name=b&phase=draining", "b has been told to be draining."),
-            ("ready b", {}, "/phase?name=b&phase=serving", "b has been told to be serving."),
+            ("uncordon b", {}, "/phase?name=b&phase=serving", "b has been told to be serving."),
             ("pin k b --ring db", {"owner": "b"}, f"/pin?key=k&member=b&ring=db&{default}",
              "k is pinned to b; it now belongs to b.", pins_file),
             ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b; it now belongs to nobody.",
@@ -109,9 +109,9 @@ class Changes(Case):
             ("leave", {"name": "a", "lagging": []}, "/leave?timeout_ms=25000", "a has left."),
             ("leave --timeout 0.0005", {"name": "a", "lagging": ["b", "c"]}, "/leave?timeout_ms=1",
              "a has left, but b, c did not confirm the new ring."),
-            ("join x y:1", {"answered": 1, "members": 3}, f"/join?seed=x,y:1&{default}", "Joined a cluster of 3 members."),
-            ("join x", {"answered": 0}, f"/join?seed=x&{default}", "That seed is the member itself."),
-            ("forget -- '-b &%41'", {}, "/forget?name=-b &%41", "-b &%41 now counts as left."),
+            ("join x y:1", {"responded": 1, "members": 3}, f"/join?seed=x,y:1&{default}", "Joined a cluster of 3 members."),
+            ("join x", {"responded": 0}, f"/join?seed=x&{default}", "That seed is the member itself."),
+            ("force-leave -- '-b &%41'", {}, "/force-leave?name=-b &%41", "-b &%41 now counts as left."),
             ("log debug", {}, "/log?level=debug", "The log level is debug."),
             ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate",
              "All 3 members now have only the key k2, in their key files too."),
@@ -124,14 +124,14 @@ class Changes(Case):
 
     def test_a_drain_of_another_member_waits_only_for_that_member(self):
         drained = member("b", "draining")
-        others_are_sick = status(drained, problems=["c is sick"], silent=["c"], unsettled=["c"])
+        others_are_sick = status(drained, problems=["c is sick"], unresponsive=["c"], rebalancing=["c"])
         self.check_output("drain b --wait --timeout 600", [{}, status(member("b")), others_are_sick, {"phase": "draining"}],
                           ["POST /phase?name=b&phase=draining", "GET /status", "GET /status", "GET /confirmed?name=b&timeout_ms=10000"],
                           ["b is draining, and every member has the new ring."])
         for reason, *answers in [("b is gone", status(member("a"), member("c"))),
                                  ("b is serving", status(member("b"))),
-                                 ("x; y", status(drained, problems=["x", "y"], silent=["b"])),
-                                 ("x", status(drained, problems=["x"], unsettled=["b"])),
+                                 ("x; y", status(drained, problems=["x", "y"], unresponsive=["b"])),
+                                 ("x", status(drained, problems=["x"], rebalancing=["b"])),
                                  ("b is joining", status(drained), {"phase": "joining"}),
                                  ("not yet", status(drained), (503, {"error": "not yet"}))]:
             self.check_error("drain b --wait --timeout 0.001", [{}, *answers * 2], 75,
@@ -248,8 +248,8 @@ class Errors(Case):
             self.assertIn(part, text)
         for line in ("-h", "help"):
             self.assertEqual(self.run_lifering(line), (0, text, ""))
-        code, text, _ = self.run_lifering("--json forget --help")
-        self.assertRegex(text, r"(?s)^Usage: lifering forget NAME\n\n\w[^=]*\nExample: lifering forget [^=]*\nExit codes: 0 .* take.\n$")
+        code, text, _ = self.run_lifering("--json force-leave --help")
+        self.assertRegex(text, r"(?s)^Usage: lifering force-leave NAME\n\n\w[^=]*\nExample: lifering force-leave [^=]*\nExit codes: 0 .* take.\n$")
         self.assertIn("--from", self.run_lifering("ring --help")[1])
         self.assertEqual(self.run_lifering("log off", LIFERING_ALL="true", LIFERING_RING="db")[0], 0)
 
@@ -346,7 +346,7 @@ class Rolling(Case):
             ("", status(A, B, problems=["x", "y"], changing=True, differing=["b"]), 75, nothing + "x; y"),
             ("", status(A, B, problems=["x"], differing=["b"]), 75, nothing + "x"),
             ("", status(A, B, problems=["x"], changing=True), 75, nothing + "x"),
-            ("", status(A, DRAINED_B), 75, nothing + "b is draining; make it ready, or name the members to restart"),
+            ("", status(A, DRAINED_B), 75, nothing + "b is draining; uncordon it, or name the members to restart"),
             ("a z", status(A, B), 1, 'no present member is called "z"'),
             ("a", status(A, DRAINED_B, member("o", weight=0)), 1, nothing + "only a owns keys"),
             ("", status(member("-x"), A), 1, '"-x' + unsafe),

@@ -73,12 +73,12 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
       {"tcp_blocked between", [](process_evidence& c) { c.target_to_us->tcp = false; }},
       {"udp_blocked between", [](process_evidence& c) { c.peers_to_target["c"].udp = false; }},
       {"", [](process_evidence& c) { c.peers_to_target["c"].udp = c.peers_to_us["c"].udp = false; }},
-      {"held_down there", [](process_evidence& c) { c.flap_damping_left = std::chrono::seconds{1}; }},
+      {"flap_damped there", [](process_evidence& c) { c.flap_damping_left = std::chrono::seconds{1}; }},
       {"not_joined there", [](process_evidence& c) { c.member_with_name.reset(); }},
       {"not_joined here", [](process_evidence& c) { c.self.name = "b", c.is_joined = false; }},
       {"", [](process_evidence& c) { c.health.faults = {{"degraded", {"c"}, ""}}; }},
       {"degraded there", [](process_evidence& c) { c.health.faults = {{"degraded", {"c", "b"}, ""}}; }},
-      {"no_queries there", [](process_evidence& c) { c.health.faults = {{"silent", {"b"}, ""}}; }}};
+      {"no_queries there", [](process_evidence& c) { c.health.faults = {{"unresponsive", {"b"}, ""}}; }}};
   // clang-format on
   for (const auto& row : rows) {
     INFO("row " << &row - rows);
@@ -104,7 +104,7 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
        b + " speaks another protocol: check the address, and which program has the port."
            " This member has no peers either, so the wrong setting may be its own."},
       {[](evidence& c) { silent(c).inspected.name = "", c.other_failures = 1; },
-       no_answer + ": its host is down or cut off; bring the host back, or force the member to leave with lifering forget."},
+       no_answer + ": its host is down or cut off; bring the host back, or force the member to leave with lifering force-leave."},
       {[](evidence& c) { silent(c).other_failures = 2; },
        no_answer + ": its host is down or cut off; since 2 other members have failed too, look for a partition first."},
       {[](evidence& c) { silent(c).is_joined = false, c.peers_to_target = {}; },
@@ -117,14 +117,14 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
            ", and other members get no answer from us either: allow TCP port 1, in and out, on this host."},
       {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
        b + " runs, but is held down for another 2 s, because it has failed repeatedly: it then returns by itself, or at once if you"
-           " restart it or run lifering ready for it; look for pauses or packet loss on that host."},
+           " restart it or run lifering uncordon for it; look for pauses or packet loss on that host."},
       {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "10.0.0.2:2."},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "with a member's address."},
       {[](evidence& c) { c.member_with_name.reset(), c.inspected.join_problem = "x", c.address = *endpoint::parse("[::2]:2"); },
        R"("b" at [::2]:2 runs, but can't join (x): check its seeds, or run lifering join '[::2]:2'.)"},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false, c.inspected.join_problem = "x"; },
        b + " runs, but can't join (x): check its seeds, or run lifering why SEED."},
-      {[](evidence& c) { c.health.faults = {{"degraded", {"b"}, "x"}, {"silent", {"b"}, "y"}}; },
+      {[](evidence& c) { c.health.faults = {{"degraded", {"b"}, "x"}, {"unresponsive", {"b"}, "y"}}; },
        b + " is unhealthy: x." + b + " is unhealthy: y."},
       {[](evidence& c) { c.member_with_name->phase = member_phase::draining, c.target_to_us.reset(), c.health.faults = {{"", {}, "x"}}; },
        b + " is a healthy, draining member; UDP and TCP work from here to there. But the cluster is unhealthy: x."},

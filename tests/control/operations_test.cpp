@@ -127,7 +127,7 @@ struct partitioned_five {
 
   void overrule_and_rotate() {
     for (const char* name : {"a", "b"})
-      static_cast<void>(lifering::monitor(all.at('c').member).forget(name));
+      static_cast<void>(lifering::monitor(all.at('c').member).force_leave(name));
     REQUIRE(comes_to_say('c', R"({"key":)", {"POST", "/keys/rotate", {{"force", ""}}}));
   }
 
@@ -165,8 +165,8 @@ TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[opera
     lifering::messenger(b.member).on_query(
         "lifering.view",
         [held = lifering::incoming_query()](const auto& query) mutable { held = query; });
-    CHECK_THAT(a.status(),
-               ContainsSubstring(R"("well":false)") && ContainsSubstring(R"("silent":["b"])"));
+    CHECK_THAT(a.status(), ContainsSubstring(R"("well":false)") &&
+                               ContainsSubstring(R"("unresponsive":["b"])"));
   }
 }
 
@@ -207,7 +207,7 @@ TEST_CASE_METHOD(operated_trio, "a member takes a step of a rotation only if it 
   for (const row& each : rows) {
     INFO(each.step);
     const auto replies = messenger(a.member).query({"lifering.keys", each.step, {"c"}}, patience);
-    CHECK(json::parse(replies.or_throw().answers.at("c"))["problem"].text() == each.problem);
+    CHECK(json::parse(replies.or_throw().responses.at("c"))["problem"].text() == each.problem);
     CHECK(c.keys->ids() == each.ids);
   }
 }
@@ -278,7 +278,7 @@ TEST_CASE_METHOD(operated_trio, "a degraded component stops a rotation, but movi
   lifering::extension(c.member).report(store, {{.available = true, .degraded = true}});
   CHECK_THAT(a.rotate().body, ContainsSubstring("has a degraded component"));
   lifering::extension(c.member).report(store, {{.available = true}});
-  CHECK_THAT(a.status(), ContainsSubstring(R"("unsettled":["c"])"));
+  CHECK_THAT(a.status(), ContainsSubstring(R"("rebalancing":["c"])"));
   CHECK(a.rotate().status == 200);
 }
 
@@ -382,9 +382,9 @@ TEST_CASE_METHOD(operated_trio, "a rotation stops for a member that only a peer 
   c.routes.reset();
   lifering::messenger(c.member).on_query("lifering.view", [this](const auto& query) {
     auto replies = messenger(c.member).query({"lifering.view", "", {"b"}}, patience);
-    auto answer = lifering::control::decode_survey_answer(replies.value.answers["b"]).value();
+    auto answer = lifering::control::decode_survey_answer(replies.value.responses["b"]).value();
     answer.absent_ids = {12345};
-    query.respond(encode(answer, query.answer_max));
+    query.respond(encode(answer, query.max_response_size));
   });
   CHECK(
       eventually([this] { return a.rotate().body.find("1 known only to") != std::string::npos; }));
@@ -470,7 +470,7 @@ TEST_CASE("an isolated member advises a force-leave, and can't be forced to rota
   REQUIRE(eventually([&] { return monitor.connectivity() == lifering::connectivity::isolated; }));
   for (const std::string& text : {a.status(), a.why("a"), a.why("b")}) {
     CHECK_THAT(text,
-               ContainsSubstring("force-leave each one on this member with: lifering forget"));
+               ContainsSubstring("force-leave each one on this member with: lifering force-leave"));
     CHECK_THAT(text, !ContainsSubstring("lifering join"));
   }
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 503);

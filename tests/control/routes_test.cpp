@@ -36,7 +36,7 @@ struct trio {
       each->start();
     for (cluster* each : {&a, &b, &c})
       REQUIRE(monitor(*each).wait_for(3, patience));
-    REQUIRE(a.agreed(patience));
+    REQUIRE(a.await_agreement(patience));
   }
 
   lifering::options options(const std::string& name) {
@@ -258,13 +258,13 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   trio all;
   all.ask("POST", "/log", {{"level", "warning"}});
   const json joined = all.ask("POST", "/join", {{"seed", "10.0.0.9," + seeds_of(all.b).at(0)}});
-  CHECK(joined["answered"].number() == 1);
+  CHECK(joined["responded"].number() == 1);
   CHECK(joined["members"].number() == 3);
   CHECK(eventually([&] { return all.log.says("from the application: POST /join?seed="); }));
   CHECK(all.of_a({"POST", "/drain", {{"wait", "false"}}, "{}"}).body ==
         "{\"name\":\"a\",\"phase\":\"draining\"}\n");
   all.a.serve();
-  REQUIRE(all.a.agreed(patience));
+  REQUIRE(all.a.await_agreement(patience));
 
   const freezer frozen(all.c);
   CHECK(all.ask("POST", "/leave", {{"timeout_ms", "50"}})["lagging"].items().back().text() == "c");
@@ -281,7 +281,7 @@ TEST_CASE("a member under flap damping is a fault until it is called back or rep
   for (const char name : std::string("abcdefghi")) {
     auto options = network.attach(member_options({name}));
     options.placement.segments = 10;
-    options.protocol.hold_down = 1h;
+    options.protocol.flap_damping_time = 1h;
     all.try_emplace(name, options).first->second.start();
   }
   cluster &a = all.at('a'), &i = all.at('i');
@@ -301,7 +301,7 @@ TEST_CASE("a member under flap damping is a fault until it is called back or rep
   };
   CHECK(eventually([&] { return status_says(R"(\"i\" is held down for)"); }));
   CHECK(eventually([&] {
-    return handle({"GET", "/why", {{"target", "i"}}}).body.find("held_down") != std::string::npos;
+    return handle({"GET", "/why", {{"target", "i"}}}).body.find("flap_damped") != std::string::npos;
   }));
   if (GENERATE(false, true)) {  // The operator calls it back, through another member.
     const lifering::control::handler held_down(i);
@@ -311,7 +311,7 @@ TEST_CASE("a member under flap damping is a fault until it is called back or rep
   }
   // Once its host is gone, it is a failed member, which a new one replaces.
   network.partition({"i"});
-  CHECK(eventually([&] { return status_says(R"("held_down":[])"); }));
+  CHECK(eventually([&] { return status_says(R"("flap_damped":[])"); }));
   auto options = network.attach(member_options("j"));
   options.placement.segments = 10;
   cluster j(options);
@@ -396,14 +396,14 @@ TEST_CASE("a member changes the phase of another, but not in a later epoch") {
   for (const member_phase phase : {member_phase::draining, member_phase::serving}) {
     all.ask("POST", "/phase", {{"name", "b"}, {"phase", std::string(to_string(phase))}});
     CHECK(all.b.self().phase == phase);
-    const std::string logged = phase == member_phase::serving ? ": ready" : ": drain";
+    const std::string logged = phase == member_phase::serving ? ": uncordon" : ": drain";
     CHECK(eventually([&] { return all.log.says(R"(the member "a" at 10.0.0.1:7946)" + logged); }));
     CHECK(all.ask("GET", "/confirmed", {{"name", "b"}})["phase"].text() == to_string(phase));
     CHECK(all.c.ring().size() == (phase == member_phase::serving ? 3 : 2));
   }
   const std::string late = "draining " + std::to_string(all.b.self().epoch - 1);
   const auto replies = messenger(all.a).query({"lifering.phase", late, {"b"}}, patience);
-  CHECK(replies.or_throw().answers.at("b") == "restarted");
+  CHECK(replies.or_throw().responses.at("b") == "restarted");
   CHECK(all.b.self().phase == member_phase::serving);
 
   const freezer frozen(all.c);
@@ -460,7 +460,7 @@ using lifering::control::reachability, lifering::control::survey_answer;
 /// One member's answer to a query.
 std::string answer_of(cluster& asker, const std::string& name, const char* topic,
                       const std::string& payload) {
-  return messenger(asker).query({topic, payload, {name}}, patience).or_throw().answers.at(name);
+  return messenger(asker).query({topic, payload, {name}}, patience).or_throw().responses.at(name);
 }
 
 survey_answer survey_of_b(trio& all, const std::string& depth) {
@@ -623,7 +623,7 @@ TEST_CASE("a member declines a query that it can't carry out") {
   for (const auto& [topic, payload, is_answered] : rows) {
     INFO(topic << ' ' << payload);
     const auto replies = messenger(all.a).query({topic, payload, {"b"}}, patience).or_throw();
-    CHECK((is_answered ? replies.answers.size() : replies.declined.size()) == 1);
+    CHECK((is_answered ? replies.responses.size() : replies.declined.size()) == 1);
   }
 }
 
@@ -833,8 +833,8 @@ TEST_CASE("status and overview have the fields that `lifering` and the status pa
   CHECK(
       whole("/status") ==
       '{' + verdict + self +
-          R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"held_down":[],)"
-          R"("silent":[],"differing":[],"unsettled":[],"degraded":[],"exhausted":[],"blocked":[],)"
+          R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"flap_damped":[],)"
+          R"("unresponsive":[],"differing":[],"rebalancing":[],"degraded":[],"exhausted":[],"blocked":[],)"
           R"("unhealthy":[],"stalled":[],"split":[],"unheard":[],"members":3})");
   CHECK(whole("/overview") ==
         '{' + self + R"("running":true,"members":3,)" + verdict +
@@ -863,9 +863,9 @@ TEST_CASE("a parameter may have its largest value, and a flag any of its spellin
 TEST_CASE("every route that changes something or asks other members refuses unknown parameters") {
   trio all;
   for (const std::string route :
-       {"POST /ready", "POST /leave", "POST /join", "POST /forget", "POST /log", "GET /status",
-        "GET /confirmed", "GET /why", "GET /keys", "POST /keys/rotate", "POST /phase", "POST /pin",
-        "POST /dedicate", "POST /balancer/resume"}) {
+       {"POST /uncordon", "POST /leave", "POST /join", "POST /force-leave", "POST /log",
+        "GET /status", "GET /confirmed", "GET /why", "GET /keys", "POST /keys/rotate",
+        "POST /phase", "POST /pin", "POST /dedicate", "POST /balancer/resume"}) {
     const auto space = route.find(' ');
     CHECK_THAT(all.of_a({route.substr(0, space), route.substr(space + 1), {{"x", ""}}}).body,
                ContainsSubstring(route.substr(space + 1) + R"( has no parameter \"x\")"));
@@ -965,7 +965,7 @@ TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing
       {{"POST", "/pin", {{"key", std::string(256, 'k')}, {"member", "a"}}}, 400, "256"},
       {{"POST", "/pin", {{"key", ""}, {"member", "a"}}}, 400, "empty"},
       {{"POST", "/pin", {{"key", "k"}, {"member", "z"}}}, 404, "z"},
-      {{"POST", "/forget", {{"name", "b"}}}, 404, "members --all"},
+      {{"POST", "/force-leave", {{"name", "b"}}}, 404, "members --all"},
       {{"POST", "/phase", {{"name", "b"}, {"phase", "joining"}}}, 400, "draining or serving"},
       {{"POST", "/phase", {{"name", "z"}, {"phase", "draining"}}}, 404, "no present member"},
       {{"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}}, 409, "no control address"},

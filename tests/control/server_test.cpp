@@ -236,7 +236,7 @@ TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
       {http("GET /", local + "Sec-Fetch-Site: cross-site"), 200},
       {http("POST /drain", local + "Origin: null"), 403},
       {http("GET /metrics", proxied), 200},
-      {http("POST /ready", proxied), 403},
+      {http("POST /uncordon", proxied), 403},
       {http("GET /ring", local + "Forwarded: for=192.0.2.1"), 403},
       {http("GET /drain"), 405},
       {http("POST /leave?name=b"), 400},
@@ -268,7 +268,7 @@ TEST_CASE(
       {http("GET /metrics"), 200},
       {http("GET /", with + "Basic OnRva2VuLWZvci1yZWFkaW5n"), 200},  // ":token-for-reading"
       {http("POST /leave", with + "Bearer token-for-reading"), 403},
-      {http("POST /ready", with + "Bearer token-for-changes\r\nOrigin: null"), 403},
+      {http("POST /uncordon", with + "Bearer token-for-changes\r\nOrigin: null"), 403},
       {http("GET /ring", with + "bearer token-for-changes"), 200},
       {http("POST /log?level=off", with + "Bearer token-for-changes\r\nX-Real-IP: 192.0.2.1"), 200},
   };
@@ -336,7 +336,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(handle({"GET", "/ring"}).status == 200);
   member.start();
   CHECK_THAT(readiness().body, ContainsSubstring("joining"));
-  CHECK(handle({"POST", "/ready"}).status == 503);
+  CHECK(handle({"POST", "/uncordon"}).status == 503);
   member.join({}).or_throw();
   CHECK(readiness().status == 200);
   lifering::extension(member).report(store, lifering::component_report{.available = false});
@@ -348,7 +348,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
   CHECK_THAT(drain().body, ContainsSubstring("has not all moved"));
-  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("unsettled":["a"])"));
+  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("rebalancing":["a"])"));
   lifering::extension(member).report(
       store, lifering::component_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
@@ -358,7 +358,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(drain().status == 200);
   const auto status = handle({"GET", "/status"}).body;
   CHECK_THAT(status,
-             ContainsSubstring(R"("unsettled":[])"));  // For which `lifering drain NAME` waits.
+             ContainsSubstring(R"("rebalancing":[])"));  // For which `lifering drain NAME` waits.
   CHECK_THAT(status, ContainsSubstring("has a degraded component"));
   CHECK_THAT(readiness().body, ContainsSubstring("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, ContainsSubstring(R"("a":[0.0,1.0])"));

@@ -141,7 +141,7 @@ class Verdicts(Case):
         c.process.kill()
         self.check_verdict(a, '"c" has failed', ["c"])
         self.assertEqual(a.why("c")["findings"][0]["cause"], "process_gone")
-        a.post("/forget?name=c")
+        a.post("/force-leave?name=c")
         eventually(lambda: a.get("/status")["well"])
 
     def test_an_observer_that_hangs_is_not_taken_for_a_fault_of_its_neighbour(self):
@@ -303,7 +303,7 @@ class Routes(Case):
         eventually(lambda: [each["keys"] for each in b.get("/keys")["members"]] == [[key]] * 3)
         for method, path, status in [("GET", "/nothing", 404), ("GET", "/drain", 405), ("GET", "/owner?key=k&n=x", 400),
                                      ("POST", "/leave?name=b", 400), ("GET", "/ring?ring=none", 404),
-                                     ("POST", "/forget?name=b", 404), ("POST", "/balancer/pause", 409)]:
+                                     ("POST", "/force-leave?name=b", 404), ("POST", "/balancer/pause", 409)]:
             eventually(lambda: a.ask(method, path)[0] == status, lambda: (path, a.ask(method, path)))
 
     def test_a_forged_datagram_makes_no_member_confirm_its_record(self):

@@ -29,9 +29,9 @@ const in_addr server_host{htonl(0x7f800000U | static_cast<std::uint32_t>(::getpi
 constexpr std::uint16_t server_port = 17949;
 
 /// Left out are the routes that would end the member, or make it contact any host of the input.
-constexpr std::array routes{"GET /",       "GET /members",    "GET /ring",    "GET /owner",
-                            "GET /events", "GET /status",     "GET /keys",    "HEAD /events",
-                            "POST /drain", "POST /ready",     "POST /forget", "POST /log",
+constexpr std::array routes{"GET /",       "GET /members",    "GET /ring",         "GET /owner",
+                            "GET /events", "GET /status",     "GET /keys",         "HEAD /events",
+                            "POST /drain", "POST /uncordon",  "POST /force-leave", "POST /log",
                             "POST /phase", "GET /ring/table", "GET /overview"};
 constexpr std::array topics{"lifering.view",  "lifering.phase",      "lifering.keys",
                             "lifering.reach", "lifering.rejections", "lifering.confirmed"};

@@ -11,7 +11,7 @@ void run(bytes_view input) {
   const auto parsed = wire::parse_keys("f", as_text(input));
   const auto& keys = parsed.value;
   LIFERING_CHECK(!parsed == keys.empty());
-  LIFERING_CHECK(keys.size() <= keyring::keys_max);
+  LIFERING_CHECK(keys.size() <= keyring::max_keys);
   if (!parsed) LIFERING_CHECK(parsed.message.starts_with("the key file \"f\" "));
   std::string again;
   for (const auto& key : keys)

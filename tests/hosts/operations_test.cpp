@@ -267,7 +267,7 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
   check_alert(at, 5, "LiferingViewsDiffer");
   others.clear();
 
-  check_alert(at, 3, "LiferingDecoys", [&] {
+  check_alert(at, 3, "LiferingReceiveErrors", [&] {
     const auto outsider = at.start(3, {"--cluster", "other"});
     check_logged(*outsider, {"another cluster"});
   });

@@ -64,7 +64,7 @@ TEST_CASE("A seed and an own address outside of the allowed networks are named i
              Catch::Matchers::ContainsSubstring(logged.address() + " lies outside"));
   const auto* done = logged.completion(logged.join({"127.0.0.1:9"}));
   REQUIRE(done);
-  CHECK(done->error == errc::no_seed_answered);
+  CHECK(done->error == errc::no_seed_responded);
   REQUIRE(log.lines().size() == 2);
   CHECK_THAT(log.lines()[1], Catch::Matchers::ContainsSubstring(
                                  "127.0.0.1:9 lies outside of the allowed networks"));

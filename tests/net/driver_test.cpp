@@ -345,7 +345,7 @@ TEST_CASE("A seed at which another program answers is reported as not a member")
   const auto* done =
       ours.completion(ours.join({"127.0.0.1:" + std::to_string(web.local_endpoint().port())}));
   REQUIRE(done);
-  CHECK(done->error == errc::no_seed_answered);
+  CHECK(done->error == errc::no_seed_responded);
   CHECK_THAT(done->detail,
              Catch::Matchers::ContainsSubstring(std::error_code(errc::not_a_member).message()));
 }

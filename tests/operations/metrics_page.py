@@ -40,7 +40,7 @@ SECTIONS = [
     ("Pins and claims", "lifering_routing_", "These have one series for each [pin](balancer.md), claim or dedicated member of the cluster."),
     ("Ownership", "lifering_ownership_", "A member has these for each [ownership](ownership.md) object. `group` is that object's name."),
     ("Tenants", "lifering_tenants_", "A member has these for each [tenants](tenants.md) object, beside those of ownership."),
-    ("The cache", "lifering_(cache|shards)_",
+    ("The cache", "lifering_cache_",
      "`service` is the name of the cache node, and `cache` that of one [cache](cache.md) on it. `lifering-cache` counts hits and misses without\n"
      "these labels, has no loads, and is the only one that has clients."),
     ("The balancer", "lifering_balancer_", "A member has these if it runs a [balancer](balancer.md)."),

@@ -102,7 +102,7 @@ TEST_CASE("a leave makes many calls at once if each takes long, but none waits f
   CHECK(time_to_leave(world, only) < 13s);
 }
 
-TEST_CASE("when a leave floods a slow database, the warning about stuck keys names threads_max") {
+TEST_CASE("when a leave floods a slow database, the warning about stuck keys names max_threads") {
   const std::size_t keys = GENERATE(1U, 1000U);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", static_cast<int>(keys));
@@ -112,10 +112,10 @@ TEST_CASE("when a leave floods a slow database, the warning about stuck keys nam
   const auto warning =
       std::ranges::find(only.notices, notice::kind::handler_is_stuck, &notice::type);
   REQUIRE(warning != only.notices.end());
-  CHECK(warning->text.ends_with("lower ownership_options::threads_max from 256.") == (keys > 1));
+  CHECK(warning->text.ends_with("lower ownership_options::max_threads from 256.") == (keys > 1));
 }
 
-TEST_CASE("a leave makes threads_max calls at once, however uneven they are") {
+TEST_CASE("a leave makes max_threads calls at once, however uneven they are") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 1000);
   simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();

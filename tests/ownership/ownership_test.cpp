@@ -16,7 +16,7 @@
 namespace lifering_test::tenants {
 namespace {
 
-TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long]") {
+TEST_CASE("leave() and await_agreement() wait for a key's guards and its release", "[long]") {
   const bool leaves = GENERATE(true, false);
   world here;
   const lifering::ownership_options settings{.lease = long_lease, .release_timeout = 1h};
@@ -40,7 +40,7 @@ TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long
   auto gone = std::async(std::launch::async, [&] {
     if (leaves) return a.member.leave(patience).error;
     a.member.drain();
-    return a.member.agreed(patience).error;
+    return a.member.await_agreement(patience).error;
   });
   CHECK(eventually([&] { return held.stop_token().stop_requested(); }, patience));
   CHECK(eventually([&] { return a.keys->status().shards == 1; }, patience));
@@ -343,7 +343,7 @@ TEST_CASE("the options have the ranges that the header names") {
   CHECK(has_range(&options::release_timeout, 1ms, 3'600'000ms));
   CHECK(has_range(&options::handler_timeout, 1ms, 3'600'000ms));
   CHECK(has_range(&options::idle_timeout, 10ms, 31'556'952'000ms));
-  CHECK(has_range(&options::threads_max, 1U, 10'000U));
+  CHECK(has_range(&options::max_threads, 1U, 10'000U));
   for (const std::size_t size : {0U, 1U, 64U, 65U})
     CHECK(!options{.name = std::string(size, 'n')}.validate() == (size == 1 || size == 64));
   CHECK(to_string(options{}) == "\"ownership\" with 2^10 shards and a lease of 4000 ms");

@@ -103,7 +103,7 @@ TEST_CASE("a record may have exactly the values of its limits, and any bytes in 
   record.requested = shard_set(shard_bits_max);
   for (const std::size_t excess : {0U, 1U}) {
     auto& segments = record.offered.claims.segments;
-    segments.resize(lifering::claimed_segments_max + excess);
+    segments.resize(lifering::max_claimed_segments + excess);
     std::iota(segments.begin(), segments.end(), 0U);
     CHECK(decode_session(encode(record)).has_value() == (excess == 0));
   }

@@ -180,7 +180,7 @@ TEST_CASE("a guard that outlasts release_timeout is invalid before `release` is 
   CHECK(eventually([&] { return a.keys->enter("k") && a.keys->deactivate("k") && could_write; }));
 }
 
-TEST_CASE("threads_max calls of `acquire` run at once") {
+TEST_CASE("max_threads calls of `acquire` run at once") {
   world here;
   std::atomic<int> calls = 0;
   std::promise<void> unblock;
@@ -189,7 +189,7 @@ TEST_CASE("threads_max calls of `acquire` run at once") {
     blocker.wait();
   };
   test_member a(here, "a", {.acquire = acquire},
-                {.lease = 500ms, .handler_timeout = 1h, .threads_max = 2});
+                {.lease = 500ms, .handler_timeout = 1h, .max_threads = 2});
   for (const char* key : {"1", "2", "3", "4"})
     CHECK(a.keys->keep_active(key));
   CHECK(eventually([&] { return calls >= 2; }, patience));
@@ -315,8 +315,9 @@ TEST_CASE("a member on a copy of the store learns that from the answers of the h
   here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
   REQUIRE(here.store_of_next->write(group_in_store, {"head", "", head.value[0].value}, patience));
   test_member b(here, "b", {});
-  CHECK(eventually([&] { return b.keys->status().trouble.find("a copy") != std::string::npos; },
-                   patience));
+  CHECK(
+      eventually([&] { return b.keys->status().error_message.find("a copy") != std::string::npos; },
+                 patience));
 }
 
 TEST_CASE("a member gives way three probe intervals after the outage that gossip tolerates",
@@ -327,7 +328,7 @@ TEST_CASE("a member gives way three probe intervals after the outage that gossip
     here.protocol.probe_timeout = 2s;
     here.protocol.tolerated_outage = 12s;
     here.protocol.suspicion_multiplier = 1;
-    here.protocol.suspicion_stretch = 1;
+    here.protocol.suspicion_max_timeout_multiplier = 1;
     test_member a(here, "a", {}, {}), b(here, "b", {}, {}), c(here, "c", {}, {});
     REQUIRE(eventually([&] { return c.keys->status().members == 3; }, patience));
     REQUIRE(c.keys->wait_balanced(patience));

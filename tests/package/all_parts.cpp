@@ -40,7 +40,7 @@ int main() {
             lifering::kubernetes_lease_store(
                 {.server = "https://127.0.0.1:1", .lease_namespace = "default"}));
   check("tenants checks its options",
-        lifering::tenants_options{.state_max = 1}.validate().has_value());
+        lifering::tenants_options{.max_state_size = 1}.validate().has_value());
   check("the state stores can be made", lifering::postgres_state_store("host=127.0.0.1") &&
                                             lifering::sqlite_state_store("tenants.db"));
   cluster.leave().or_throw();

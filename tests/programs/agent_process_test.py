@@ -98,8 +98,8 @@ class Commands(Case):
             "x" * 25: "a text of 25 bytes" + unknown,
             "": "an empty line" + unknown,
             "connectivity now": "connectivity takes nothing after it",
-            "agreed": 'agreed takes a timeout in milliseconds, not ""',
-            "agreed 1s": 'agreed takes a timeout in milliseconds, not "1s"',
+            "await-agreement": 'await-agreement takes a timeout in milliseconds, not ""',
+            "await-agreement 1s": 'await-agreement takes a timeout in milliseconds, not "1s"',
             "owners 2": owners + '"2"',
             "owners k 2x": owners + '"k 2x"',
             "set-weight x": 'set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not "x"',
@@ -122,7 +122,7 @@ class Commands(Case):
         self.assertEqual({**a.ready, "t": 0}, dict(event="ready", t=0, name="a", address=a.address, bind=a.address, pid=a.process.pid))
         fingerprint = a.ask("fingerprint")["fingerprint"]
         self.assertEqual(list(a.ask("@7 fingerprint").items()), [("id", "7"), ("fingerprint", fingerprint)])
-        self.assertEqual(a.ask(f"agreed {PATIENCE * 1000}"), dict(agreed=True, lagging=[]))
+        self.assertEqual(a.ask(f"await-agreement {PATIENCE * 1000}"), dict(agreed=True, lagging=[]))
         self.assertEqual(a.ask("keys"), dict(keys=[], encryption="off"))
         self.assertEqual(a.ask("suspect b"), dict(ok=True))
 
@@ -148,12 +148,12 @@ class Commands(Case):
         self.assertEqual([a.ask("health good"), a.ask("drain")], [dict(ok=True)] * 2)
         self.assertEqual(a.ask("owner some key"), dict(key="some key", owner="b"))
         self.assertEqual(a.ask("owners some key 2"), dict(key="some key", owners=["b"]))
-        self.assertEqual([a.ask(command) for command in ("ready", "set-meta new", "broadcast hello")], [dict(ok=True)] * 3)
+        self.assertEqual([a.ask(command) for command in ("uncordon", "set-meta new", "broadcast hello")], [dict(ok=True)] * 3)
         eventually(lambda: any(each.get("text") == "hello" for each in b.printed()))
         self.assertEqual([a.ask("members")["members"][0][field] for field in ("phase", "meta")], ["serving", "new"])
         b.ask("leave")
         eventually(lambda: [each["name"] for each in a.ask("tombstones")["tombstones"]] == ["b"])
-        self.assertIn("nobody", a.ask("forget nobody")["error"])
+        self.assertIn("nobody", a.ask("force-leave nobody")["error"])
 
         for command in f"key add {self.new_key_file()}", "key add " + "0" * 64, "encryption accept":
             self.assertEqual(a.ask(command), dict(ok=True))
@@ -166,7 +166,7 @@ class Commands(Case):
         a, b = self.start_two()
         freeze(b.process, True)
         a.ask("set-weight 2")
-        self.assertEqual(a.ask("agreed 10"), dict(agreed=False, lagging=["b"]))
+        self.assertEqual(a.ask("await-agreement 10"), dict(agreed=False, lagging=["b"]))
         answer = a.ask("leave")
         self.assertEqual((answer["acknowledged"], answer["lagging"], "error" in answer), (0, ["b"], True))
 

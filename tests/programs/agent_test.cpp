@@ -173,13 +173,13 @@ TEST_CASE("an agent that isn't ready, drains or is unhealthy owns nothing and st
   };
   REQUIRE(reaches("joining"));
   CHECK_FALSE(owns_keys());
-  CHECK(second.ask("ready")["ok"].boolean());
+  CHECK(second.ask("uncordon")["ok"].boolean());
   REQUIRE(reaches("serving"));
   CHECK(owns_keys());
   CHECK(second.ask("drain")["ok"].boolean());
   REQUIRE(reaches("draining"));
   CHECK_FALSE(owns_keys());
-  CHECK(second.ask("ready")["ok"].boolean());
+  CHECK(second.ask("uncordon")["ok"].boolean());
   REQUIRE(reaches("serving"));
   CHECK(second.ask("health bad")["ok"].boolean());
   REQUIRE(reaches("draining"));
@@ -203,7 +203,7 @@ TEST_CASE("agreement and tombstones tell what the others hold and who is gone", 
   REQUIRE(eventually([&] { return tombstone().size() == 1; }));
   CHECK(tombstone()[0]["name"].text() == "n2");
   CHECK(tombstone()[0]["state"].text() == "failed");
-  CHECK(all[0]->ask("forget n2")["ok"].boolean());
+  CHECK(all[0]->ask("force-leave n2")["ok"].boolean());
   CHECK(eventually([&] { return tombstone()[0]["state"].text() == "left"; }));
 }
 
@@ -313,7 +313,7 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     CHECK(duplicate.ask("drain")["ok"].boolean());
     one.wait_for_event("updated", duplicate.name(), since);
     CHECK(await_warning_count(one, explanation, 1) == 1);
-    CHECK(duplicate.ask("ready")["ok"].boolean());
+    CHECK(duplicate.ask("uncordon")["ok"].boolean());
     CHECK(await_warning_count(one, explanation, 2) == 2);
     CHECK(await_warning_count(duplicate, explanation, 0) == 0);  // Its log has no warnings.
   }
@@ -335,7 +335,7 @@ TEST_CASE("after SIGTERM an agent exits only when no ring has it any more", "[ag
   REQUIRE(eventually([&] {
     return last.ask("connectivity")["connectivity"].text() == "joined" && last.member_count() == 5;
   }));
-  CHECK(last.ask("agreed 60000")["lagging"].size() == 0);
+  CHECK(last.ask("await-agreement 60000")["lagging"].size() == 0);
   CHECK(last.ask("agreement")["agreement"]["peers"][3]["fingerprint"].text() == last.fingerprint());
   CHECK(all[3]->ask("members")["members"][0]["services"]["http"].text() == "h:80");
   CHECK(all[3]->fingerprint() != without);

@@ -25,7 +25,7 @@ def start(number):
     """Only the first backend has a control address."""
     backend = stack.enter_context(subprocess.Popen(
         [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8000 + number}", f"{HOST}:7000",
-         "--interval", "500", "--least-load", "1", "--width", "1", *["--control", f"{HOST}:7100"] * (number == 0)],
+         "--interval", "500", "--min-load", "1", "--width", "1", *["--control", f"{HOST}:7100"] * (number == 0)],
         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
     stack.callback(backend.kill)
     assert backend.stdout.readline() == b"ready\n"

@@ -135,7 +135,7 @@ TEST_CASE("no request leaves a descriptor behind, on its member or on a peer", "
          {"", "members", "ring", "ring/table", "owner?key=k", "metrics", "services", "ready",
           "status", "why?target=b", "keys", "pins", "held"})
       CHECK(a.status_of("GET /" + path) != 404);
-    for (const std::string path : {"drain", "ready?wait", "pin?key=k&member=b", "unpin?key=k",
+    for (const std::string path : {"drain", "uncordon?wait", "pin?key=k&member=b", "unpin?key=k",
                                    "log?level=off", "keys/rotate", "balancer/pause", "nothing"})
       a.ask("POST /" + path);
   };
@@ -179,7 +179,7 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is forc
   REQUIRE(a.becomes_healthy());
   CHECK_THAT(a.ask("POST /keys/rotate"), ContainsSubstring(R"(absent: \"c\" (failed);)"));
   CHECK(b.key_in_file() == key);
-  REQUIRE(a.status_of("POST /forget?name=c") == 200);
+  REQUIRE(a.status_of("POST /force-leave?name=c") == 200);
   CHECK(eventually([&] { return a.status_of("POST /keys/rotate") == 200; }));
   CHECK(b.key_in_file() != key);
   CHECK(content_of(b.file.path()).find(key) == std::string::npos);

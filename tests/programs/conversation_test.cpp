@@ -159,7 +159,7 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("owners key 18446744073709551615")["owners"].size() == 1);
   CHECK(one.ask("owner ")["owner"].is_null());
   CHECK(one.ask("owner")["owner"].is_null());
-  CHECK(one.ask("forget nobody").has("error"));
+  CHECK(one.ask("force-leave nobody").has("error"));
   CHECK(one.ask("health").has("error"));
   CHECK(one.ask("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
   CHECK(one.ask("encryption on")["error"].text() ==
@@ -182,13 +182,13 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask(" owner  key ")["key"].text() == " key ");
   CHECK(one.ask("")["error"].text().starts_with("an empty line is no command"));
   CHECK(one.ask("set-weight " + std::string(1000, '9'))["error"].text().size() < 150);
-  CHECK(one.ask("forget a")["error"].text().find("\"a\"") != std::string::npos);
+  CHECK(one.ask("force-leave a")["error"].text().find("\"a\"") != std::string::npos);
 }
 
 TEST_CASE("a command that stands alone isn't obeyed with something after it", "[conversation]") {
   agent one("a");
   for (const auto* command : {"leave", "quit", "members", "fingerprint", "stats", "tombstones",
-                              "agreement", "ready", "drain", "keys"}) {
+                              "agreement", "uncordon", "drain", "keys"}) {
     INFO(command);
     CHECK(one.ask(command + std::string(" shop-2"))["error"].text() ==
           command + std::string(" takes nothing after it"));

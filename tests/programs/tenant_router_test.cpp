@@ -33,7 +33,7 @@ class deployment {
 
   /// These tests expect each tenant at its owner by the hash, so the balancer must not act.
   void start(const std::string& name) {
-    launch("instance", name, {host_ + ":17000", "--least-load", "1000000000"});
+    launch("instance", name, {host_ + ":17000", "--min-load", "1000000000"});
   }
   process& operator[](const std::string& name) { return *processes_.at(name); }
 

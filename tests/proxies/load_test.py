@@ -33,7 +33,7 @@ end
 def start_instance(number):
     instance = processes.start(
         [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8080 + number}", f"{HOST}:7000",
-         f"{HOST}:7001", "--control", f"{HOST}:{7100 + number}", "--least-load", "10", "--interval", "1500"],
+         f"{HOST}:7001", "--control", f"{HOST}:{7100 + number}", "--min-load", "10", "--interval", "1500"],
         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     assert instance.stdout.readline() == b"ready\n", f"n{number} did not start"
     return instance

@@ -188,12 +188,12 @@ TEST_CASE("claims are accepted up to each limit, and refused with a message beyo
     return claims;
   };
   const std::pair<ring_claims, std::string> rows[] = {
-      {{.pins = {{std::string(255, 'k'), pin_generation_max}}, .segments = {0, 1023}}, ""},
+      {{.pins = {{std::string(255, 'k'), max_pin_generation}}, .segments = {0, 1023}}, ""},
       {first_segments(64), ""},
       {first_segments(65), "claims 65 segments; claim at most 64"},
       {{.pins = {{"", 0}}}, "pins a key of 0 bytes; use 1 to 255"},
       {{.pins = {{std::string(256, 'k'), 0}}}, "pins a key of 256 bytes; use 1 to 255"},
-      {{.pins = {{"k", pin_generation_max + 1}}},
+      {{.pins = {{"k", max_pin_generation + 1}}},
        "has a pin of generation 281474976710656; use at most 281474976710655"},
       {{.segments = {1024}}, "claims segment 1024; the last segment is 1023"},
       {{.segments = {5, 5}}, "claims segments out of order; list each once, in ascending order"},

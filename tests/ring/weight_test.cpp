@@ -48,7 +48,7 @@ TEST_CASE("a weight's text is the shortest that reads back", "[ring][weight]") {
   CHECK(to_string(*weight::from_thousandths(0)) == "0");
   CHECK(to_string(*weight::from_thousandths(10)) == "0.01");
   CHECK(to_string(*weight::from_thousandths(10'050)) == "10.05");
-  for (std::uint32_t value = weight::thousandths_min; value <= weight::thousandths_max;
+  for (std::uint32_t value = weight::min_thousandths; value <= weight::max_thousandths;
        value += value / 64 + 37) {
     const weight w = *weight::from_thousandths(value);
     REQUIRE(weight::parse(to_string(w)) == w);

@@ -54,7 +54,7 @@ inline std::shared_ptr<lifering::lease_store> named_store(const std::string& add
 #if defined(LIFERING_KUBERNETES)
   if (address.starts_with("kubernetes:"))
     return lifering::kubernetes_lease_store({.server = variable("STORE_SERVER"),
-                                             .account_folder = rest,
+                                             .service_account_dir = rest,
                                              .lease_namespace = variable("STORE_NAMESPACE")});
 #endif
 #if defined(LIFERING_ETCD)

@@ -240,7 +240,7 @@ TEST_CASE("a member that has peers learns that a further seed is silent", "[swim
   cluster.at(1).done.clear();
   cluster.join(1, gone);
   REQUIRE(cluster.run_until([&] { return !cluster.at(1).done.empty(); }, 60s));
-  CHECK(cluster.at(1).done.front().error == errc::no_seed_answered);
+  CHECK(cluster.at(1).done.front().error == errc::no_seed_responded);
 }
 
 TEST_CASE("remembered peers that are gone do not keep a member from bootstrapping a cluster",

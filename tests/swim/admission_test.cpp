@@ -315,7 +315,7 @@ TEST_CASE("a joiner admits only a reachable seed, and reports an unreachable one
   CHECK(tested.done.empty());
   tested.run_for(1ms);
   REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_answered);
+  CHECK(tested.done.front().error == errc::no_seed_responded);
   CHECK(tested.done.front().detail.find("we can't reach 10.0.1.9:7946: nobody there answers") !=
         std::string::npos);
   CHECK(tested.count(event_kind::joined) == 0);

@@ -92,7 +92,7 @@ TEST_CASE("a join that ends before the evidence is complete fails, and the membe
   cluster.join_service(0, 1s);
   cluster.run_for(5s);
   REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK(cluster.at(0).done.front().error == errc::no_seed_answered);
+  CHECK(cluster.at(0).done.front().error == errc::no_seed_responded);
   CHECK_FALSE(cluster.is_bootstrapped(0));
   cluster.join_service(0);  // The joins that reconnecting starts never make this one `busy`.
   cluster.run_for(5100ms);

@@ -158,10 +158,10 @@ TEST_CASE("a change of our record during flap damping is gossiped only when the 
   CHECK(tested.mentions(0, update_kind::alive) > 0);
 }
 
-TEST_CASE("with hold_down 0 a declared failure is refuted however often it came",
+TEST_CASE("with flap_damping_time 0 a declared failure is refuted however often it came",
           "[swim][damping]") {
   config settings = paper_settings();
-  settings.timing.hold_down = 0s;
+  settings.timing.flap_damping_time = 0s;
   fixture tested(5, settings);
   stall_and_fail(tested, 8);
   stall_and_fail(tested, 9);

@@ -208,7 +208,7 @@ TEST_CASE("every peer declares a cut-off member failed, once", "[swim][isolation
 
 TEST_CASE("a second isolation is reported again", "[swim][isolation]") {
   config settings;
-  settings.timing.hold_down = 0s;
+  settings.timing.flap_damping_time = 0s;
   test_cluster cluster(5, settings);
   cluster.form();
   for (std::size_t times = 1; times <= 3; ++times) {

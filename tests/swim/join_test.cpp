@@ -193,7 +193,7 @@ TEST_CASE("a join without a seed that answers fails at its deadline, with a reas
   CHECK(tested.done.empty());
   tested.run_to(start + 4s);
   REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_answered);
+  CHECK(tested.done.front().error == errc::no_seed_responded);
   CHECK(tested.done.front().lookups.starts_with("seed nowhere: "));
   CHECK(tested.done.front().detail == "10.0.0.9:7946: no answer in time");
 }
@@ -234,7 +234,7 @@ TEST_CASE("a join whose seeds are still being looked up at its deadline says so"
   tested.handle(join_command{command_id{1}, {"slow.example.com"}, 4s});
   tested.run_for(4s);
   REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_answered);
+  CHECK(tested.done.front().error == errc::no_seed_responded);
   CHECK(tested.done.front().detail == "their addresses are not known yet");
 }
 
@@ -322,7 +322,7 @@ TEST_CASE("a seed that refuses streams and datagrams fails the join at once", "[
   cluster.crash(0);
   cluster.join(1, 0);
   REQUIRE(cluster.run_until([&] { return !cluster.at(1).done.empty(); }, 20ms));
-  CHECK(cluster.at(1).done.front().error == errc::no_seed_answered);
+  CHECK(cluster.at(1).done.front().error == errc::no_seed_responded);
   CHECK(cluster.at(1).done.front().detail ==
         cluster.at(0).address.to_string() + ": nobody listens there");
 }
@@ -333,7 +333,7 @@ TEST_CASE("a peer's claim to be ourselves doesn't count as a seed's answer", "[s
   const refusal forged_item{refusal_reason::ourselves, "you are me"};
   tested.handle(stream_received{to_seed, tested.packet_with(1, forged_item)});
   REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_answered);
+  CHECK(tested.done.front().error == errc::no_seed_responded);
   CHECK(tested.done.front().detail == "10.0.0.9:7946: you are me");
 }
 

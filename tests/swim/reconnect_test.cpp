@@ -107,7 +107,7 @@ TEST_CASE("a seed that didn't answer in time is asked again, for as long as the 
   }
   REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 2min));
   CHECK(tested.now() - began == base::duration(60s));
-  CHECK(tested.done.front().error == errc::no_seed_answered);
+  CHECK(tested.done.front().error == errc::no_seed_responded);
   CHECK(tested.done.front().detail.find(there.to_string()) != std::string::npos);
 }
 
@@ -151,7 +151,7 @@ TEST_CASE("a seed is contacted however late its lookup ends", "[swim]") {
   cluster.resolver = [](const std::string&) { return seed_resolved{"another", {}, {}}; };
   cluster.command(1, join_command{command_id{900}, {"slow"}, 10s});
   cluster.run_for(GENERATE(10'001ms, 15'000ms, 60'000ms));
-  REQUIRE(cluster.at(1).done.back().error == errc::no_seed_answered);
+  REQUIRE(cluster.at(1).done.back().error == errc::no_seed_responded);
   cluster.command(1, seed_resolved{"slow", {cluster.at(0).address}, {}});
   CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 1s));
 }

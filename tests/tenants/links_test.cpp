@@ -38,7 +38,8 @@ struct peer final : links::listener {
   };
 
   explicit peer(const std::string& group = "tenants")
-      : port(member.start(), {.name = group, .request_max = 1024, .state_max = 1024}, *this) {
+      : port(member.start(), {.name = group, .max_request_size = 1024, .max_state_size = 1024},
+             *this) {
     port.start();
   }
 

@@ -156,7 +156,7 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
       {std::string(2000, 'x'), reply_type::too_large},
       {"spoil", reply_type::rejected}};
   for (const auto& [body, expected] : failures) {
-    holder_fixture at({.state_max = 1024});
+    holder_fixture at({.max_state_size = 1024});
     CHECK(at.ask(body).type == expected);
     const auto got = at.run(
         {at.change("a"), at.change("b"), at.change(body), at.reading("throw"), at.reading()});
@@ -172,7 +172,7 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
 TEST_CASE("A state beyond a lowered limit may be read, but not grow") {
   holder_fixture at;
   at.ask(std::string(2000, 'x'));
-  at.options.state_max = 1024;
+  at.options.max_state_size = 1024;
   CHECK(at.ask("x").type == reply_type::too_large);
   CHECK(at.read().text.size() == 2000);
 }
@@ -435,12 +435,12 @@ TEST_CASE("A member steps aside only while the store fails for it alone") {
 TEST_CASE("A response and a state may have exactly the size of their limits") {
   for (const std::size_t excess : {0U, 1U}) {
     const reply_type expected = excess == 0 ? reply_type::succeeded : reply_type::too_large;
-    CHECK(holder_fixture({.request_max = 100'000 - excess}).ask("talk").type == expected);
-    CHECK(holder_fixture({.state_max = 1024}).ask(std::string(1024 + excess, 'x')).type ==
+    CHECK(holder_fixture({.max_request_size = 100'000 - excess}).ask("talk").type == expected);
+    CHECK(holder_fixture({.max_state_size = 1024}).ask(std::string(1024 + excess, 'x')).type ==
           expected);
   }
   CHECK(holder_fixture().ask("talk").text ==
-        "the response would have 100000 bytes, and request_max is 65536");
+        "the response would have 100000 bytes, and max_request_size is 65536");
 }
 
 TEST_CASE("A request needs a ticket of this member that has not expired") {
@@ -594,10 +594,11 @@ TEST_CASE("A caller limits the requests for one tenant and for all, until they e
     return calls.out().results.empty() ? "" : calls.out().results[0].second.message;
   };
   CHECK(refusal_for("acme") + refusal_for("acme") == "");
-  CHECK(refusal_for("acme") == "too many requests wait for \"acme\"; queue_max is 2048");
+  CHECK(refusal_for("acme") == "too many requests wait for \"acme\"; max_queue_size is 2048");
   for (int key = 2; key < 128; ++key)
     REQUIRE(refusal_for(std::to_string(key)) == "");
-  CHECK(refusal_for("new") == "too many requests wait for all tenants together; queue_max is 2048");
+  CHECK(refusal_for("new") ==
+        "too many requests wait for all tenants together; max_queue_size is 2048");
   calls.end(1, {});
   CHECK(refusal_for("acme") == "");
 }

@@ -95,9 +95,9 @@ int main(int, char** arguments) try {
   if (evhttp_bind_socket(server, arguments[1], static_cast<std::uint16_t>(std::stoi(arguments[2]))) != 0) return 2;
 
   cluster.serve_when_joined([](const auto&) {});                                                    // +
-  cluster.wait_for_end([](const auto&) { const timeval late{1, 0}; event_base_loopexit(loop, &late); });  // +
+  cluster.wait_for_termination([](const auto&) { const timeval late{1, 0}; event_base_loopexit(loop, &late); });  // +
   event_base_dispatch(loop);
-  cluster.wait_for_end().or_throw();                                                                // +
+  cluster.wait_for_termination().or_throw();                                                                // +
 } catch (const std::exception& error) {
   std::cerr << error.what() << '\n';
   return 1;

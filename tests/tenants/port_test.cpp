@@ -88,7 +88,8 @@ TEST_CASE("Large requests and responses pass, and a read that hangs delays no ot
                  const std::string& key, std::string_view stored) -> std::unique_ptr<tenant> {
     return key == "sleeper" ? std::make_unique<sleeper>(woken) : make_tenant<notebook>(key, stored);
   };
-  const tenants_options large{.request_max = 8 << 20, .state_max = 8 << 20, .queue_max = 16 << 20};
+  const tenants_options large{
+      .max_request_size = 8 << 20, .max_state_size = 8 << 20, .max_queue_size = 16 << 20};
   all.add(large);
   tenants& b = all.add(large);
   CHECK(b.change("sleeper", "", patiently));
@@ -105,7 +106,7 @@ TEST_CASE("The port follows the allow list, and says whom it turns away") {
   tcp::socket link = all.connect();
   CHECK(comes_to_be_closed(link));
   CHECK(eventually([&] {
-    return a.status().trouble.starts_with("connections from 127.0.0.1 are turned away");
+    return a.status().error_message.starts_with("connections from 127.0.0.1 are turned away");
   }));
 }
 

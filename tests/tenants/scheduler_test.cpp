@@ -99,7 +99,7 @@ struct member_fixture {
 };
 
 TEST_CASE("A request is admitted only with a ticket, a known operation, and room in its queue") {
-  member_fixture at({.queue_max = 2048});
+  member_fixture at({.max_queue_size = 2048});
   request stale = at.make_request(""), later = at.make_request("");
   stale.deadline = steady_of(at.now);
   later.type = operation::unknown;
@@ -110,7 +110,7 @@ TEST_CASE("A request is admitted only with a ticket, a known operation, and room
   CHECK(at.replies() ==
         strings{"1:ticket",
                 "1:its holder runs an earlier version of lifering without this operation",
-                "1:its queue at the holder has reached queue_max"});
+                "1:its queue at the holder has reached max_queue_size"});
   CHECK(at.machine.out().ended_permits.size() == 3);
   at.run();
   at.ask("a");
@@ -160,8 +160,8 @@ TEST_CASE("A request that arrives during a read on the application's thread wait
   CHECK(at.replies().size() == 1);
 }
 
-TEST_CASE("Workers start one at a time while tasks wait, up to threads_max") {
-  member_fixture at({.threads_max = 3});
+TEST_CASE("Workers start one at a time while tasks wait, up to max_threads") {
+  member_fixture at({.max_threads = 3});
   at.ask_many(5, "");
   CHECK(std::exchange(at.machine.out().new_workers, 0) == 1);
   at.now += 5ms;
@@ -273,8 +273,8 @@ TEST_CASE("A tenant that was never loaded is removed without a worker") {
   CHECK(at.machine.is_idle());
 }
 
-TEST_CASE("Beyond memory_max, the idle tenants that were used least recently are unloaded") {
-  member_fixture at({.memory_max = 20'000});
+TEST_CASE("Beyond max_memory, the idle tenants that were used least recently are unloaded") {
+  member_fixture at({.max_memory = 20'000});
   const auto unloaded = [&] {
     at.machine.clean_up(at.now);
     return std::exchange(at.machine.out().keys_to_unload, {});
@@ -287,7 +287,7 @@ TEST_CASE("Beyond memory_max, the idle tenants that were used least recently are
   at.run();
   CHECK(unloaded() == strings{});
   at.ask("b");
-  at.options.memory_max = 19'999;
+  at.options.max_memory = 19'999;
   CHECK(unloaded() == strings{"c"});
   CHECK(unloaded() == strings{});
   at.run();
@@ -296,7 +296,7 @@ TEST_CASE("Beyond memory_max, the idle tenants that were used least recently are
   CHECK_FALSE(at.machine.is_idle());  // Their destructors need a worker.
   at.run();
   CHECK(at.machine.is_idle());
-  at.options.memory_max = 4000;
+  at.options.max_memory = 4000;
   CHECK(unloaded() == strings{"e", "a"});
 }
 

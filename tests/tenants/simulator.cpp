@@ -189,7 +189,7 @@ std::uint64_t simulator::some_delay() {
 void simulator::restart(member& which) {
   const auto open = std::move(which.open);
   const std::uint64_t id = rng_.next() | 1;
-  which = {.calls = std::make_unique<caller>(id, options_.queue_max),
+  which = {.calls = std::make_unique<caller>(id, options_.max_queue_size),
            .tenants = std::make_unique<scheduler>(id, options_, make_, base::rng(rng_.next())),
            .id = id,
            .steady_offset = rng_.below(day),

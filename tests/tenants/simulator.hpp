@@ -164,7 +164,7 @@ class simulator {
 
   const story scenario_;
   base::rng rng_;
-  tenants_options options_{.threads_max = 2};
+  tenants_options options_{.max_threads = 2};
   tenant_factory make_;
   bool is_hostile_ = false;  ///< Whether this is run().
   conditions conditions_;

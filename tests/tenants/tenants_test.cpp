@@ -148,7 +148,8 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   cluster& member = all.members.front().member;
   CHECK_THROWS(tenants(member, all.leases, nullptr, make_tenant<notebook>, good));
   CHECK_THROWS(tenants(member, all.leases, all.states, nullptr, good));
-  CHECK_THROWS_WITH(all.add("b", {.state_max = 1}), "state_max is 1; it must be 1024 to 268435456");
+  CHECK_THROWS_WITH(all.add("b", {.max_state_size = 1}),
+                    "max_state_size is 1; it must be 1024 to 268435456");
 }
 
 TEST_CASE("A forwarded read fails without retries if its response exceeds the whole send buffer") {
@@ -156,7 +157,7 @@ TEST_CASE("A forwarded read fails without retries if its response exceeds the wh
   all.make = [](const std::string&, std::string_view) {
     return std::make_unique<notebook>(std::string(65 << 20, 'x'));
   };
-  all.add("a", {.request_max = 1024, .state_max = 1024});
+  all.add("a", {.max_request_size = 1024, .max_state_size = 1024});
   tenants& books = group::outsider(all.add("b"));
   CHECK(books.read("acme", "", patient).error == errc::message_too_large);
 }
@@ -171,13 +172,13 @@ TEST_CASE("The options have the ranges that the header names") {
     return is_valid(least) && is_valid(most) && !is_valid(--least) && !is_valid(++most);
   };
   using given = tenants_options;
-  for (const auto size : {&given::request_max, &given::state_max, &given::queue_max})
+  for (const auto size : {&given::max_request_size, &given::max_state_size, &given::max_queue_size})
     CHECK(has_range(size, 1U << 10, 256U << 20));
   CHECK(has_range(&given::lease, 100ms, 60'000ms));
   CHECK(has_range(&given::idle_timeout, 2000ms, 31'556'952'000ms));
   CHECK(has_range(&given::idempotency_time, 1000ms, 2'592'000'000ms));
   CHECK(has_range(&given::store_timeout, 10ms, 60'000ms));
-  CHECK(has_range(&given::threads_max, 1U, 10'000U));
+  CHECK(has_range(&given::max_threads, 1U, 10'000U));
   CHECK(has_range(&given::store_threads, 1U, 256U));
 }
 
@@ -200,7 +201,7 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   };
   CHECK(books.change("first", "1", patient));
   CHECK(is_logged("warning tenants: the state store fails for \"first\": its record is locked"));
-  CHECK(books.status().trouble == "");
+  CHECK(books.status().error_message == "");
 
   all.states->memory.stop();
   auto waiting = async_read(books, "acme", "", patient, asio::use_future);
@@ -214,7 +215,8 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
   CHECK(books.read("junk", "", patient).error == std::errc::bad_message);
-  CHECK(books.status().trouble.starts_with("the state store has a record that can't be decoded"));
+  CHECK(books.status().error_message.starts_with(
+      "the state store has a record that can't be decoded"));
   CHECK(is_logged("warning tenants: the state store has a record that can't be decoded"));
   CHECK(eventually([&] {
     return extension(a.member).component_reports()["tenants store"].summary.ends_with(
@@ -253,7 +255,7 @@ TEST_CASE("A member whose requests are timing out is unhealthy, and the error ha
     is_saving = true;
     gate.wait();
   };
-  tenants& a = *all.add("a", {.queue_max = 1024}).books;
+  tenants& a = *all.add("a", {.max_queue_size = 1024}).books;
   CHECK(a.read("acme", "", patient));
   auto& b = all.add("b");
   group::outsider(b);
@@ -261,10 +263,11 @@ TEST_CASE("A member whose requests are timing out is unhealthy, and the error ha
   CHECK(eventually([&] { return is_saving.load(); }));
   CHECK_FALSE(is_degraded(b.member));
   CHECK(eventually([&] {
-    return comes_to_fail(*b.books, "its queue at the holder has reached queue_max") &&
+    return comes_to_fail(*b.books, "its queue at the holder has reached max_queue_size") &&
            is_degraded(b.member);
   }));
-  CHECK(b.books->status().trouble.starts_with("requests are timing out; the request for \"acme\""));
+  CHECK(b.books->status().error_message.starts_with(
+      "requests are timing out; the request for \"acme\""));
   gate.count_down();
   CHECK(b.books->read("acme", "", patient).or_throw() == "1");
 }
@@ -276,12 +279,12 @@ TEST_CASE("A member whose workers are exhausted is unhealthy") {
     gate.wait();
     return make_tenant<notebook>(key, stored);
   };
-  auto& a = all.add("a", {.threads_max = 2});
+  auto& a = all.add("a", {.max_threads = 2});
   for (const char* key : {"1", "2", "3"})
     a.books->read(key, "", patient, [](const auto&) {});
   CHECK(eventually([&] { return is_degraded(a.member); }));
-  CHECK(a.books->status().trouble ==
-        "all worker threads are busy, and requests are waiting; threads_max is 2");
+  CHECK(a.books->status().error_message ==
+        "all worker threads are busy, and requests are waiting; max_threads is 2");
   gate.count_down();
 }
 
@@ -342,7 +345,7 @@ TEST_CASE("Open requests have a limit, and end when they are canceled or the obj
   std::array<std::promise<std::error_code>, 3> endings;
   group all;
   all.states->memory.stop();
-  auto& a = all.add("a", {.queue_max = 3 * 1025});
+  auto& a = all.add("a", {.max_queue_size = 3 * 1025});
   std::vector<pending_call> calls;
   for (auto& each : endings)
     calls.push_back(
@@ -369,7 +372,7 @@ TEST_CASE("Memory and threads keep their limits, and an unloaded tenant comes ba
     --running;
     return make_tenant<notebook>(key, stored);
   };
-  tenants& books = *all.add("a", {.memory_max = 100'000, .threads_max = 3}).books;
+  tenants& books = *all.add("a", {.max_memory = 100'000, .max_threads = 3}).books;
   for (int key = 0; key < 200; ++key) {
     books.change(std::to_string(key), std::string(4000, 'x'), patient,
                  [&](const auto& got) { answered += got ? 1 : 0; });
@@ -380,7 +383,7 @@ TEST_CASE("Memory and threads keep their limits, and an unloaded tenant comes ba
     CHECK(books.read(std::to_string(key), "", patient).or_throw().size() == 4000);
 }
 
-TEST_CASE("Readers of tenants that are not in memory start no more than threads_max threads") {
+TEST_CASE("Readers of tenants that are not in memory start no more than max_threads threads") {
   const auto pool_threads = [] {
     int count = 0;
     for (const auto& task : std::filesystem::directory_iterator("/proc/self/task")) {
@@ -392,7 +395,7 @@ TEST_CASE("Readers of tenants that are not in memory start no more than threads_
   };
   std::atomic<int> served = 0;
   group all;
-  tenants& books = *all.add("a", {.memory_max = 1024, .threads_max = 2}).books;
+  tenants& books = *all.add("a", {.max_memory = 1024, .max_threads = 2}).books;
   CHECK(books.read("first", "", patient));
   std::vector<std::jthread> readers;
   for (int reader = 0; reader < 64; ++reader) {
@@ -573,7 +576,7 @@ TEST_CASE("A member that alone has lost the state store hands its tenants over",
   CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
   link->is_cut = true;
   CHECK(eventually([&] { return b.status().ownership.shards == 0; }));
-  CHECK(b.status().trouble.starts_with("this member leaves its tenants to the others"));
+  CHECK(b.status().error_message.starts_with("this member leaves its tenants to the others"));
   for (int key = 0; key < 20; ++key)
     CHECK(b.change(std::to_string(key), "1", patient));
   link->is_cut = false;

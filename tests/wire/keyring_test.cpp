@@ -95,10 +95,10 @@ TEST_CASE("A key means encryption, unless another mode was set", "[wire][encrypt
 
 TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   keyring ring;
-  for (std::size_t i = 0; i < keyring::keys_max; ++i)
+  for (std::size_t i = 0; i < keyring::max_keys; ++i)
     ring.add(new_key());
   CHECK_THROWS_AS(ring.add(new_key()), std::system_error);
-  CHECK(ring.ids().size() == keyring::keys_max);
+  CHECK(ring.ids().size() == keyring::max_keys);
 }
 
 TEST_CASE("A malformed key is refused, and the message does not show it", "[wire][encryption]") {
@@ -252,7 +252,7 @@ TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wir
   CHECK(said(good + "\n\n" + good.substr(0, 40) + "\n").find("in line 3") != std::string::npos);
   CHECK(said(good + "\n" + good + "\n").find("repeats the key") != std::string::npos);
   std::string many;
-  for (std::uint8_t i = 0; i <= keyring::keys_max; ++i)
+  for (std::uint8_t i = 0; i <= keyring::max_keys; ++i)
     many += text_of(*test_key(i)) + "\n";
   CHECK(said(many) == "the key file \"/etc/keys\" has more than 8 keys");
 }

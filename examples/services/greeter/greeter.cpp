@@ -63,7 +63,7 @@ int main(int argc, char** argv) try {
   cluster.serve_when_joined();  // Our port is open, so take our share of the keys.
 
   // After a signal, keep serving until the other members know that they own our keys now.
-  if (const auto ended = cluster.wait_for_end(); !ended) std::cerr << ended.message << '\n';
+  if (const auto ended = cluster.wait_for_termination(); !ended) std::cerr << ended.message << '\n';
   std::this_thread::sleep_for(std::chrono::seconds(1));  // For clients just redirected here.
   server.stop();
   serving.join();

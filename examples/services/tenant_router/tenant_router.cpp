@@ -50,7 +50,7 @@ constexpr const char* usage =
   --busy N        router: requests in flight from which a backend counts as busy (default 64)
   --timeout MS    router: how long to wait for a backend before trying the next (default 1000)
   --width N       backend: how many backends may share one tenant (default 8)
-  --least-load N  backend: requests a second below which it gives no tenant away (default 50)
+  --min-load N    backend: requests a second below which it gives no tenant away (default 50)
   --interval MS   backend: the time between two rounds of the balancer (default 5000)
   --weight W      backend: its capacity relative to the others, such as 0.5 or 2 (default 1)
   --zone NAME     backend: the backends that share a tenant are taken from different zones
@@ -68,7 +68,7 @@ struct settings {
   unsigned busy = 64;  ///< With this many requests in flight, a backend counts as busy.
   unsigned timeout_ms = 1000;
   unsigned width = 8;  ///< How many backends may share one tenant.
-  unsigned least_load = 50;
+  unsigned min_load = 50;
   unsigned interval_ms = 5000;
 };
 
@@ -91,7 +91,7 @@ class backend {
   backend(lifering::cluster& cluster, const settings& given)
       : cluster_(cluster),
         balancer_(cluster, {.max_width = given.width,
-                            .least_load = static_cast<double>(given.least_load),
+                            .min_load = static_cast<double>(given.min_load),
                             .interval = std::chrono::milliseconds(given.interval_ms)}) {}
 
   awaitable<void> serve(web::client& client) {
@@ -282,7 +282,8 @@ class router {
   std::mt19937 random_;
 };
 
-/// Prints the error of agreed(), which is no reason to stop: the other members catch up by gossip.
+/// Prints the error of await_agreement(), which is no reason to stop: the other members catch up by
+/// gossip.
 void warn_if_failed(const lifering::result<>& outcome) {
   if (!outcome) std::cerr << outcome.message << '\n';
 }
@@ -295,7 +296,7 @@ boost::asio::io_context main_loop;
 void serve_until_signal(lifering::cluster& cluster) {
   cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
   cluster.serve_when_joined();
-  warn_if_failed(cluster.agreed(agreement_timeout));
+  warn_if_failed(cluster.await_agreement(agreement_timeout));
   if (cluster.readiness()) std::cout << "ready" << std::endl;
   main_loop.run();
 }
@@ -307,11 +308,11 @@ int run_backend(settings given) {
   const web::server server = serve_http(given.http, service);
   serve_until_signal(cluster);
   cluster.drain();
-  warn_if_failed(cluster.agreed(agreement_timeout));
+  warn_if_failed(cluster.await_agreement(agreement_timeout));
   std::cout << "drained" << std::endl;
   service.wait_for_sessions(steady_clock::now() + drain_timeout);
   cluster.begin_leave();
-  return exit_code(cluster.wait_for_end());
+  return exit_code(cluster.wait_for_termination());
 }
 
 int run_router(settings given) {
@@ -324,7 +325,7 @@ int run_router(settings given) {
     serve_until_signal(cluster);
   }
   cluster.begin_leave();
-  return exit_code(cluster.wait_for_end());
+  return exit_code(cluster.wait_for_termination());
 }
 
 /// Sets the option `name` from `text`.
@@ -332,7 +333,7 @@ void read_option(const std::string& name, const std::string& text, settings& to)
   const std::map<std::string, unsigned*> numbers{{"--busy", &to.busy},
                                                  {"--timeout", &to.timeout_ms},
                                                  {"--width", &to.width},
-                                                 {"--least-load", &to.least_load},
+                                                 {"--min-load", &to.min_load},
                                                  {"--interval", &to.interval_ms}};
   if (numbers.contains(name)) {
     *numbers.at(name) = parse_number(name, text, 1);

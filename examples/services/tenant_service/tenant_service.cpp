@@ -348,7 +348,7 @@ int run(settings given) {
   });
 
   // The server keeps running while the tenants are stored and handed over, to forward late calls.
-  const auto outcome = cluster.wait_for_end();
+  const auto outcome = cluster.wait_for_termination();
   health.remove();
   server->Shutdown(std::chrono::system_clock::now() + 2s);
   return exit_code(outcome);

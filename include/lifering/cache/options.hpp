@@ -68,7 +68,7 @@ struct LIFERING_API cache_node_options {
   /// How many of this member's get() calls may be waiting. Requests from peers have a separate
   /// limit of the same size. Further ones fail with errc::busy. Once the waiting gets of popular
   /// keys reach half of this limit, this member also loads those keys itself. 1 to 10,000,000.
-  std::size_t requests_max = 65536;
+  std::size_t max_requests = 65536;
 
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;

@@ -54,7 +54,7 @@ LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_vi
 class LIFERING_API keyring {
  public:
   /// The most encryption keys that a keyring holds.
-  static constexpr std::size_t keys_max = 8;
+  static constexpr std::size_t max_keys = 8;
 
   /// An empty keyring. Its mode changes from `off` to `require` with the first key, unless
   /// set_mode() was called.

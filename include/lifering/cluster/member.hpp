@@ -29,7 +29,7 @@ enum class member_state : std::uint8_t {
   alive,    ///< It answers probes, directly or through another member.
   suspect,  ///< It has missed probes, but may still prove to be alive. It keeps its keys.
   failed,   ///< It was declared failed. It returns by itself if it was only slow or cut off.
-  left,     ///< It has called leave(), or was forced to leave by monitor::forget().
+  left,     ///< It has called leave(), or was forced to leave by monitor::force_leave().
 };
 
 /// Whether a member takes keys. Each member sets its own phase.
@@ -65,7 +65,7 @@ struct member {
   /// Identifies one run of the member's process: after a restart, the epoch is greater. An equal
   /// epoch proves that the process has not restarted. The epoch can also rise without a restart: if
   /// the peers remember a greater one for this name, which usually shows at the join, or after
-  /// monitor::forget().
+  /// monitor::force_leave().
   std::uint64_t epoch = 0;
 
   /// SWIM's incarnation number, by which peers tell newer news about the member from older. The

@@ -48,22 +48,22 @@ struct incoming_query {
   std::string topic;    ///< The topic of the question.
   std::string payload;  ///< The bytes that were sent.
   /// The longest answer, in bytes. For a longer one, respond() throws errc::message_too_large.
-  std::size_t answer_max = 0;
+  std::size_t max_response_size = 0;
 
   /// Sends the answer, also later and from any thread. Only the first call counts. Destroying all
   /// copies without a call declines to answer. While 128 questions are unanswered, no more are
   /// delivered.
-  std::function<void(std::string answer)> respond;
+  std::function<void(std::string response)> respond;
 
   endpoint source{};  ///< The sender's address, which can be forged without encryption.
 };
 
 /// The replies to a query. Each member that was asked appears in exactly one field, sorted by name.
 struct query_result {
-  std::map<std::string, std::string> answers;  ///< The answers, by the name of the member.
-  std::vector<std::string> declined;           ///< Members whose listeners gave no answer.
+  std::map<std::string, std::string> responses;  ///< The answers, by the name of the member.
+  std::vector<std::string> declined;             ///< Members whose listeners gave no answer.
   /// Members that did not reply in time, or are not live members. They may have got the question.
-  std::vector<std::string> silent;
+  std::vector<std::string> unresponsive;
 };
 
 LIFERING_API std::string_view to_string(message_kind kind) noexcept;

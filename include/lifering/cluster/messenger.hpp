@@ -2,7 +2,7 @@
 // occasional control traffic, not for your application's requests.
 //
 //     lifering::messenger messages(cluster);
-//     messages.on_message([](const lifering::message& got) { forget(got.payload); });
+//     messages.on_message([](const lifering::message& got) { force_leave(got.payload); });
 //     if (const auto sent = messages.broadcast("user:42"); !sent) std::cerr << sent.message;
 #pragma once
 

@@ -86,8 +86,8 @@ class LIFERING_API monitor {
   /// change.
   ///
   /// Errors: unknown_member for any other name.
-  result<> forget(std::string_view name) const;
-  pending_call forget(std::string_view name, callback<result<>> done) const;
+  result<> force_leave(std::string_view name) const;
+  pending_call force_leave(std::string_view name, callback<result<>> done) const;
 
  private:
   const cluster* cluster_;

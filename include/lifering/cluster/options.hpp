@@ -45,7 +45,7 @@ struct protocol_options {
 
   /// A suspicion that no other peer confirms lasts this many times as long as a confirmed one
   /// before the member is declared failed. 1 to 100.
-  unsigned suspicion_stretch = 6;
+  unsigned suspicion_max_timeout_multiplier = 6;
 
   /// How long a host may be silent, as in a live migration, without being declared failed. It
   /// doesn't delay the detection of a crashed process whose host reports the closed port. 0 to 1 h.
@@ -78,11 +78,11 @@ struct protocol_options {
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
   /// Flap damping: how long a member that keeps failing stays out of the ring after it returns. It
-  /// applies from the second failure within 5 x `hold_down`. Further failures double the time, up
-  /// to 16-fold. Restarts don't count, nor do failures of a quarter of the members, so it needs at
-  /// least five. The member returns early if fewer than two others take keys, or on
-  /// cluster::serve() or `lifering ready`. 0 (off), or 1 s to 1 h.
-  std::chrono::milliseconds hold_down{std::chrono::minutes{1}};
+  /// applies from the second failure within 5 x `flap_damping_time`. Further failures double the
+  /// time, up to 16-fold. Restarts don't count, nor do failures of a quarter of the members, so it
+  /// needs at least five. The member returns early if fewer than two others take keys, or on
+  /// cluster::serve() or `lifering uncordon`. 0 (off), or 1 s to 1 h.
+  std::chrono::milliseconds flap_damping_time{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
 };

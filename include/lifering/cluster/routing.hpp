@@ -47,8 +47,9 @@ LIFERING_API std::string to_string(const pin_status& pin);
 /// latest pin of a key wins.
 ///
 /// pin(), unpin() and dedicate() work from any member, and wait until its ring shows the change;
-/// cluster::agreed() waits for the peers. They can fail with unknown_member; invalid_placement
-/// unless the placement is `slots`; or timed_out, after which the change may still take effect.
+/// cluster::await_agreement() waits for the peers. They can fail with unknown_member;
+/// invalid_placement unless the placement is `slots`; or timed_out, after which the change may
+/// still take effect.
 class LIFERING_API routing {
  public:
   /// Refers to that service ring, or to the cluster ring if `service` is empty.

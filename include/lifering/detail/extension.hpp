@@ -157,7 +157,7 @@ class LIFERING_API extension {
   std::vector<member> missing() const;
 
   /// The members that flap damping keeps out of the ring, and for how much longer; see
-  /// `protocol.hold_down`. At most a second old.
+  /// `protocol.flap_damping_time`. At most a second old.
   std::map<std::string, std::chrono::milliseconds> hold_downs() const;
 
   /// Asks the process at an address who it is, over UDP and TCP, to reveal a firewall or a
@@ -178,8 +178,9 @@ class LIFERING_API extension {
   /// Like messenger::query(), but doesn't wait, and ignores the replies.
   void notify(question asked, std::chrono::milliseconds timeout) const;
 
-  /// Waits until all peers have confirmed this member's own changes. Unlike cluster::agreed(), it
-  /// doesn't need equal rings, so it succeeds even while other members keep changing.
+  /// Waits until all peers have confirmed this member's own changes. Unlike
+  /// cluster::await_agreement(), it doesn't need equal rings, so it succeeds even while other
+  /// members keep changing.
   result<member_names> confirmed(std::chrono::milliseconds timeout) const;
 
   // Components.
@@ -199,7 +200,8 @@ class LIFERING_API extension {
 
   /// Sets a component's current condition, or withdraws it if `condition` is empty. Doesn't wait.
   /// The member is ready only while all components are available. cluster::leave(), and
-  /// cluster::agreed() during a drain, wait until the available ones have finished rebalancing.
+  /// cluster::await_agreement() during a drain, wait until the available ones have finished
+  /// rebalancing.
   void report(const part& component, std::optional<component_report> condition) const;
 
   /// The current reports, by the component's name.

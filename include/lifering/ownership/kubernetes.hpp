@@ -25,7 +25,7 @@ struct kubernetes_options {
 
   /// The folder with the service account's files `token`, `ca.crt` and `namespace`. The first two
   /// may be rotated at run time.
-  std::string account_folder = "/var/run/secrets/kubernetes.io/serviceaccount";
+  std::string service_account_dir = "/var/run/secrets/kubernetes.io/serviceaccount";
 
   /// The namespace of the Lease objects. If empty, it is that of the service account.
   std::string lease_namespace{};

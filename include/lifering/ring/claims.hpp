@@ -25,17 +25,17 @@
 namespace lifering {
 
 /// The length of the longest key that can be pinned, in bytes.
-inline constexpr std::size_t pinned_key_max = 255;
+inline constexpr std::size_t max_pinned_key_size = 255;
 
 /// The limit for a pin's generation, the counter by which a later pin of a key beats an earlier
 /// one.
-inline constexpr std::uint64_t pin_generation_max = (std::uint64_t{1} << 48) - 1;
+inline constexpr std::uint64_t max_pin_generation = (std::uint64_t{1} << 48) - 1;
 
 /// How many segments one node can claim on one ring.
-inline constexpr std::size_t claimed_segments_max = 64;
+inline constexpr std::size_t max_claimed_segments = 64;
 
 /// The greatest value of ring_claims::segment_bits: a service ring may ask for 2^18 segments.
-inline constexpr unsigned named_ring_bits_max = 18;
+inline constexpr unsigned max_named_ring_bits = 18;
 
 /// The keys and segments that are explicitly assigned to one node on one ring, overriding the
 /// placement. Only the placement `slots` allows that.
@@ -69,7 +69,7 @@ using claim_map = std::map<std::string, ring_claims, std::less<>>;
 
 /// A key that `options::pins` pins to this member.
 struct pinned_key {
-  std::string key;     ///< 1 to `pinned_key_max` bytes.
+  std::string key;     ///< 1 to `max_pinned_key_size` bytes.
   std::string ring{};  ///< The service ring's name, or empty for the cluster ring.
 };
 

@@ -20,8 +20,8 @@ namespace lifering {
 class weight {
  public:
   /// The smallest positive weight and the largest weight, in thousandths.
-  static constexpr std::uint32_t thousandths_min = 10;
-  static constexpr std::uint32_t thousandths_max = 1'000'000'000;
+  static constexpr std::uint32_t min_thousandths = 10;
+  static constexpr std::uint32_t max_thousandths = 1'000'000'000;
 
   /// Weight 1.
   constexpr weight() noexcept = default;
@@ -37,7 +37,7 @@ class weight {
 
   /// From thousandths: 500 is 0.5. Returns nothing if the value is out of range.
   static constexpr std::optional<weight> from_thousandths(std::uint64_t thousandths) noexcept {
-    if (thousandths != 0 && (thousandths < thousandths_min || thousandths > thousandths_max)) {
+    if (thousandths != 0 && (thousandths < min_thousandths || thousandths > max_thousandths)) {
       return std::nullopt;
     }
     weight result;

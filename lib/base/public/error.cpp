@@ -33,7 +33,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::busy, "a queue or limit is full at the moment; try again later"},
     {errc::would_deadlock, "the call would block the thread that has to do its work"},
     {errc::address_in_use, "another process holds the address"},
-    {errc::no_seed_answered, "no seed answered in time"},
+    {errc::no_seed_responded, "no seed answered in time"},
     {errc::timed_out, "the deadline passed"},
     {errc::canceled, "the operation was canceled"},
     {errc::unreachable, "nobody is reachable there"},

@@ -224,7 +224,7 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
     return end_attempt(key, now_, {});
   if (waits) {
     // If many callers are waiting, we also load the key ourselves. Otherwise one hung load on
-    // another member could pile up callers until `requests_max` is reached and new calls are
+    // another member could pile up callers until `max_requests` is reached and new calls are
     // refused.
     const bool has_many_callers = output_.waiting_callers() > fetches_.size() + fetches_max_ / 2;
     if (has_many_callers && fetch.fallback_load == 0) begin_fallback_load(fetch);

@@ -6,7 +6,7 @@ namespace lifering::cache_detail {
 
 void forwarder::submit(shard_request request) {
   const call_id id = request.id;
-  if (calls_.size() >= settings_.requests_max) return output_.complete(id, outcome::busy, {});
+  if (calls_.size() >= settings_.max_requests) return output_.complete(id, outcome::busy, {});
   instant deadline = now_ + std::chrono::milliseconds{request.timeout_ms};
   if (request.kind == operation::read) {
     if (!accepts_reads_) return output_.complete(id, outcome::unavailable, {});

@@ -5,7 +5,7 @@
 namespace lifering::cache_detail {
 
 void router::submit(shard_request request) {
-  if (calls_.size() >= context_.settings.requests_max || bytes_ > context_.request_bytes_max()) {
+  if (calls_.size() >= context_.settings.max_requests || bytes_ > context_.request_bytes_max()) {
     return complete(request, {.result = outcome::busy});
   }
   add(std::move(request));

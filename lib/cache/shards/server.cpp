@@ -17,7 +17,7 @@ constexpr std::size_t batched_responses_size_max = 512 << 10;
 }  // namespace
 
 void server::on_request(node_id from, shard_request request) {
-  if (queue_.size() + held_responses_.size() >= context_.settings.requests_max ||
+  if (queue_.size() + held_responses_.size() >= context_.settings.max_requests ||
       queued_bytes_ > context_.request_bytes_max()) {
     return respond(from, {request.id, outcome::busy});
   }

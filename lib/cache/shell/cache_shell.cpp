@@ -24,12 +24,12 @@ constexpr duration revalidation_time = std::chrono::minutes{10};
 
 }  // namespace
 
-/// A get() or get_many() with missing keys. Each missing key counts towards `requests_max` until
+/// A get() or get_many() with missing keys. Each missing key counts towards `max_requests` until
 /// the call ends or is canceled.
 struct cache_shell::waiting_call {
   local_lookup keys;
   completion_ptr<cache::results> done;
-  /// How many keys of this call still count towards `requests_max`.
+  /// How many keys of this call still count towards `max_requests`.
   std::atomic<std::size_t> counted_keys = keys.missing.size();
   std::size_t unanswered = keys.missing.size();
   single_flight::caller_id first_caller = 0;
@@ -56,7 +56,7 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
       settings_(given),
       batches_(batches),
       loader_(std::move(loader)),
-      single_flight_(given, node().settings().requests_max, random_number() >> 1, *this) {
+      single_flight_(given, node().settings().max_requests, random_number() >> 1, *this) {
   base::unique_lock lock(host_.mutex);
   if (!host_.prefixes.insert(prefix_).second) {
     throw_if(problem{errc::name_in_use, "there is a cache named '" + name +
@@ -166,7 +166,7 @@ bool cache_shell::try_finish_at_once(local_lookup& keys, std::optional<milliseco
 
 void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
                                 const completion_ptr<cache::results>& done) {
-  const std::size_t limit = node().settings().requests_max;
+  const std::size_t limit = node().settings().max_requests;
   const std::size_t room = limit - std::min(limit, host_.callers.fetch_add(keys.missing.size()));
   for (; keys.missing.size() > room; keys.missing.pop_back()) {
     --host_.callers;
@@ -211,7 +211,7 @@ void cache_shell::begin_fetches(const std::shared_ptr<waiting_call>& call, insta
     single_flight_.refresh(key, batch);
 }
 
-// Cancels a waiting get() or get_many(). Its keys stop counting towards the limit `requests_max` at
+// Cancels a waiting get() or get_many(). Its keys stop counting towards the limit `max_requests` at
 // once, so that the caller's next call is not refused as one too many.
 void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
   {

@@ -38,7 +38,7 @@ struct cache_host {
   const base::fork_detector process{};
   /// The entries that this member holds as their owner or as a backup.
   cache_store entries;
-  /// The number of keys that callers are waiting for, in all caches. `requests_max` limits it.
+  /// The number of keys that callers are waiting for, in all caches. `max_requests` limits it.
   std::atomic<std::size_t> callers = 0;
 
   base::mutex mutex;

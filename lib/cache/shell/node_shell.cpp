@@ -77,7 +77,7 @@ void deliver(auto& completions) {
 }
 
 /// Erases a key prefix from all shards, with one request for each shard. Only a few requests run at
-/// once, so that the limit `requests_max` isn't used up. Each holds a shared_ptr to this object,
+/// once, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this object,
 /// whose destructor reports the result.
 class clear_job {
  public:
@@ -254,7 +254,7 @@ void node_shell::submit_many(read_list reads, multi_reply done) {
 
 void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
   const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
-  for (std::size_t i = 0; i < std::min(clear_job::parallel_max, settings().requests_max); ++i)
+  for (std::size_t i = 0; i < std::min(clear_job::parallel_max, settings().max_requests); ++i)
     clear_job::proceed(job, {});
 }
 
@@ -264,7 +264,7 @@ std::optional<result<std::string>> node_shell::refusal_for(operation kind) const
   // This process may exit at any moment, and other members would then wait for its load in vain.
   const bool forwards = forwarder_ && kind != operation::fill;
   if (!forwards && (!machine_ || machine_->is_closed())) return stopped_error();
-  if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
+  if (inbox_.size() + multi_inbox_.size() < settings().max_requests) return std::nullopt;
   return result_of(outcome::busy, {});
 }
 
@@ -682,19 +682,19 @@ void node_shell::add_metrics(std::vector<metric>& all) {
         {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
   };
   const cache_node_stats state = stats();
-  add("shards_serving", false, state.serving, "1 while this node may answer requests.");
-  add("shards_owned", false, state.shards_owned, "Shards that this node owns.");
-  add("shards_moving", false, state.shards_moving,
+  add("cache_serving", false, state.serving, "1 while this node may answer requests.");
+  add("cache_shards_owned", false, state.shards_owned, "Shards that this node owns.");
+  add("cache_shards_moving", false, state.shards_moving,
       "Shards that have yet to move from or to this node.");
-  add("shards_moved_entries", true, state.entries_sent,
+  add("cache_moved_entries", true, state.entries_sent,
       "Entries that this node has sent to new replicas.");
-  add("shards_lost", true, state.shards_lost,
+  add("cache_shards_lost", true, state.shards_lost,
       "Shards started empty since their replicas were gone.");
-  add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
-  add("shards_failed", true, state.failed, "Requests that ended with an error.");
-  add("shards_entries", false, state.entries, "Entries that this node holds as owner or backup.");
-  add("shards_bytes", false, state.bytes, "The size of the entries that this node holds.");
-  add("shards_evictions", true, state.evictions, "Live entries that were dropped to make room.");
+  add("cache_forwarded_requests", true, state.forwarded, "Requests sent to another node.");
+  add("cache_request_failures", true, state.failed, "Requests that ended with an error.");
+  add("cache_entries", false, state.entries, "Entries that this node holds as owner or backup.");
+  add("cache_bytes", false, state.bytes, "The size of the entries that this node holds.");
+  add("cache_evictions", true, state.evictions, "Live entries that were dropped to make room.");
 }
 
 void node_shell::set_timer(instant at) {

@@ -28,7 +28,7 @@ std::optional<problem> cache_node_options::validate() const {
   if (check.result()) return check.result();
   check.range("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
   check.range("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
-  check.range("requests_max", requests_max, 1, 10'000'000);
+  check.range("max_requests", max_requests, 1, 10'000'000);
   return check.result();
 }
 

@@ -108,7 +108,7 @@ struct reader {
   }
   void get(decltype(ring_claims::pins)& pins) {
     for (auto left = get_varint(list_size_max); left > 0 && is_valid; --left)
-      get(pins[std::string(get_bytes(pinned_key_max))]);
+      get(pins[std::string(get_bytes(max_pinned_key_size))]);
   }
   template <class T>
   void get(std::vector<T>& list) {

@@ -33,7 +33,7 @@ class warm_up_rule {
   weight scaled(weight full) const noexcept {
     const auto part = static_cast<std::uint32_t>(full.thousandths() * step_ / steps);
     return full.owns_nothing() ? full
-                               : *weight::from_thousandths(std::max(part, weight::thousandths_min));
+                               : *weight::from_thousandths(std::max(part, weight::min_thousandths));
   }
 
  private:

@@ -48,8 +48,8 @@ member_condition condition_of(engine& impl) {
 void answer_condition(engine& impl, const incoming_query& query) {
   member_condition condition = condition_of(impl);
   std::string& text = condition.component_reports;
-  if (const std::size_t size = condition.encode().size(); size > query.answer_max)
-    text.resize(text.size() - std::min(text.size(), size - query.answer_max));
+  if (const std::size_t size = condition.encode().size(); size > query.max_response_size)
+    text.resize(text.size() - std::min(text.size(), size - query.max_response_size));
   query.respond(condition.encode());
 }
 

@@ -88,11 +88,11 @@ result<> monitor::suspect(std::string_view name) const {
   return std::move(check).as<void>();
 }
 
-result<> monitor::forget(std::string_view name) const {
+result<> monitor::force_leave(std::string_view name) const {
   return make_request(engine::of(*cluster_), &engine::forget, std::string(name)).wait();
 }
 
-pending_call monitor::forget(std::string_view name, callback<result<>> done) const {
+pending_call monitor::force_leave(std::string_view name, callback<result<>> done) const {
   return make_request(engine::of(*cluster_), &engine::forget, std::string(name)).then(done);
 }
 

@@ -56,7 +56,7 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
                 why + (serves_alone ? ". Serving alone." : ". Waiting for the expected members."));
   }
   const auto why = result.reason.empty() ? result.error.message() : result.reason;
-  auto line = result.error == errc::no_seed_answered
+  auto line = result.error == errc::no_seed_responded
                   ? "No seed has answered yet" + (result.reason.empty() ? "" : " (" + why + ')')
                   : "Could not join: " + why;
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.

@@ -74,7 +74,7 @@ std::uint64_t next_generation(const record_list& members, const std::vector<memb
     highest = std::max(highest, each.generation);
   for (const member& each : gone)
     highest = std::max(highest, generation_of_pin(each, ring, key).value_or(0));
-  return std::min(highest + 1, pin_generation_max);
+  return std::min(highest + 1, max_pin_generation);
 }
 
 // --- This member's own pins ---
@@ -87,7 +87,7 @@ swim::record_ptr own_pins::restore(swim::record_ptr first) {
 
 /// Changes our pins as the query asks. The answer is delayed until two things have happened:
 /// - Our rings show the change. The answer then carries their new checksum, which the requesting
-///   member needs if it calls agreed() next.
+///   member needs if it calls await_agreement() next.
 /// - The pins file is written, so that a crash can't undo a change that we have confirmed.
 void own_pins::on_request(const incoming_query& query) {
   const auto change = read_pin_request(query.payload);
@@ -96,7 +96,7 @@ void own_pins::on_request(const incoming_query& query) {
                 "Changing our pins at the request of " + base::quoted(query.from) + " from " +
                     query.source.to_string() + '.');
   engine_.change_claims(*change, [this, query](const outcome& done) {
-    if (!done.reason.empty()) return query.respond(done.reason.substr(0, query.answer_max));
+    if (!done.reason.empty()) return query.respond(done.reason.substr(0, query.max_response_size));
     save([query, answer = std::to_string(engine_.gossiped_record().incarnation)] {
       query.respond(answer);
     });

@@ -119,9 +119,9 @@ class pin_change {
       return then({errc::unknown_member, "no present member is called " + base::quoted(name)});
     const auto take_reply = [=, *this](const result<query_result>& replies) {
       if (!replies) return then({replies.error, replies.message});
-      if (replies.value.answers.empty())
+      if (replies.value.responses.empty())
         return then({errc::timed_out, base::quoted(name) + " did not answer in time"});
-      await_change(asked, replies.value.answers.begin()->second, then);
+      await_change(asked, replies.value.responses.begin()->second, then);
     };
     if (change.size() + pin_topic.size() > engine_.state().query_payload_max)
       return then({errc::invalid_claim, "the key is too long for a datagram of limits.datagram"});
@@ -191,7 +191,7 @@ class pin_change {
       return then(
           {errc::unreachable,
            base::quoted(key_) + " is still pinned to " + base::quoted(gone.name) +
-               ", which has failed; unpin it when that member is back, or forget the member"});
+               ", which has failed; unpin it when that member is back, or force-leave the member"});
     }
     then({});
   }

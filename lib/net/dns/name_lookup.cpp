@@ -102,8 +102,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   void start_host_lookup(const srv_target& target) LIFERING_REQUIRES(mutex_) {
     // Limit the number of lookup threads. Queries that hang keep their threads, and every SRV
     // lookup may add new hosts.
-    constexpr std::size_t threads_max = 4 * hosts_max;
-    if (hosts_.size() >= threads_max || !hosts_.try_emplace(target).second) return;
+    constexpr std::size_t max_threads = 4 * hosts_max;
+    if (hosts_.size() >= max_threads || !hosts_.try_emplace(target).second) return;
     if (const auto error = run_detached([target](state& self) { self.look_up_host(target); }))
       hosts_[target] = lookup_result{.error = error};
   }

@@ -37,16 +37,16 @@ Commands, of which each is answered by one line, in order. After `@ID COMMAND`, 
   set-meta TEXT       publish other metadata
   set-weight W        publish another weight
   set-service ADDRESS publish another service address
-  ready, drain        take this member's share of the keys; give it away
+  uncordon, drain     take this member's share of the keys; give it away
   health good|bad     whether we can serve; bad gives the keys away after 3 s, good takes them after 10 s
   send NAME TEXT, send-reliably NAME TEXT, broadcast TEXT
                       messages; they come as events: {"event":"message","from":..,"kind":..,"text":..}
                       a NAME with a space stands in quotes: send "shop 1" hello
   tombstones          failed and left members that are remembered
-  forget NAME         force-leave a failed member: mark it as left everywhere
+  force-leave NAME    force-leave a failed member: mark it as left everywhere
   suspect NAME        probe a member now
   agreement           which peers have our ring, when each was last heard, and its round trip
-  agreed MS           wait up to MS milliseconds until all members have our ring; names the others
+  await-agreement MS  wait up to MS milliseconds until all members have our ring; names the others
   key add KEY|FILE    add an encryption key, in hexadecimal or base64, or those of a file
   key use ID          encrypt with this key; key remove ID: remove it
   keys                the ids of the encryption keys, the one that encrypts first

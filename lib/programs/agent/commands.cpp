@@ -56,7 +56,7 @@ bool parse_whole_number(std::string_view text, auto& number) {
 bool takes_no_argument(std::string_view command) {
   constexpr std::array<std::string_view, 11> commands{
       "connectivity", "members", "fingerprint", "stats", "tombstones", "agreement",
-      "ready",        "drain",   "keys",        "leave", "quit"};
+      "uncordon",     "drain",   "keys",        "leave", "quit"};
   return std::ranges::count(commands, command) != 0;
 }
 
@@ -110,12 +110,13 @@ json stats_json(const lifering::cluster& cluster) {
   return stats;
 }
 
-/// Runs the command `agreed TIMEOUT`, which waits until all members have the same ring.
+/// Runs the command `await-agreement TIMEOUT`, which waits until all members have the same ring.
 json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   unsigned timeout = 0;
   if (!parse_whole_number(text, timeout))
-    throw bad_command("agreed takes a timeout in milliseconds, not " + quote_unless_long(text));
-  const auto agreed = cluster.agreed(std::chrono::milliseconds(timeout));
+    throw bad_command("await-agreement takes a timeout in milliseconds, not " +
+                      quote_unless_long(text));
+  const auto agreed = cluster.await_agreement(std::chrono::milliseconds(timeout));
   return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
 }
 
@@ -208,11 +209,11 @@ void run_change(lifering::cluster& cluster, std::string_view command, std::strin
   if (command == "set-meta") return cluster.update({.metadata = std::string(rest)});
   if (command == "set-service") return cluster.update({.service = std::string(rest)});
   if (command == "set-weight") return cluster.update({.weight = read_weight(rest)});
-  if (command == "ready") return cluster.serve();
+  if (command == "uncordon") return cluster.serve();
   if (command == "drain") return cluster.drain();
   if (command == "health") return monitor.set_health(read_health(rest));
   if (command == "suspect") return monitor.suspect(rest).or_throw();
-  if (command == "forget") return monitor.forget(rest).or_throw();
+  if (command == "force-leave") return monitor.force_leave(rest).or_throw();
   if (command == "send") return send_message(messenger, rest, false);
   if (command == "send-reliably") return send_message(messenger, rest, true);
   if (command == "broadcast") return messenger.broadcast(std::string(rest)).or_throw();
@@ -226,7 +227,7 @@ void run_change(lifering::cluster& cluster, std::string_view command, std::strin
 json answer_to(lifering::cluster& cluster, std::string_view command, std::string_view rest) {
   if (command == "owner") return owner_answer(cluster, rest);
   if (command == "owners") return owners_answer(cluster, rest);
-  if (command == "agreed") return agreed_answer(cluster, rest);
+  if (command == "await-agreement") return agreed_answer(cluster, rest);
   const lifering::monitor monitor(cluster);
   const lifering::keyring& keys = *monitor.settings().keys;
   if (command == "members") return {{command, members_json(cluster.members())}};

@@ -53,7 +53,7 @@ void join(lifering::cluster& cluster, const programs::member_settings& member) {
   const auto joined = cluster.join(member.seeds, join_timeout);
   // If no seed answers, we may be the first member, so we go on alone. Any other error, such as a
   // seed that refuses us, points to a wrong configuration and ends the program.
-  if (joined.error != lifering::errc::no_seed_answered) joined.or_throw();
+  if (joined.error != lifering::errc::no_seed_responded) joined.or_throw();
 }
 
 /// Publishes the address at which clients reach this member, if --clients is a wildcard address

@@ -21,11 +21,11 @@ std::string reason_to_wait(const invocation& call, const std::string& name,
   const json status = call.member.get("/status");
   const json member = member_in(status, name);
   // A member that is held down is in no ring, and will return with the phase that it was told.
-  const json& held_down = status.value("held_down", json::array());
+  const json& held_down = status.value("flap_damped", json::array());
   if (phase == "draining" && std::count(held_down.begin(), held_down.end(), name) > 0) return "";
   const std::string current_phase = member.is_null() ? "gone" : member.value("phase", "");
   if (current_phase != phase) return name + " is " + current_phase;
-  for (const char* field : {"silent", "unsettled"}) {
+  for (const char* field : {"unresponsive", "rebalancing"}) {
     for (const auto& each : status.at(field))
       if (each == name) return problems_of(status);
   }
@@ -73,9 +73,9 @@ int run_drain(const invocation& call) {
   return change_phase(call, "/drain", "draining");
 }
 
-/// `lifering ready`: lets a drained member take its keys back.
-int run_ready(const invocation& call) {
-  return change_phase(call, "/ready", "serving");
+/// `lifering uncordon`: lets a drained member take its keys back.
+int run_uncordon(const invocation& call) {
+  return change_phase(call, "/uncordon", "serving");
 }
 
 /// `lifering pin`: gives a key to a chosen member, overriding the hash ring.
@@ -131,14 +131,15 @@ int run_leave(const invocation& call) {
 
 int run_join(const invocation& call) {
   const auto answer = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
-  if (answer.at("answered") == 0) return print(call, answer, "That seed is the member itself.");
+  if (answer.at("responded") == 0) return print(call, answer, "That seed is the member itself.");
   return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
 }
 
-/// `lifering forget`: declares that a failed member won't return.
-int run_forget(const invocation& call) {
+/// `lifering force-leave`: declares that a failed member won't return.
+int run_force_leave(const invocation& call) {
   const auto& name = call.words[0];
-  return print(call, call.member.post("/forget", {{"name", name}}), name + " now counts as left.");
+  return print(call, call.member.post("/force-leave", {{"name", name}}),
+               name + " now counts as left.");
 }
 
 /// `lifering log`: sets the member's log level.

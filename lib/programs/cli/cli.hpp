@@ -138,12 +138,12 @@ int run_balancer(const invocation& call);
 int run_watch(const invocation& call);
 /// `lifering drain`: moves a member's keys to the other members.
 int run_drain(const invocation& call);
-/// `lifering ready`: lets a drained member take its keys back.
-int run_ready(const invocation& call);
+/// `lifering uncordon`: lets a drained member take its keys back.
+int run_uncordon(const invocation& call);
 int run_leave(const invocation& call);
 int run_join(const invocation& call);
-/// `lifering forget`: declares that a failed member won't return.
-int run_forget(const invocation& call);
+/// `lifering force-leave`: declares that a failed member won't return.
+int run_force_leave(const invocation& call);
 /// `lifering log`: sets the member's log level.
 int run_log(const invocation& call);
 

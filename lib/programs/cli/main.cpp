@@ -45,10 +45,10 @@ constexpr command commands[] = {
     {"balancer", "pause|resume", 1, 1, run_balancer},
     {"watch", "", 0, 0, run_watch},
     {"drain", "[NAME] [--wait]", 0, 1, run_drain},
-    {"ready", "[NAME] [--wait]", 0, 1, run_ready},
+    {"uncordon", "[NAME] [--wait]", 0, 1, run_uncordon},
     {"leave", "", 0, 0, run_leave, 25},
     {"join", "HOST[:PORT]...", 1, 32, run_join},
-    {"forget", "NAME", 1, 1, run_forget},
+    {"force-leave", "NAME", 1, 1, run_force_leave},
     {"log", "LEVEL", 1, 1, run_log},
 };
 

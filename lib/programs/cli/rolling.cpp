@@ -147,7 +147,7 @@ class rolling_restart {
         if (each.at("phase") == "serving") continue;
         throw failure(exit_try_again, "nothing was restarted, since " + names.back() + " is " +
                                           each.value("phase", "") +
-                                          "; make it ready, or name the members to restart");
+                                          "; uncordon it, or name the members to restart");
       }
       // The member whose control address we use is restarted last. If the new release is broken, we
       // can then still see the other members.

@@ -25,8 +25,8 @@ void querier::complete_if(std::error_code error, Predicate should_complete) {
   for (pending_query& query : own_queries_) {
     if (!should_complete(query)) continue;
     for (const auto& [name, state] : query.waiting)
-      query.result.silent.push_back(name);
-    std::ranges::sort(query.result.silent);
+      query.result.unresponsive.push_back(name);
+    std::ranges::sort(query.result.unresponsive);
     std::ranges::sort(query.result.declined);
     shared_.emit(query_ended{query.id, error, std::move(query.result)});
   }
@@ -68,7 +68,7 @@ void querier::send_round(pending_query& query) {
         id == shared_.self_row || shared_.is_present(id) ||
         (id != no_row && shared_.damping_end_of(shared_.table.at(id)) > shared_.now);
     if (!may_run) {
-      query.result.silent.push_back(name);
+      query.result.unresponsive.push_back(name);
       query.waiting.erase(current);
     } else if (state.next_try <= shared_.now) {
       send_request(query, id, state);
@@ -112,7 +112,7 @@ void querier::on_reply(const std::string& from, const query_reply& reply) {
     if (reply.declined) {
       query.result.declined.push_back(from);
     } else {
-      query.result.answers.emplace(from, reply.payload);
+      query.result.responses.emplace(from, reply.payload);
     }
   }
   complete_if({}, [](const pending_query& query) { return query.waiting.empty(); });

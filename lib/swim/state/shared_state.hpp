@@ -120,7 +120,7 @@ struct shared_state {
   /// damped.
   base::time_point damping_end_of(const row& member) const noexcept {
     if (member.state != member_state::failed) return base::time_point::min();
-    return member.failed_at + damping_time(member.failures, timing.hold_down);
+    return member.failed_at + damping_time(member.failures, timing.flap_damping_time);
   }
 
   const record& record_of(row_id id) const noexcept { return *table.at(id).subject; }

@@ -39,7 +39,7 @@ constexpr unsigned dedicated_flag = 0x80;
 constexpr unsigned claims_only_flag = 0x40;
 constexpr std::size_t segment_bytes = 3;     ///< The encoded size of a segment's number.
 constexpr std::size_t generation_bytes = 6;  ///< The encoded size of a pinned key's version number.
-static_assert(pin_generation_max >> (8 * generation_bytes) == 0);
+static_assert(max_pin_generation >> (8 * generation_bytes) == 0);
 
 /// Encodes the segments and keys that are assigned to a member (its claims), in the format that
 /// wire/record.proto describes.
@@ -85,9 +85,9 @@ bool take_claims(std::string_view& text, ring_claims& claims) {
   claims.claims_only = (first & claims_only_flag) != 0;
   claims.segment_bits = first & ~(dedicated_flag | claims_only_flag);
   const auto segments = take_length_prefixed(text);
-  if (claims.segment_bits > named_ring_bits_max || !segments ||
+  if (claims.segment_bits > max_named_ring_bits || !segments ||
       segments->size() % segment_bytes != 0 ||
-      segments->size() / segment_bytes > claimed_segments_max) {
+      segments->size() / segment_bytes > max_claimed_segments) {
     return false;
   }
   for (std::size_t offset = 0; offset < segments->size(); offset += segment_bytes) {

@@ -41,7 +41,7 @@ struct stats {
   base::counter refutations{"refutations", "Updates about us that we refuted."};
   base::counter failures_declared{"failures_declared", "Members that we declared failed."};
   base::counter isolations{"isolations", "Times that no peer answered any more."};
-  base::counter hold_downs{"hold_downs", "Times that we stayed out of the ring for flapping."};
+  base::counter hold_downs{"flap_dampings", "Times that we stayed out of the ring for flapping."};
 
   // Views.
   base::counter syncs_started{"syncs_started", "Push-pull exchanges that we started."};

@@ -39,8 +39,8 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
     }
     if (std::ranges::count(keys, key->id(), &secret_key::id) > 0)
       return file_error(path, "repeats the key " + key->id() + " " + where);
-    if (keys.size() == keyring::keys_max) {
-      return file_error(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
+    if (keys.size() == keyring::max_keys) {
+      return file_error(path, "has more than " + std::to_string(keyring::max_keys) + " keys");
     }
     keys.push_back(std::move(key));
   }

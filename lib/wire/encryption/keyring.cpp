@@ -47,8 +47,8 @@ void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more
   for (const auto& key : more) {
     if (!has_key(keys, key->id())) keys.push_back(key);
   }
-  if (keys.size() > keyring::keys_max)
-    reject(std::to_string(keyring::keys_max) +
+  if (keys.size() > keyring::max_keys)
+    reject(std::to_string(keyring::max_keys) +
            " keys are held, which is the most; remove one first");
 }
 
@@ -106,7 +106,7 @@ void keyring::remove(std::string_view id) {
     const auto key = find_key(next.keys, id);
     if (next.encrypts() && key == next.keys.begin())
       reject("the key " + (*key)->id() + " encrypts; use another one first");
-    if (next.removed.size() == keys_max) next.removed.erase(next.removed.begin());
+    if (next.removed.size() == max_keys) next.removed.erase(next.removed.begin());
     next.removed.emplace_back(id);
     next.keys.erase(key);
   });

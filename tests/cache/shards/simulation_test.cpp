@@ -1170,7 +1170,7 @@ TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   // One value reaches the limit of bytes only in lifering-cache.
   const bool is_large =
       GENERATE(false, true) && shard_simulator::usual_source() == detail::entry_source::clients;
-  if (!is_large) settings.requests_max = 1;
+  if (!is_large) settings.max_requests = 1;
   shard_simulator world(1, settings, 2);
   const std::size_t owner = world.owner_of("key");
   world.hosts[owner].frozen = true;

@@ -116,7 +116,7 @@ TEST_CASE("only the first join, just after the start, holds up readiness", "[lif
     member.settle();
     CHECK_FALSE(member.is_ready());
     member.run_for(1s);
-    CHECK(member.ended.at(first_call).error == errc::no_seed_answered);
+    CHECK(member.ended.at(first_call).error == errc::no_seed_responded);
   } else {
     member.run_for(10s);
   }
@@ -260,7 +260,8 @@ TEST_CASE("a second leave can shorten the first, but not prolong it", "[life_cyc
   CHECK(member.ended.size() == 2);
 }
 
-TEST_CASE("agreed() waits for the components only while the member drains", "[life_cycle]") {
+TEST_CASE("await_agreement() waits for the components only while the member drains",
+          "[life_cycle]") {
   lone_member member;
   member.components["queue"] = {};
   const bool drains = GENERATE(true, false);

@@ -176,7 +176,8 @@ TEST_CASE("each number has the range that its header states", "[options]") {
   CHECK(range_of(timing.probe_timeout) == "protocol.probe_timeout: 1 ms to 60000 ms");
   CHECK(range_of(timing.indirect_probes) == "protocol.indirect_probes: 0 to 16");
   CHECK(range_of(timing.suspicion_multiplier) == "protocol.suspicion_multiplier: 1 to 100");
-  CHECK(range_of(timing.suspicion_stretch) == "protocol.suspicion_stretch: 1 to 100");
+  CHECK(range_of(timing.suspicion_max_timeout_multiplier) ==
+        "protocol.suspicion_max_timeout_multiplier: 1 to 100");
   CHECK(range_of(timing.tolerated_outage) == "protocol.tolerated_outage: 0 ms to 3600000 ms");
   CHECK(range_of(timing.gossip_interval) == "protocol.gossip_interval: 1 ms to 60000 ms");
   CHECK(range_of(timing.gossip_peers) == "protocol.gossip_peers: 1 to 100");
@@ -186,7 +187,8 @@ TEST_CASE("each number has the range that its header states", "[options]") {
   CHECK(range_of(timing.stream_timeout) == "protocol.stream_timeout: 10 ms to 600000 ms");
   CHECK(range_of(timing.tombstone_time) == "protocol.tombstone_time: 5000 ms to 604800000 ms");
   CHECK(range_of(timing.missing_time) == "protocol.missing_time: 0 ms to 604800000 ms");
-  CHECK(range_of(timing.hold_down) == "protocol.hold_down: 0 (off) or 1000 ms to 3600000 ms");
+  CHECK(range_of(timing.flap_damping_time) ==
+        "protocol.flap_damping_time: 0 (off) or 1000 ms to 3600000 ms");
   CHECK(range_of(config.limits.datagram) == "limits.datagram: 512 to 65507");
   CHECK(range_of(config.limits.members) == "limits.members: 2 to 1000000");
   CHECK(range_of(config.limits.tombstones) == "limits.tombstones: 16 to 1000000");
@@ -204,7 +206,7 @@ TEST_CASE("a number just outside of its range is refused, as is one in conflict"
   check({
       {"small datagrams", [](options& o) { o.limits.datagram = 511; }, invalid, "is 511"},
       {"great datagrams", [](options& o) { o.limits.datagram = 65508; }, invalid, "is 65508"},
-      {"short flap damping", [](options& o) { o.protocol.hold_down = 999ms; }, invalid,
+      {"short flap damping", [](options& o) { o.protocol.flap_damping_time = 999ms; }, invalid,
        "is 999 ms"},
       {"no time for indirect probes", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid,
        "be below"},

@@ -125,7 +125,7 @@ TEST_CASE("each event is logged with its words and its level", "[status_log]") {
   peer.phase = lifering::member_phase::draining;
   status.member_updated(*before, *make_record(peer));
   status.join_ended({.count = 1}, true, true);
-  status.join_ended({lifering::errc::no_seed_answered}, true, true);
+  status.join_ended({lifering::errc::no_seed_responded}, true, true);
   const lifering::base::time_point start{1h};
   status.connectivity(connectivity::isolated, peer.address, {}, start);
   status.connectivity(connectivity::alone, peer.address, {}, start);

@@ -51,7 +51,7 @@ duration stretched(duration stated, const swim::config& machine, member_id membe
   const protocol_options usual;
   const protocol_options& given = machine.timing;
   const auto suspicion = [](const protocol_options& of) {
-    return of.probe_interval * of.suspicion_multiplier * of.suspicion_stretch;
+    return of.probe_interval * of.suspicion_multiplier * of.suspicion_max_timeout_multiplier;
   };
   const std::int64_t thousandths =
       std::max<std::int64_t>({1000, 1000 * given.probe_interval / usual.probe_interval,

@@ -93,7 +93,8 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
   if (name == "indirect_probes") return assign(timing.indirect_probes, value);
   if (name == "suspicion_multiplier")
     return assign(timing.suspicion_multiplier, value, zero::refused);
-  if (name == "suspicion_stretch") return assign(timing.suspicion_stretch, value, zero::refused);
+  if (name == "suspicion_max_timeout_multiplier")
+    return assign(timing.suspicion_max_timeout_multiplier, value, zero::refused);
   if (name == "suspicion_confirmations") return assign(machine.suspicion_confirmations, value);
   if (name == "gossip_interval") return assign(timing.gossip_interval, value, zero::refused);
   if (name == "gossip_peers") return assign(timing.gossip_peers, value);
@@ -103,7 +104,7 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
   if (name == "stream_timeout") return assign(timing.stream_timeout, value, zero::refused);
   if (name == "tombstone_time") return assign(timing.tombstone_time, value, zero::refused);
   if (name == "tolerated_outage") return assign(timing.tolerated_outage, value);
-  if (name == "hold_down") return assign(timing.hold_down, value);
+  if (name == "flap_damping_time") return assign(timing.flap_damping_time, value);
   if (name == "local_health_max") return assign(machine.local_health_max, value);
   if (name == "suspicions_per_accuser")
     return assign(machine.suspicions_per_accuser, value, zero::refused);

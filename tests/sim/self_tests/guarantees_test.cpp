@@ -87,7 +87,7 @@ TEST_CASE("a member that doesn't serve as requested violates Convergence", "[gua
 TEST_CASE("endless flap damping violates Convergence", "[guarantees]") {
   check_noticed("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 1060s or settled",
                 "Convergence: flap damping still excludes it",
-                [](sim::cluster& all) { all.initial(5).protocol.hold_down = 1h; });
+                [](sim::cluster& all) { all.initial(5).protocol.flap_damping_time = 1h; });
 }
 
 TEST_CASE("a survivor of a crash that isn't ready violates Failover", "[guarantees]") {
@@ -115,7 +115,9 @@ TEST_CASE("an isolated member that takes all keys violates No takeover", "[guara
   const std::string text = "nodes 3\nset serve_alone off\nat 5s cut 2 -> *\nuntil 60s";
   const auto take_all = [](sim::cluster& all) { all.initial(2).take_all_when_isolated = true; };
   check_noticed(text, "No takeover: it is isolated, and has declared", take_all);
-  const auto stay_ready = [](sim::cluster& all) { all.initial(2).protocol.suspicion_stretch = 20; };
+  const auto stay_ready = [](sim::cluster& all) {
+    all.initial(2).protocol.suspicion_max_timeout_multiplier = 20;
+  };
   check_noticed(text, "No takeover: it is ready", stay_ready);
   check_noticed(text + "\nat 6s jerk 2 awake 600ms asleep 100ms for 50s",
                 "No takeover: it is ready", stay_ready);

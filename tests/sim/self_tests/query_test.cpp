@@ -74,10 +74,10 @@ TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked onc
           "[sim][query]") {
   queried_cluster all(100, certain / 5, GENERATE(range(1u, 6u)));
   const auto result = all.ask();
-  REQUIRE(result.answers.size() == 100);
+  REQUIRE(result.responses.size() == 100);
   CHECK(all.took < 2s);
   for (member_id each = 1; each <= 100; ++each) {
-    CHECK(result.answers.at(name_of(each)) == name_of(each));
+    CHECK(result.responses.at(name_of(each)) == name_of(each));
     CHECK(all.deliveries[each] == 1);
   }
 }
@@ -85,7 +85,7 @@ TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked onc
 TEST_CASE("the largest answers of 300 members overrun no socket buffer", "[sim][query]") {
   queried_cluster all(300);
   const std::string largest(all.net.at(300).machine().query_payload_max(), 'x');
-  CHECK(all.ask({"", largest}).answers.size() == 300);
+  CHECK(all.ask({"", largest}).responses.size() == 300);
   CHECK(all.took < 125ms);  // Five rounds, so none was repeated.
   all.ask({"too much", largest});
   CHECK(all.ended->error == errc::message_too_large);
@@ -95,7 +95,7 @@ TEST_CASE("a query names the silent members at its deadline", "[sim][query]") {
   queried_cluster all(5);
   all.stuck = 2;
   all.net.stop(4, presence::silent);
-  CHECK(all.ask({"name"}, 1s).silent == std::vector{name_of(2), name_of(4)});
+  CHECK(all.ask({"name"}, 1s).unresponsive == std::vector{name_of(2), name_of(4)});
   CHECK(all.took == 1s);
   CHECK(all.deliveries[2] == 1);
 }
@@ -104,7 +104,7 @@ TEST_CASE("a query goes to the named members only, and waits for no absent one",
   queried_cluster all(5);
   const auto result = all.ask({.topic = "name", .to = {name_of(3), "nobody"}});
   CHECK(all.deliveries == std::map<member_id, int>{{3, 1}});
-  CHECK(result.silent == std::vector<std::string>{"nobody"});
+  CHECK(result.unresponsive == std::vector<std::string>{"nobody"});
   CHECK(all.took < 10ms);
 }
 
@@ -112,7 +112,7 @@ TEST_CASE("members answer a query while either protocol is blocked", "[sim][quer
   queried_cluster all(40);
   const auto blocked = GENERATE(protocol::datagrams, protocol::streams);
   all.net.faults.cut(all.net.world.now(), member_set::all(), member_set(1), blocked);
-  CHECK(all.ask().answers.size() == 40);
+  CHECK(all.ask().responses.size() == 40);
 }
 
 TEST_CASE("an application that never answers is given a bounded number of queries",

@@ -93,7 +93,7 @@ TEST_CASE("claims survive their encoding, and damaged ones are refused or encode
           "[swim][record]") {
   record_fields given;
   given.claims = {{"",
-                   {.pins = {{"a", 0}, {"b", 258}, {"key", pin_generation_max}},
+                   {.pins = {{"a", 0}, {"b", 258}, {"key", max_pin_generation}},
                     .segments = {0, 0x3fffff},
                     .dedicated = true}},
                   {"history", {.claims_only = true, .segment_bits = 18}}};
@@ -145,10 +145,10 @@ TEST_CASE("encoded claims are accepted up to each limit, and only in ascending o
   };
   const auto pin = [](char key) { return "\1"s + key + std::string(6, '\1'); };
   const std::pair<std::string, bool> cases[] = {
-      {ring('a', named_ring_bits_max, "", ""), true},
-      {ring('a', named_ring_bits_max + 1, "", ""), false},
-      {ring('a', 0, segments(claimed_segments_max), ""), true},
-      {ring('a', 0, segments(claimed_segments_max + 1), ""), false},
+      {ring('a', max_named_ring_bits, "", ""), true},
+      {ring('a', max_named_ring_bits + 1, "", ""), false},
+      {ring('a', 0, segments(max_claimed_segments), ""), true},
+      {ring('a', 0, segments(max_claimed_segments + 1), ""), false},
       {ring('a', 0, segments(1) + segments(1), ""), false},
       {ring('a', 0, "", pin('k') + pin('l')), true},
       {ring('a', 0, "", pin('k') + pin('k')), false},

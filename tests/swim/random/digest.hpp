@@ -164,7 +164,7 @@ class digest {
   void add_fields(const user_received& x) { add(x.from, x.payload, x.kind); }
   void add_fields(const query_received& x) { add(x.ticket, x.from, x.topic, x.payload, x.source); }
   void add_fields(const query_ended& x) {
-    add(x.command, x.error, x.result.answers, x.result.declined, x.result.silent);
+    add(x.command, x.error, x.result.responses, x.result.declined, x.result.unresponsive);
   }
   void add_fields(const inspection_ended& x) { add(x.command, x.found); }
   void add_fields(const inspection& x) {

@@ -78,11 +78,11 @@ config random_run::some_settings() {
   settings.timing.probe_timeout = 4 * unit;
   settings.timing.gossip_interval = 4 * unit;
   settings.timing.tolerated_outage = one_of({10, 40}) * unit;
-  settings.timing.suspicion_stretch = one_of({2u, 6u});
+  settings.timing.suspicion_max_timeout_multiplier = one_of({2u, 6u});
   settings.timing.stream_timeout = one_of({40, 203}) * unit;
   settings.timing.push_pull_interval = one_of({0, 100}) * unit;
   settings.timing.tombstone_time = one_of({100, 400, 100'000}) * unit;
-  settings.timing.hold_down = one_of({0, 50, 200}) * unit;
+  settings.timing.flap_damping_time = one_of({0, 50, 200}) * unit;
   settings.timing.gossip_peers = one_of({3u, 3u, 1u, 0u});
   settings.limits.members = one_of<std::size_t>({1000, 1000, 1000, 4});
   settings.limits.streams = one_of<std::size_t>({192, 192, 4, 2});

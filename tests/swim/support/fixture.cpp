@@ -31,7 +31,7 @@ config paper_settings() {
   made.timing.probe_interval = 1s;
   made.timing.probe_timeout = 500ms;
   made.timing.suspicion_multiplier = 5;
-  made.timing.suspicion_stretch = 6;
+  made.timing.suspicion_max_timeout_multiplier = 6;
   made.timing.push_pull_interval = 0s;
   return made;
 }

@@ -17,7 +17,7 @@ inline config piggyback_only() {
 inline config only_swim() {
   config made = piggyback_only();
   made.local_health_max = 0;
-  made.timing.suspicion_stretch = 1;
+  made.timing.suspicion_max_timeout_multiplier = 1;
   return made;
 }
 
