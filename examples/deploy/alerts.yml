@@ -1,4 +1,4 @@
-# Prometheus rules for one scrape job per cluster. ../guide/runbook.md says what to do about each alert.
+# Prometheus alerting rules. They assume one scrape job per cluster. See ../guide/runbook.md for how to respond to each alert.
 groups:
   - name: lifering
     rules:
@@ -8,9 +8,9 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} failed in {{ $labels.job }}; run lifering members --all, then lifering why NAME"
+          summary: "{{ $value }} member(s) of {{ $labels.job }} failed and have not been replaced. Run 'lifering members --all', then 'lifering why NAME'."
 
-      # This also finds groups of members that have never met. A partition fires LiferingMembersMissing instead.
+      # Also detects groups of members that never joined each other. A partition fires LiferingMembersMissing instead.
       - alert: LiferingViewsDiffer
         expr: |
           count by (job) (count_values by (job) ("ring",
@@ -19,9 +19,9 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has {{ $value }} rings; run lifering status on several hosts"
+          summary: "Members of {{ $labels.job }} disagree about key ownership ({{ $value }} different rings). Compare 'lifering status' on several hosts."
 
-      # A member is probed twice a second over UDP, but connected to only about twice a minute.
+      # The thresholds differ because a member receives two UDP probes per second, but only about two TCP connections per minute.
       - alert: LiferingProtocolBlocked
         expr: |
           sum by (job) (increase(lifering_udp_blocked_total[5m])) > 10
@@ -29,23 +29,23 @@ groups:
         for: 6m
         labels: {severity: warning}
         annotations:
-          summary: "UDP or TCP is blocked in {{ $labels.job }}; the logs name the member, run lifering why NAME"
+          summary: "UDP or TCP traffic between members of {{ $labels.job }} is blocked. Find the affected member in the logs and run 'lifering why NAME'."
 
       - alert: LiferingMemberAlone
         expr: max by (job, instance) (lifering_connectivity{reason="joined"}) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no peers; run lifering why with its gossip address on another host"
+          summary: "Member {{ $labels.instance }} has no peers. On another host, run 'lifering why' with this member's gossip address."
 
       - alert: LiferingApplicationUnhealthy
         expr: max by (job, instance) (lifering_unhealthy) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The application of {{ $labels.instance }} reports a fault, and the others have its keys; read its log"
+          summary: "The application on {{ $labels.instance }} reports that it is unhealthy, and its keys have moved to other members. Check its logs."
 
-      # Counts rejected senders. A single burst has left the 2-minute window before the alert can fire.
+      # Counts traffic from rejected senders. A single burst does not fire the alert, because it leaves the 2-minute window first.
       - alert: LiferingReceiveErrors
         expr: |
           sum by (job) (increase(lifering_dropped_total{
@@ -53,9 +53,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} keeps turning a sender away; the logs have its address, run lifering why HOST:PORT"
+          summary: "Members of {{ $labels.job }} are repeatedly rejecting traffic from a sender. Find its address in the logs and run 'lifering why HOST:PORT'."
 
-  # The rules of a component never fire where that component isn't used.
+  # A component's alerts never fire in a cluster that doesn't use the component.
   - name: lifering-ownership
     rules:
       - alert: LiferingNoKeyIsServed
@@ -63,14 +63,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No member of {{ $labels.job }} has a lease, so every key waits; lifering status has the lease store's error"
+          summary: "No member of {{ $labels.job }} holds a lease, so no keys are being served. Run 'lifering status' to see the lease store error."
 
       - alert: LiferingMemberHasNoLease
         expr: lifering_ownership_serving == 0 and on (job, group) max by (job, group) (lifering_ownership_serving) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has no lease, and the others do its work; run lifering status there"
+          summary: "Member {{ $labels.instance }} has no lease, so other members are serving its keys. Run 'lifering status' on that member."
 
       - alert: LiferingLeaseStoreFailing
         expr: |
@@ -79,66 +79,66 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.job }} to its lease store fail; the logs say how"
+          summary: "{{ $value | humanizePercentage }} of lease store requests from {{ $labels.job }} are failing. Check the member logs for the error."
 
       - alert: LiferingLeaseStoreLostWrites
         expr: sum by (job, group) (increase(lifering_ownership_store_rollbacks_total[10m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The lease store of {{ $labels.job }} has lost writes, so a key may have had two holders"
+          summary: "The lease store of {{ $labels.job }} was rolled back and lost writes. A key may have had two holders at the same time."
 
       - alert: LiferingStateStoreLostWrites
         expr: sum by (job, group) (increase(lifering_tenants_rollbacks_total[10m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The state store of {{ $labels.job }} has lost changes of tenants that were acknowledged"
+          summary: "The state store of {{ $labels.job }} was rolled back and lost acknowledged tenant writes."
 
-      # A member that crashes can't count its lost keys. LiferingMembersMissing reports it, unless it is back within two minutes.
+      # A crashed member can't report its lost keys. LiferingMembersMissing covers crashes, unless the member restarts within two minutes.
       - alert: LiferingKeysLost
         expr: increase(lifering_ownership_lost_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has lost keys without storing them; its log says why"
+          summary: "Member {{ $labels.instance }} lost ownership of keys before it could persist them. Check its logs for the cause."
 
       - alert: LiferingKeyStuck
         expr: lifering_ownership_stuck_keys > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} keys of {{ $labels.instance }} have a handler that hangs; run lifering held there"
+          summary: "{{ $value }} key(s) on {{ $labels.instance }} are stuck because a handler has not returned. Run 'lifering held' on that member."
 
       - alert: LiferingHandlersFailing
         expr: increase(lifering_ownership_handler_failures_total[2m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps failing to acquire or release keys; its log has the errors"
+          summary: "Member {{ $labels.instance }} is repeatedly failing to acquire or release keys. Check its logs for the errors."
 
-      # In a long rollout shards move all the time, but their number changes.
+      # A long rollout does not fire this alert, because the number of moving shards keeps changing.
       - alert: LiferingHandoffStalled
         expr: |
           count by (job, group) (lifering_ownership_shards_moving > 0 and changes(lifering_ownership_shards_moving[2m]) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Shards of {{ $labels.job }} don't arrive; lifering status says whom they are waiting for"
+          summary: "Shard handoff in {{ $labels.job }} has stalled. Run 'lifering status' to see which member is blocking it."
 
   - name: lifering-cache
     rules:
-      # A cache that isn't serving loads every key from the database, and its process stays ready. So no other alert may show this.
+      # A cache that isn't serving loads every key from the database, but its process stays ready. This may be the only alert that fires.
       - alert: LiferingCacheNotServing
         expr: lifering_cache_serving == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The cache of {{ $labels.instance }} doesn't reach a majority of its nodes; run lifering status there"
+          summary: "The cache node on {{ $labels.instance }} is not serving because it cannot reach a majority of the cache nodes. Run 'lifering status' on that member."
 
       - alert: LiferingCacheRequestsFailing
         expr: sum by (job, service) (increase(lifering_cache_request_failures_total[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Requests between the cache's nodes in {{ $labels.job }} keep failing; check the cache's port"
+          summary: "Requests between cache nodes in {{ $labels.job }} are failing. Check that the cache port is reachable between members."
 
       - alert: LiferingCacheLoadsFailing
         expr: |
@@ -147,44 +147,44 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the loads of {{ $labels.cache }} in {{ $labels.job }} fail; check its database"
+          summary: "{{ $value | humanizePercentage }} of loads for cache {{ $labels.cache }} in {{ $labels.job }} are failing. Check the backing database."
 
-      # A single crash has left the 10-minute window before the alert can fire.
+      # A single crash does not fire the alert, because it leaves the 10-minute window first.
       - alert: LiferingCacheKeepsLosingEntries
         expr: sum by (job, service) (increase(lifering_cache_shards_lost_total[10m])) > 0
         for: 12m
         labels: {severity: warning}
         annotations:
-          summary: "The cache of {{ $labels.job }} loses entries again and again; look for a member that crashes"
+          summary: "The cache in {{ $labels.job }} is repeatedly losing entries. Check for a member that is crash looping."
 
       - alert: LiferingCacheMoveStalled
         expr: count by (job, service) (lifering_cache_shards_moving > 0 and changes(lifering_cache_shards_moving[2m]) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Shards of the cache of {{ $labels.job }} don't arrive; run lifering status"
+          summary: "Cache shard transfers in {{ $labels.job }} have stalled. Run 'lifering status' for details."
 
   - name: lifering-balancer
     rules:
-      # The balancer needs up to three minutes, and longer if it has found that moves are costly.
+      # Rebalancing takes up to three minutes, or longer if the balancer has measured a high cost for moves.
       - alert: LiferingMemberOverloaded
         expr: avg_over_time(lifering_balancer_relative_load[5m]) > 1.5
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has {{ $value | printf "%.1f" }} times the usual load; its status page names the tenants'
+          summary: 'The load on {{ $labels.instance }} is {{ $value | printf "%.1f" }} times the typical load. See its status page for the hottest tenants.'
 
-      # The balancer tries a barred member again from time to time, so the gauge is not 1 all the time.
+      # Uses an average because a member that is backing off retries periodically, which resets the gauge to 0.
       - alert: LiferingLoadDoesNotArrive
         expr: avg_over_time(lifering_balancer_barred[10m]) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} takes tenants, but their requests don't arrive or fail at once; check its service"
+          summary: "Member {{ $labels.instance }} accepts tenants, but their requests do not reach it or fail immediately. Check the service on that member."
 
       - alert: LiferingBalancerPaused
         expr: max by (job) (lifering_balancer_paused) == 1
         for: 4h
         labels: {severity: warning}
         annotations:
-          summary: "The balancer of {{ $labels.job }} has been paused for hours; lifering status says why"
+          summary: "The balancer in {{ $labels.job }} has been paused for more than 4 hours. Run 'lifering status' to see why."

@@ -3,7 +3,7 @@
 # real agents under real faults.
 rule_files: [alerts.yml]
 tests:
-  - name: a restart and short bursts fire nothing
+  - name: a restart and short bursts fire no alerts
     interval: 1m
     input_series:
       - {series: 'lifering_connectivity{job="shop", instance="a", reason="joined"}', values: 1+0x20}
@@ -32,7 +32,7 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingMembersMissing"}', value: 1}]
 
-  - name: two groups that have never met
+  - name: two groups that never joined each other
     interval: 1m
     input_series:
       - {series: 'lifering_connectivity{job="shop", instance="a", reason="joined"}', values: 1+0x20}
@@ -78,7 +78,7 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingMemberAlone"}', value: 1}]
 
-  - name: an application keeps reporting a fault
+  - name: an application stays unhealthy
     interval: 1m
     input_series:
       - {series: 'lifering_unhealthy{job="shop", instance="a"}', values: 0 1+0x19}
@@ -87,7 +87,7 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingApplicationUnhealthy"}', value: 1}]
 
-  - name: a sender with another key keeps trying
+  - name: a sender with the wrong encryption key keeps retrying
     interval: 1m
     input_series:
       - {series: 'lifering_connectivity{job="shop", instance="a", reason="joined"}', values: 1+0x20}
@@ -97,7 +97,7 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingReceiveErrors"}', value: 1}]
 
-  - name: a long rollout, a restart of the lease store, one crash and a short pause fire nothing
+  - name: a long rollout, a restart of the lease store, one crash and a short pause fire no alerts
     interval: 1m
     input_series:
       - {series: 'lifering_ownership_serving{job="shop", instance="a", group="ownership"}', values: 1 0 1 1 0 1+0x25}
@@ -156,7 +156,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingLeaseStoreLostWrites"}', value: 1}]
 
-  - name: the state store failed over to a standby that lagged
+  - name: the state store failed over to a lagging standby
     interval: 1m
     input_series:
       - {series: 'lifering_tenants_rollbacks_total{job="shop", instance="a", group="tenants"}', values: 0 0 1+0x28}
@@ -192,7 +192,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingHandlersFailing"}', value: 1}]
 
-  - name: a hand-over stops halfway
+  - name: a handoff stalls
     interval: 1m
     input_series:
       - {series: 'lifering_ownership_shards_moving{job="shop", instance="a", group="ownership"}', values: 300 150+0x29}
@@ -201,7 +201,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingHandoffStalled"}', value: 1}]
 
-  - name: a node of the cache is in a minority
+  - name: a cache node is in a minority
     interval: 1m
     input_series:
       - {series: 'lifering_cache_serving{job="shop", instance="a", service="cache"}', values: 1+0x30}
@@ -233,7 +233,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingCacheLoadsFailing"}', value: 1}]
 
-  - name: a node of the cache crashes every five minutes
+  - name: a cache node crashes every five minutes
     interval: 1m
     input_series:
       - {series: 'lifering_cache_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0+0x4 300+0x4 600+0x4 900+0x4 1200+0x10}
@@ -252,7 +252,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingMemberOverloaded"}', value: 1}]
 
-  - name: a broken member is barred for ever longer
+  - name: a broken member backs off for increasing periods
     interval: 1m
     input_series:
       - {series: 'lifering_balancer_barred{job="shop", instance="a"}', values: 0 1 0 1 1 0 1+0x3 0 1+0x7 0 1+0x10}
@@ -261,7 +261,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingLoadDoesNotArrive"}', value: 1}]
 
-  - name: somebody has forgotten to resume the balancer
+  - name: the balancer is left paused
     interval: 1m
     input_series:
       - {series: 'lifering_balancer_paused{job="shop", instance="a"}', values: 1+0x300}

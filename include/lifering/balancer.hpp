@@ -1,5 +1,6 @@
-// Evens out the members' load by moving hot tenants to less busy members, and by sharing the
-// largest among several. A tenant is any key that you route by. Link `lifering::balancer`.
+// Evens out the members' load by moving hot tenants to less busy members, and by spreading the
+// largest tenants over several members. A tenant is any key that you route by. Link
+// `lifering::balancer`.
 //
 //     // On every member that serves requests:
 //     lifering::balancer balancer(cluster, {.max_width = 8});
@@ -10,21 +11,22 @@
 //     const lifering::ring_node* target = ring.route(tenant, random_number);
 //
 // There is no coordinator. In each round, a member compares its load with that of eight peers. If
-// it is well above them, it offers segments (slices of the ring) to the least busy peer. That peer
-// accepts by *claiming* them, which makes it their owner; see <lifering/ring/claims.hpp>.
+// its load is well above theirs, it offers segments (slices of the ring) to the least busy peer.
+// That peer accepts by *claiming* them, which makes it their owner; see <lifering/ring/claims.hpp>.
 //
 // Guarantees:
-//   - Loads are compared relative to weights. The members that share a tenant get equal parts of
-//     it.
-//   - Where peers have room, a shared tenant is spread over zones, and any other stays in its zone.
-//   - A pinned key never moves. A member accepts nothing while it is joining, draining, dedicated
-//     or paused.
-//   - A member that takes over a tenant, but then serves far less of its load than expected, gives
-//     the tenant back after three rounds, or about 3 s if that is longer. Unless the tenant was
+//   - Loads are compared relative to weights. The members that share a tenant receive equal parts
+//     of its load.
+//   - If peers have spare capacity, a shared tenant is spread across zones, and any other tenant
+//     stays in its zone.
+//   - A pinned key never moves. A member accepts no tenants while it is joining, draining,
+//     dedicated or paused.
+//   - If a member takes over a tenant but then serves far less of its load than expected, it
+//     returns the tenant after three rounds, or about 3 s if that is longer. Unless the tenant was
 //     small, the member also backs off.
 //   - Moves are paced, so that the extra load of cold caches causes no further moves.
 //
-// Limits: during a move, both members get requests for about a second, and `max_width` can be
+// Limitations: during a move, both members get requests for about a second, and `max_width` can be
 // exceeded for two rounds. Keys of one segment move together. For spikes of a few seconds, use
 // ring_table::pick().
 #pragma once
@@ -41,55 +43,55 @@ namespace lifering {
 
 class cluster;
 
-/// The options of a balancer. Give all members the same. A *load* is the cost per second that
-/// balancer::count() has counted.
+/// The options of a balancer. Use the same options on all members. A *load* is the cost per second
+/// that balancer::count() has counted.
 struct balancer_options {
-  /// Over how many members one tenant's requests may be spread, at least 1. Raise it only if any of
-  /// several members can serve a tenant's requests. A tenant is spread over just enough members
-  /// that each one's part is below a third of a typical member's load.
+  /// The maximum number of members that one tenant's requests are spread over, at least 1. Increase
+  /// it only if any of several members can serve a tenant's requests. A tenant is spread over just
+  /// enough members that each member's part is below a third of a typical member's load.
   std::uint32_t max_width = 1;
 
-  /// A member gives tenants away when its load exceeds a typical member's by this fraction, 0.02 to
-  /// 1. Lower values balance better and move more.
+  /// A member offloads tenants when its load exceeds a typical member's by this fraction, 0.02 to
+  /// 1. Lower values balance the load more evenly, but cause more moves.
   double tolerance = 0.1;
 
-  /// A member whose load is below this gives no tenants away. At least 0.001. It should amount to
-  /// at least 200 requests per `interval`, or random noise moves tenants. The default suits a cost
-  /// of 1 for each request.
+  /// A member whose load is below this value offloads no tenants. At least 0.001. It should amount
+  /// to at least 200 requests per `interval`, or random noise moves tenants. The default suits a
+  /// cost of 1 for each request.
   double min_load = 50;
 
   /// Applies when the busiest member has had a hot tenant for 24 intervals, and can neither move
-  /// nor share it. If true, the member gives all its small tenants away instead. That protects them
+  /// nor share it. If true, the member offloads all its small tenants instead. That protects them
   /// from the overload, but moves the member's whole share of the keys. Only one member does so at
   /// a time.
   bool may_shed = true;
 
-  /// The time between rounds, 10 ms to 10 min, and several times as long as gossip takes to spread.
-  /// Rebalancing takes about six rounds.
+  /// The time between rounds, 10 ms to 10 min. It should be several times the gossip propagation
+  /// time. Rebalancing takes about six rounds.
   std::chrono::milliseconds interval{5000};
 
   /// The first option that is out of range, if any.
   LIFERING_API std::optional<problem> validate() const;
 };
 
-/// Balances one member's load on the cluster ring. Make at most one for a cluster object, which
-/// must outlive it.
+/// Balances one member's load on the cluster ring. Create at most one balancer per cluster object.
+/// The cluster must outlive the balancer.
 ///
 /// If the members use lifering::ownership, it balances the ownership ring instead. It then moves
 /// whole shards, and never spreads one over several members. Call count() wherever
 /// ownership::enter() returns a guard.
 ///
-/// It is thread-safe and runs one thread. It takes 8 bytes for each segment, at least 2 MB,
-/// whatever keys you count. After fork(), the child may only destroy it. The metrics and the status
-/// page name the member's ten hottest tenants.
+/// It is thread-safe and runs one thread. It uses 8 bytes per segment, and at least 2 MB,
+/// regardless of the keys that you count. After fork(), the child may only destroy it. The metrics
+/// and the status page report the member's ten hottest tenants.
 class LIFERING_API balancer {
  public:
-  /// Starts balancing, best just before or after cluster::start(). Throws errc::invalid_option, or
-  /// invalid_placement unless the cluster's placement is `slots`.
+  /// Starts balancing. Construct it just before or after cluster::start(). Throws
+  /// errc::invalid_option, or invalid_placement unless the cluster's placement is `slots`.
   explicit balancer(cluster& member, balancer_options options = {});
 
-  /// Gives back the keys that the balancer has moved to this member. May wait for a peer's answer:
-  /// 0.5 s, or 3.75 s with options::wan().
+  /// Returns the keys that the balancer has moved to this member. May wait for a peer's response
+  /// for up to 0.5 s, or 3.75 s with options::wan().
   ~balancer();
 
   balancer(const balancer&) = delete;

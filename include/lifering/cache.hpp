@@ -5,21 +5,23 @@
 //     if (const auto user = users.get(id)) show(user.value);
 //
 // Guarantees:
-//   - The cache never makes its member unready. While the local loader works and `max_requests`
-//     isn't reached, get() never fails because of another member: after half of its timeout it also
-//     loads the key locally, without storing it. So allow twice as long as a load takes.
-//   - Concurrent gets of a missing key cause one load in the whole cluster, as long as the key's
-//     owner answers and has room, the load succeeds within half of their timeout, and the waiting
-//     gets stay below half of `max_requests`.
+//   - The cache never makes its member unready. As long as the local loader works and
+//     `max_requests` isn't reached, get() never fails because of another member. After half of its
+//     timeout, get() also loads the key locally, without storing the value. Set the timeout to at
+//     least twice the duration of a load.
+//   - Concurrent gets of a missing key cause one load in the whole cluster. This requires that the
+//     key's owner responds and has room for the value, that the load succeeds within half of the
+//     get() timeout, and that the number of waiting gets stays below half of `max_requests`.
 //   - After a successful remove(), get() on any member returns only values whose load began after
-//     remove() was called. set() and clear() give the same guarantee. All members need the same
-//     `near_time` for that.
+//     remove() was called. set() and clear() give the same guarantee. This requires the same
+//     `near_time` on all members.
 //   - A join, a drain or a completed leave moves the entries with their keys. A crash loses them,
 //     unless `replicas` is 2 or more.
 //   - Memory, waiting callers and threads are bounded, even while the loader hangs.
 //
-// The cache needs no store, and prefers availability. After a partition has lasted for
-// `partition_timeout`, each side has its own cache, which the other side's changes don't reach.
+// The cache requires no external store, and favors availability over consistency. After a partition
+// has lasted for `partition_timeout`, each side runs a separate cache. Writes on one side do not
+// reach the other side.
 #pragma once
 
 #include <chrono>
@@ -45,19 +47,19 @@ struct cache_host;  ///< The implementation of `cache_node`.
 struct load_state;
 }  // namespace cache_detail
 
-/// This member's share of the entries of all caches in the cluster, even of those that this process
-/// hasn't constructed. The caches share its memory, port and thread. It is thread-safe. After
-/// fork(), the child may only destroy it and its caches.
+/// Stores this member's share of the entries of all caches in the cluster, including caches that
+/// this process hasn't constructed. The caches share its memory, port and thread. It is
+/// thread-safe. After fork(), the child may only destroy it and its caches.
 class LIFERING_API cache_node {
  public:
   /// Opens a TCP port. The cluster must be started, and must outlive this object. If the cluster
   /// has no `options::seeds`, call cluster::join() before the first get().
   ///
   /// Throws errc::invalid_option, invalid_address, address_in_use, not_started, or name_in_use if
-  /// the member already has a named service of that name.
+  /// the member already has a service with the same name.
   explicit cache_node(cluster& members, cache_node_options settings = {});
 
-  /// Destroy this node's `cache` objects first. To hand the entries over to other members, call
+  /// Destroy this node's `cache` objects first. To hand off the entries to other members, call
   /// cluster::leave() beforehand.
   ~cache_node();
 
@@ -74,7 +76,7 @@ class LIFERING_API cache_node {
   std::unique_ptr<cache_detail::cache_host> host_;
 };
 
-/// A loader's answer: `"a value"`, `{"a value", 30s}`, or `{std::nullopt, 5s}`.
+/// A loader's result: `"a value"`, `{"a value", 30s}`, or `{std::nullopt, 5s}`.
 struct loaded {
   /// Converts from a string, an optional string or std::nullopt.
   template <class Value>
@@ -82,24 +84,24 @@ struct loaded {
       Value given, std::optional<std::chrono::milliseconds> lifetime = {})
       : value(std::move(given)), expiry(lifetime) {}
 
-  /// The value, at most 16 MiB less 8 KiB. std::nullopt means "not found": it is cached too, and
+  /// The value, at most 16 MiB minus 8 KiB. std::nullopt means "not found": it is cached too, and
   /// makes cache::get() fail with errc::not_found.
   std::optional<std::string> value;
-  /// Replaces `cache_options::expiry` for this key. With 0 or less, the value is not cached, and
+  /// Overrides `cache_options::expiry` for this key. With 0 or less, the value is not cached, and
   /// only the callers already waiting get it.
   std::optional<std::chrono::milliseconds> expiry;
 };
 
-/// The load of one key. Call finish() or fail() on any thread, even after the cache is gone. Only
-/// the first call counts. If all copies are destroyed without a call, the load fails with
-/// errc::canceled.
+/// The load of one key. Call finish() or fail() on any thread, even after the cache is destroyed.
+/// Only the first call has an effect. If all copies are destroyed without a call, the load fails
+/// with errc::canceled.
 class LIFERING_API pending_load {
  public:
-  /// The key, as it was given to the cache.
+  /// The key, as it was passed to the cache.
   const std::string& key() const noexcept;
-  /// Caches the answer, and passes it to all who wait for the key.
+  /// Caches the result, and returns it to all callers that are waiting for the key.
   void finish(loaded answer) const;
-  /// Passes an error to this member's callers that wait for the key. An empty code means
+  /// Returns an error to this member's callers that are waiting for the key. An empty code means
   /// std::errc::io_error.
   void fail(std::string message, std::error_code error = {}) const;
 
@@ -111,15 +113,16 @@ class LIFERING_API pending_load {
   std::shared_ptr<cache_detail::load_state> state_;
 };
 
-/// A loader that may answer after it has returned, and so needs no thread while it waits.
+/// A loader that can complete the load after it has returned, so it occupies no thread while it
+/// waits.
 struct async_loader {
-  std::function<void(pending_load)> start;  ///< Begins to load one key.
+  std::function<void(pending_load)> start;  ///< Starts loading one key.
 };
 
-/// A loader that gets all missing keys of one cache::get_many() at once. It may answer after it has
-/// returned.
+/// A loader that receives all missing keys of one cache::get_many() in a single call. It can
+/// complete the loads after it has returned.
 struct batch_loader {
-  std::function<void(std::vector<pending_load>)> start;  ///< Begins to load one or more keys.
+  std::function<void(std::vector<pending_load>)> start;  ///< Starts loading one or more keys.
 };
 
 /// One named cache on a cache_node. It is thread-safe, and a local hit normally takes no lock. A
@@ -127,8 +130,8 @@ struct batch_loader {
 /// cluster::leave(), calls still work while a former peer is running, but local loads are not
 /// stored.
 ///
-/// A key gets errc::empty_key if it is empty, and errc::message_too_large if it exceeds 65,534
-/// bytes together with the cache's name.
+/// A call fails with errc::empty_key if the key is empty, and with errc::message_too_large if the
+/// key and the cache's name together exceed 65,534 bytes.
 class LIFERING_API cache {
  public:
   /// Returns the value of a key that is not cached. Loaders of all three kinds run concurrently on
@@ -137,12 +140,12 @@ class LIFERING_API cache {
   using loader = std::function<loaded(const std::string& key)>;
   /// The unit of all timeouts.
   using milliseconds = std::chrono::milliseconds;
-  /// The outcomes of get_many(), in the order of its keys.
+  /// The results of get_many(), in the order of its keys.
   using results = std::vector<result<std::string>>;
 
-  /// Caches with the same `name`, 1 to 64 bytes, on different members are one cache. `shared` must
-  /// outlive this object. Throws errc::invalid_option, or name_in_use if `shared` already has such
-  /// a cache.
+  /// `name` is 1 to 64 bytes long. Caches with the same name on different members form one cache.
+  /// `shared` must outlive this object. Throws errc::invalid_option, or name_in_use if `shared`
+  /// already has such a cache.
   cache(cache_node& shared, const std::string& name, loader load, cache_options settings = {});
   cache(cache_node& shared, const std::string& name, async_loader load,
         cache_options settings = {});
@@ -157,19 +160,19 @@ class LIFERING_API cache {
   cache& operator=(const cache&) = delete;
 
   /// Returns the key's value, and loads it if it is not cached. The timeout defaults to
-  /// `cache_options::load_timeout`, and is at most an hour. With 0, only a local value is returned,
-  /// and a missing one is loaded for later.
+  /// `cache_options::load_timeout`, and is at most an hour. With a timeout of 0, get() returns only
+  /// a locally cached value, and loads a missing key in the background.
   ///
-  /// Errors: not_found; the loader's error; std::errc::value_too_large; timed_out; busy beyond
-  /// `cache_node_options::max_requests`; stopped.
+  /// Errors: not_found; the loader's error; std::errc::value_too_large; timed_out; busy if
+  /// `cache_node_options::max_requests` is exceeded; stopped.
   result<std::string> get(std::string_view key, std::optional<milliseconds> timeout = {});
   pending_call get(std::string_view key, callback<result<std::string>> done);
   pending_call get(std::string_view key, std::optional<milliseconds> timeout,
                    callback<result<std::string>> done);
 
-  /// Gets all keys concurrently, each with its own outcome. A batch_loader gets the keys that this
-  /// member must load in one call. Only keys that first had to wait for another member come in
-  /// further calls.
+  /// Gets all keys concurrently, each with its own result. A batch_loader receives the keys that
+  /// this member must load in one call. Keys that first had to wait for another member are passed
+  /// in later calls.
   results get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout = {});
   pending_call get_many(std::vector<std::string> keys, callback<results> done);
   pending_call get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
@@ -184,13 +187,13 @@ class LIFERING_API cache {
   /// `cache_node_options::request_timeout` for the key's replicas.
   ///
   /// Errors: unreachable, timed_out, busy, stopped. The old value may then remain. The call fails
-  /// while the key's owner answers pings but no requests, and while all members are still in the
-  /// phase `joining`.
+  /// while the key's owner responds to pings but not to requests, and while all members are still
+  /// in the phase `joining`.
   result<> remove(std::string_view key);
   pending_call remove(std::string_view key, callback<result<>> done);
 
-  /// Removes all keys of this cache from all members, by scanning every shard. After an error, as
-  /// for remove(), some keys may remain.
+  /// Removes all keys of this cache from all members, by scanning every shard. Returns the same
+  /// errors as remove(). After an error, some keys may remain.
   result<> clear();
   pending_call clear(callback<result<>> done);
 

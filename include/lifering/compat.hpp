@@ -1,4 +1,4 @@
-// *Foreign placements* name the same owner for every key as nginx, HAProxy, a memcached client,
+// *Foreign placements* compute the same owner for every key as nginx, HAProxy, a memcached client,
 // Envoy, Redis Cluster or Kafka does. Link `lifering::compat`.
 //
 //     lifering::hash_ring ring{lifering::compat::haproxy{}.placement()};
@@ -6,17 +6,17 @@
 //     ring.owner("user:12345");  // The server that HAProxy chooses.
 //
 // They inherit the other system's weaknesses. With most of them, adding or removing a node also
-// moves keys between the others: haproxy numbered by position (its default), weighted ketama,
-// envoy_ring, maglev, kafka, redis_slots without `ranges`, and all modulo methods. A small weight
-// may get no keys, and some ignore weights; placement_options::warnings() tells. Every change of
-// the nodes rebuilds the whole ring.
+// moves keys between the other nodes. This applies to haproxy numbered by position (its default),
+// weighted ketama, envoy_ring, maglev, kafka, redis_slots without `ranges`, and all modulo methods.
+// A node with a small weight may get no keys, and some placements ignore weights;
+// placement_options::warnings() reports both. Every change of the nodes rebuilds the whole ring.
 //
 // To get the same owners:
 //   - Pass exactly the bytes that the other system hashes. An empty key has no owner here.
 //   - Name each node as the other system does, or map the names with `ids`.
-//   - Give the configured order of the servers in `order`. Unlisted nodes come last, sorted by
+//   - Specify the configured order of the servers in `order`. Unlisted nodes come last, sorted by
 //     name, so in a cluster it is easiest to sort the other system's configuration by name.
-//   - Choose `unit` so that each weight times `unit` is the other system's whole-number weight.
+//   - Choose `unit` so that each weight times `unit` is the other system's integer weight.
 //     Fractions are rounded, to at least 1, and placement_options::validate(nodes) reports them.
 #pragma once
 
@@ -47,7 +47,7 @@ struct server_id {
 /// The `hash` directive of nginx 1.22, and Perl's Cache::Memcached::Fast.
 ///
 /// Name each node exactly as its `server` line does: "10.0.0.1" and "10.0.0.1:80" differ. owners()
-/// gives the order in which nginx tries the servers. Each unit of weight costs 160 points on the
+/// returns the order in which nginx tries the servers. Each unit of weight costs 160 points on the
 /// hash ring, so avoid huge weights.
 struct LIFERING_API nginx {
   /// The forms of nginx's `hash` directive.
@@ -114,9 +114,9 @@ struct LIFERING_API haproxy {
     return std::array{"id", "addr", "addr-port", "guid", "id32"};
   }
 
-  /// How a server gets its number, from 1 to 2147483647, if `ids` doesn't give one.
+  /// How a server gets its number, from 1 to 2147483647, if `ids` doesn't specify one.
   enum class numbers : std::uint8_t {
-    /// Servers are numbered from 1 in order, as by HAProxy without `id`. Removing one renumbers
+    /// Servers are numbered from 1 in order, as HAProxy does without `id`. Removing one renumbers
     /// those after it, which moves about half of all keys.
     position,
 
@@ -149,13 +149,13 @@ struct LIFERING_API ketama {
   /// The memcached clients that can be matched.
   enum class clients : std::uint8_t {
     libmemcached,
-    twemproxy,  ///< It sorts the servers by itself, so `order` must be empty.
+    twemproxy,  ///< It sorts the servers automatically, so `order` must be empty.
   };
   clients client = clients::libmemcached;  ///< The client to agree with.
   friend constexpr auto names_of(clients) { return std::array{"libmemcached", "twemproxy"}; }
 
   /// For libmemcached: true means the behavior KETAMA_WEIGHTED. False means CONSISTENT, in which
-  /// every server has 100 points whatever its weight.
+  /// every server has 100 points regardless of its weight.
   bool weighted = true;
 
   /// `modula` uses no ring. It takes the key's hash modulo the number of servers (libmemcached), or
@@ -174,7 +174,8 @@ struct LIFERING_API ketama {
     md5,
 
     /// libmemcached's `crc` and twemproxy's `crc32`, which keep only 15 bits. With weighted ketama,
-    /// such small hashes send all keys to one server, so this is refused unless `allow_crc` is set.
+    /// such small hashes send all keys to one server, so this is rejected unless `allow_crc` is
+    /// set.
     crc,
     crc16,
     crc32a,  ///< The whole CRC-32.
@@ -246,8 +247,8 @@ struct LIFERING_API envoy_ring {
 };
 
 /// Envoy's Maglev load balancer (Eisenbud et al. 2016). Shares are equal to within two slots of its
-/// table. Adding or removing one of fifty servers also moves about one key in 200 between the
-/// others. owners() doesn't give the order of Envoy's retries.
+/// table. Adding or removing one of fifty servers also moves about one key in 200 between the other
+/// servers. owners() doesn't return the order of Envoy's retries.
 struct LIFERING_API maglev {
   /// The number of slots: a prime up to 5000011. Allow at least 100 slots for each server.
   std::uint32_t size = 65537;
@@ -305,7 +306,7 @@ struct LIFERING_API kafka {
     return std::array{"murmur2", "consistent", "fnv1a"};
   }
 
-  /// How partitions are given to consumers.
+  /// How partitions are assigned to consumers.
   enum class assignments : std::uint8_t {
     /// Each node gets consecutive partitions. If they can't be divided evenly, the first nodes get
     /// one more.
@@ -319,7 +320,7 @@ struct LIFERING_API kafka {
   placement_options placement() const;
 };
 
-/// Reads "NAME[:option=value,...]", as placement_options::text() writes it. NAME is one of the
+/// Parses "NAME[:option=value,...]", as placement_options::text() writes it. NAME is one of the
 /// structs above, and the options set its fields:
 ///
 ///     nginx:method=modulo
@@ -344,7 +345,7 @@ LIFERING_API placement_options with_servers(const placement_options& placement,
                                             std::vector<std::string> order,
                                             std::vector<server_id> ids);
 
-/// Returns the key's Redis Cluster slot, Maglev slot or Kafka partition, and nothing for other
+/// Returns the key's Redis Cluster slot, Maglev slot or Kafka partition, or std::nullopt for other
 /// placements.
 LIFERING_API std::optional<std::uint32_t> slot(const placement_options& placement,
                                                std::string_view key);

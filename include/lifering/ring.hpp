@@ -1,4 +1,4 @@
-// A consistent-hash ring, which says which node owns a key. It can be used without a cluster.
+// A consistent-hash ring, which determines which node owns a key. It can be used without a cluster.
 //
 //     lifering::hash_ring ring;
 //     ring.add({"10.0.0.1:6379"});
@@ -13,11 +13,11 @@
 // `ring_snapshot` keeps one. Both have the queries of `ring_table`.
 //
 // Guarantees:
-//   - Rings with the same nodes and placement name the same owners, on any machine and whatever the
-//     order of the changes.
+//   - Rings with the same nodes and placement compute the same owners, on any machine and
+//     regardless of the order of the changes.
 //   - When a node is added or removed, only the keys that it gains or loses change their owner. The
 //     placements of <lifering/compat.hpp> may move more.
-//   - Readers never wait, and block nobody.
+//   - Readers never wait, and never block other threads.
 #pragma once
 
 #include <atomic>
@@ -119,8 +119,8 @@ LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after,
 /// The queries on one state of a ring: the base of ring_view and ring_snapshot. Pointers to nodes
 /// stay valid while any object holds that state.
 ///
-/// Any number of threads may query at once, and none waits. Functions that are `noexcept` don't
-/// allocate.
+/// Any number of threads may query concurrently, without blocking. Functions that are `noexcept`
+/// don't allocate.
 class LIFERING_API ring_table {
  public:
   // Owners.
@@ -143,10 +143,10 @@ class LIFERING_API ring_table {
   /// empty.
   const ring_node* owner_at(std::uint32_t token) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// Whether the node of that name owns the key.
+  /// Whether the node with that name owns the key.
   bool owns(std::string_view name, std::string_view key) const noexcept;
 
-  // Pins and claims, which all other queries respect too.
+  // Pins and claims, which also apply to all other queries.
 
   /// Like owner(), but if the balancer has spread the key's segment (its slice of the ring) over
   /// several nodes, `request_number` selects one. Pass a random number, or a counter of this key's
@@ -171,10 +171,10 @@ class LIFERING_API ring_table {
   /// first. Returns their number, which is `out.size()` unless too few nodes are eligible, and 0
   /// for an empty key. A shorter list is a prefix of a longer one.
   ///
-  /// Nodes that claim the key's segment come first. A node that takes only pinned or claimed keys
-  /// is left out of the lists of other keys. Replicas are spread evenly over zones: the best node
-  /// of every zone comes before the second best of any. So nodes in small zones hold more replicas.
-  /// Nodes without a zone count as one zone.
+  /// Nodes that claim the key's segment come first. A node that owns only pinned or claimed keys is
+  /// omitted from the lists of other keys. Replicas are spread evenly over zones: the first choice
+  /// in every zone precedes the second choice in any zone. As a result, nodes in small zones hold
+  /// more replicas. Nodes without a zone count as one zone.
   ///
   /// When a node is removed, only its own replicas move, except with <lifering/compat.hpp>. If the
   /// owner is removed and there are no zones, the second node of the list becomes the owner. With
@@ -184,7 +184,7 @@ class LIFERING_API ring_table {
   /// Allocates only to examine more than sixteen nodes.
   std::size_t owners(std::string_view key, std::span<const ring_node*> out) const;
 
-  /// Like owners(), but leaves out the nodes for which `skip` returns true, such as unhealthy ones.
+  /// Like owners(), but omits the nodes for which `skip` returns true, such as unhealthy ones.
   std::size_t owners(std::string_view key, std::span<const ring_node*> out, node_filter skip) const;
 
   /// Like the other owners(), but returns the first `n` nodes as a vector.
@@ -215,10 +215,10 @@ class LIFERING_API ring_table {
   /// All nodes, including those of weight 0, sorted bytewise by name.
   std::span<const ring_node* const> nodes() const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// Returns the node of that name, or null. Takes logarithmic time.
+  /// Returns the node with that name, or null. Takes logarithmic time.
   const ring_node* find(std::string_view name) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// The number of nodes, including those of weight 0, and whether there is none.
+  /// The number of nodes, including those of weight 0, and whether the ring is empty.
   std::size_t size() const noexcept { return nodes().size(); }
   bool empty() const noexcept { return nodes().empty(); }
 
@@ -229,10 +229,10 @@ class LIFERING_API ring_table {
   std::size_t bytes() const noexcept;
 
   /// The ring's checksum, over the placement and every node's name, weight, zone and claims. Rings
-  /// with equal checksums name the same owners and replicas, on any machine.
+  /// with equal checksums compute the same owners and replicas, on any machine.
   std::uint64_t fingerprint() const noexcept;
 
-  /// The number of changes of the hash_ring before this state, from 0.
+  /// The number of changes made to the hash_ring before this state, starting at 0.
   std::uint64_t version() const noexcept;
 
   /// The algorithm and the parameters with which the ring is computed.
@@ -247,10 +247,11 @@ class LIFERING_API ring_table {
   // Hypothetical and retained copies of this ring.
 
   /// Returns the state as it would be with `node` added or replaced, for example to prefetch that
-  /// node's keys. It has the same version(). Costs and validates as hash_ring::add() does.
+  /// node's keys. It has the same version(). The cost and the validation are the same as for
+  /// hash_ring::add().
   ring_snapshot with(const ring_node& node) const;
 
-  /// Returns the state as it would be without the node of that name, which need not exist.
+  /// Returns the state as it would be without the node with that name, which need not exist.
   ring_snapshot without(std::string_view name) const;
 
   /// Returns a snapshot of this state, which you can keep. Costs one atomic increment.
@@ -371,7 +372,7 @@ class LIFERING_API ring_diff {
 
 /// The result of a change of a hash_ring.
 struct ring_change {
-  bool changed = false;           ///< False if the call left the nodes as they were.
+  bool changed = false;           ///< False if the call left the nodes unchanged.
   std::uint64_t version = 0;      ///< ring_table::version() after the change.
   std::uint64_t fingerprint = 0;  ///< ring_table::fingerprint() after the change.
   std::size_t nodes = 0;          ///< The number of nodes after the change.
@@ -385,7 +386,7 @@ struct ring_change {
 /// state before a change or after it.
 ///
 /// Invalid arguments throw std::system_error, and any exception leaves the ring unchanged. An
-/// invalid node gives errc::empty_name, name_too_long, zone_too_long, invalid_claim,
+/// invalid node causes errc::empty_name, name_too_long, zone_too_long, invalid_claim,
 /// too_many_points, or invalid_placement if it has claims and the placement is not `slots`.
 ///
 /// Adding or removing a node takes time in proportion to ring_table::bytes(), so batch changes with
@@ -408,13 +409,13 @@ class LIFERING_API hash_ring {
 
   // Changes.
 
-  /// Adds a node. Throws errc::duplicate_node if its name is taken.
+  /// Adds a node. Throws errc::duplicate_node if its name is already in use.
   ring_change add(ring_node node);
 
   /// Removes a node. Throws errc::unknown_node or empty_name.
   ring_change remove(std::string_view name);
 
-  /// Changes a node's weight. Throws as remove() does.
+  /// Changes a node's weight. Throws the same errors as remove().
   ring_change set_weight(std::string_view name, lifering::weight value);
 
   /// Replaces all nodes in one change, fastest if they are sorted by name. Throws
@@ -427,14 +428,14 @@ class LIFERING_API hash_ring {
   // Reading.
 
   /// Borrows the current state, without a lock. It may allocate only for a thread's first view, or
-  /// if the thread holds more than eight views, and aborts if that fails.
+  /// if the thread holds more than eight views. Aborts if that allocation fails.
   ring_view view() const noexcept;
 
   /// Returns the current state as a snapshot that you can keep.
   ring_snapshot snapshot() const;
 
   /// Shortcuts for the queries of ring_table with the same names. Each reads the current state and
-  /// returns a copy. If several answers must come from one state, use view().
+  /// returns a copy. If several results must come from one state, use view().
   std::optional<std::string> owner(std::string_view key) const;
   std::vector<std::string> owners(std::string_view key, std::size_t n) const;
   std::vector<ring_node> nodes() const;

@@ -1,5 +1,5 @@
 // Finds the owner of a key from outside the cluster. A `ring_client` is not a member: it sends no
-// gossip, and needs no encryption key.
+// gossip, and requires no encryption key.
 //
 //     lifering::ring_client client({.members = {"10.0.0.1:7947", "10.0.0.2:7947"},
 //                                   .token = read_token, .cluster = "shop"});
@@ -10,12 +10,12 @@
 //     if (const auto* owner = ring.owner(key)) send_to(owner->service);
 //
 // The client downloads a table of owners from one member over HTTP, and long-polls for changes. If
-// that member fails, it tries the next. If none answers, it keeps its last table, and age() grows.
-// In a partition it follows the largest side that it can reach.
+// that member fails, it tries the next. If no member responds, the client keeps its last table, and
+// age() increases. In a partition it follows the largest side that it can reach.
 //
-// The members need `options::control`, and the default placement, `slots`, without a custom hash.
-// The table has no replicas, and lags a little, so members must tolerate requests for keys that
-// have moved.
+// The members must set `options::control` and use the default placement, `slots`, without a custom
+// hash. The table has no replicas, and lags slightly behind the cluster, so members must tolerate
+// requests for keys that have moved.
 #pragma once
 
 #include <atomic>
@@ -89,18 +89,21 @@ struct LIFERING_API ring_client_options {
   std::vector<std::string> members{};
 
   /// The bearer token, which is the members' `options::control_read_token`. It travels unencrypted.
-  /// The table is not authenticated, so whoever answers at these addresses decides where your
-  /// requests go.
+  /// The table is not authenticated, so anyone who can respond at these addresses controls where
+  /// your requests go.
   std::string token{};
 
-  /// The service ring to follow. Empty: the members' default; see `options::control_ring`.
+  /// The service ring to follow. If empty, the members' default ring is used; see
+  /// `options::control_ring`.
   std::string ring{};
 
-  /// Only members with this `options::cluster` are trusted. Set it, since an address may pass to
-  /// another cluster. Empty: the cluster of the first table.
+  /// Only members with this `options::cluster` are trusted. Set it, because an address can be
+  /// reassigned to another cluster. If empty, the client trusts the cluster that sends the first
+  /// table.
   std::string cluster{};
 
-  /// How often a member must confirm an unchanged table, 100 ms to 30 s. Changes arrive at once.
+  /// How often a member must confirm an unchanged table, 100 ms to 30 s. Changes arrive
+  /// immediately.
   std::chrono::milliseconds heartbeat{5000};
 
   /// How long connecting or a DNS lookup may take, and how late a heartbeat may be, before the
@@ -119,11 +122,11 @@ struct LIFERING_API ring_client_options {
 /// call ring() and destroy it.
 class LIFERING_API ring_client {
  public:
-  /// Returns at once. Throws std::system_error if the options are invalid.
+  /// Returns immediately. Throws std::system_error if the options are invalid.
   explicit ring_client(ring_client_options options);
 
-  /// Fails pending callbacks with errc::stopped, and doesn't wait for the network. No view and no
-  /// blocking call may remain.
+  /// Fails pending callbacks with errc::stopped, and doesn't wait for the network. All views must
+  /// be destroyed, and all blocking calls must have returned.
   ~ring_client();
 
   ring_client(const ring_client&) = delete;
@@ -132,8 +135,8 @@ class LIFERING_API ring_client {
   /// The current table. Costs as much as hash_ring::view(), and takes no lock.
   table_view ring() const noexcept;
 
-  /// Waits for the first table. After the timeout it returns last_error(), or timed_out if no
-  /// attempt has ended, and the client keeps trying.
+  /// Waits for the first table. On timeout, returns last_error(), or timed_out if no attempt has
+  /// completed. The client keeps retrying.
   result<> wait_for_table(std::chrono::milliseconds timeout) const;
   /// The callback form of wait_for_table(). The callback must not throw.
   pending_call wait_for_table(std::chrono::milliseconds timeout, callback<result<>> done) const;
@@ -143,11 +146,11 @@ class LIFERING_API ring_client {
   std::chrono::milliseconds age() const noexcept;
 
   /// Why the latest attempt failed, if it did:
-  ///   - unreachable, timed_out: the member didn't answer;
+  ///   - unreachable, timed_out: the member didn't respond;
   ///   - busy: it has too many clients, or its own ring is unreliable, as when it is isolated;
-  ///   - invalid_option: it refused the bearer token, cluster or ring, or its placement has no
+  ///   - invalid_option: it rejected the bearer token, cluster or ring, or its placement has no
   ///     table;
-  ///   - not_a_member: the answer was malformed.
+  ///   - not_a_member: the response was malformed.
   result<> last_error() const;
 
  private:

@@ -138,7 +138,7 @@ class balancer::shell : part {
       const bool was_refusing = machine_.backoff().refusing_rounds() > 0;
       auto request = machine_.begin_round(ring(), counted.loads);
       // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
-      // Runbook: did not arrive
+      // Runbook: far less load than expected
       if (!was_refusing && machine_.backoff().refusing_rounds() > 0)
         extension(cluster_).log(log_level::warning, "The balancer " + describe_backoff());
       for (publish_claims(); request && !is_stopping_; publish_claims()) {
@@ -210,7 +210,7 @@ class balancer::shell : part {
       return;
     }
     if (machine_.is_cluster_paused())
-      return query.respond("is paused until lifering balancer resume");
+      return query.respond("is paused by an operator; run lifering balancer resume to resume it");
     if (is_paused_by_application_) return query.respond("is paused by the application");
     if (machine_.is_paused()) return query.respond("is paused while the lease store is slow");
     query.respond(machine_.backoff().is_limited() ? describe_backoff() : "");
@@ -219,9 +219,9 @@ class balancer::shell : part {
   std::string describe_backoff() const LIFERING_REQUIRES(mutex_) {
     const unsigned rounds = machine_.backoff().refusing_rounds();
     const auto time = std::chrono::ceil<std::chrono::seconds>(rounds * interval_);
-    return (rounds > 0 ? "takes no tenants for " + std::to_string(time.count()) + " s"
-                       : "takes only small tenants") +
-           ", because the load of those that it took did not arrive";
+    return (rounds > 0 ? "will accept no tenants for " + std::to_string(time.count()) + " s"
+                       : "accepts only small tenants") +
+           ", because the tenants it took over brought far less load than expected";
   }
 
   /// Writes the list of segments that we ask to serve (our claims) to our member record, from where
@@ -263,28 +263,37 @@ class balancer::shell : part {
     auto loads = machine_.peer_loads();
     loads[name_] = machine_.load();
     for (const auto& [name, load] : loads) {
-      gauge("balancer_load", "The cost per second that a member has last reported.", load,
+      gauge("balancer_load",
+            "Load most recently reported by each member, in cost units per second.", load,
             {{"member", name}});
     }
     for (const tenant& each : hottest_tenants_) {
-      gauge("balancer_tenant_load", "The cost per second of this member's hottest tenants.",
-            each.load, {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
+      gauge("balancer_tenant_load",
+            "Load of each of this member's hottest tenants, in cost units per second.", each.load,
+            {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
     }
-    gauge("balancer_usual_load", "The load of a typical member, or the least load if that is more.",
+    gauge("balancer_usual_load", "Load of a typical member, with min_load as the lower bound.",
           machine_.usual_load());
-    gauge("balancer_relative_load", "This member's load divided by what is usual for its weight.",
+    gauge("balancer_relative_load",
+          "Ratio of this member's load to the typical load for its weight.",
           machine_.relative_load());
-    gauge("balancer_claims", "Segments that this member claims.",
+    gauge("balancer_claims", "Number of ring segments claimed by this member.",
           static_cast<double>(published_claims_.segments.size()));
-    gauge("balancer_shedding", "1 while this member serves only its claims and pins.",
+    gauge("balancer_shedding",
+          "Whether this member is shedding load by serving only its claimed segments and pinned "
+          "keys (1) or not (0).",
           published_claims_.claims_only);
-    gauge("balancer_paused", "1 while this member's balancer is paused.", machine_.is_paused());
-    gauge("balancer_barred", "1 while this member takes nothing, because load did not arrive.",
+    gauge("balancer_paused", "Whether this member's balancer is paused (1) or not (0).",
+          machine_.is_paused());
+    gauge("balancer_barred",
+          "Whether this member is rejecting new tenants (1) or not (0). A member backs off when "
+          "tenants that it took over bring far less load than expected.",
           machine_.backoff().refusing_rounds() > 0);
-    gauge("balancer_move_cost", "How many times its usual load a tenant has just after a move.",
+    gauge("balancer_move_cost",
+          "Ratio of a tenant's load immediately after a move to its normal load.",
           machine_.move_cost_factor());
     metrics.push_back({"balancer_offers_taken",
-                       "Segments that this member has taken from peers.",
+                       "Total number of ring segments that this member accepted from peers.",
                        {},
                        true,
                        static_cast<double>(machine_.accepted_offers())});
@@ -315,7 +324,7 @@ balancer::balancer(cluster& member, balancer_options options) {
   if (member.ring().placement().kind != placement_kind::slots) {
     const std::string kind(to_string(member.ring().placement().kind));
     throw_if(problem{errc::invalid_placement,
-                     "a balancer needs the placement slots, but the cluster has " + kind});
+                     "the balancer requires the slots placement, but the cluster uses " + kind});
   }
   shell_ = std::make_unique<shell>(member, options);
 }

@@ -59,7 +59,7 @@ std::string exchange(const http_server& server, const http_request& request) {
     if (size == 0) return response;
     response.append(buffer, static_cast<std::size_t>(size));
   }
-  throw std::system_error(errc::not_a_member, "the answer is larger than 16 MiB");
+  throw std::system_error(errc::not_a_member, "the response is larger than 16 MiB");
 }
 
 /// Extracts the cluster id from the content type. It takes only characters that are safe to send
@@ -96,7 +96,7 @@ result<http_response> http_get(const http_server& server, const http_request& re
   if (end == text.npos || end < version.size() || !text.starts_with("HTTP/1.") ||
       !base::parse_number(text.substr(version.size(), 3), response.status)) {
     return {{errc::not_a_member,
-             "the answer is cut short or not HTTP: " +
+             "the response is truncated or not HTTP: " +
                  base::quoted_start(redacted_first_line(text, request.bearer_token))}};
   }
   response.cluster = cluster_id_in(text.substr(0, end));

@@ -139,7 +139,8 @@ class follower {
   /// Records the error for last_error(), and returns a poll_result without a table.
   poll_result fail(const std::string& address, const result<>& error) {
     const base::unique_lock lock(mutex);
-    last_error = {error.error, "no table from " + address + ": " + error.message};
+    last_error = {error.error,
+                  "failed to fetch the ring table from " + address + ": " + error.message};
     return {};
   }
 
@@ -207,7 +208,7 @@ result<> follower::wait_result() const {
   if (confirmed_at.load() != never) return {};
   if (is_destroying_) return {errc::stopped, "the client was destroyed"};
   if (!last_error) return last_error;
-  return {errc::timed_out, "no member has sent a table before the timeout"};
+  return {errc::timed_out, "timed out waiting for a member to send the ring table"};
 }
 
 /// The polling thread's loop. Each round goes through all configured addresses. A table from a
@@ -293,7 +294,7 @@ follower::poll_result follower::request_table(const http_server& server, millise
   if (status != 200) {
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
     const auto reason = base::in_one_line(redacted_first_line(body, options.token));
-    fail(address, {code, "status " + std::to_string(status) + ' ' + reason});
+    fail(address, {code, "HTTP status " + std::to_string(status) + ' ' + reason});
     return {.has_http_status = true};
   }
   auto parsed = parse_table(body, *last_received_);
@@ -346,19 +347,22 @@ std::uint64_t table_view::fingerprint() const noexcept {
 
 std::optional<problem> ring_client_options::validate() const {
   base::option_checks check;
-  check.require(!members.empty(), errc::invalid_option,
-                [] { return "members is empty; give the control address of a member"; });
+  check.require(!members.empty(), errc::invalid_option, [] {
+    return "members must not be empty: specify the control address of at least one member";
+  });
   for (const auto& address : members) {
     check.require(client_detail::is_control_address(address), errc::invalid_address, [&] {
       // The part before an @ may be a password, so the error message leaves it out.
       const auto at = address.rfind('@');
       return base::quoted(at == address.npos ? address : "..." + address.substr(at)) +
-             " is no control address; write HOST:PORT, srv:NAME or a socket's path";
+             " is not a valid control address: expected HOST:PORT, srv:NAME or a Unix socket path";
     });
   }
-  check.require(
-      std::ranges::all_of(token, [](char c) { return c >= '!' && c <= '~'; }), errc::invalid_option,
-      [] { return "the bearer token may have only visible ASCII characters, and no line break"; });
+  check.require(std::ranges::all_of(token, [](char c) { return c >= '!' && c <= '~'; }),
+                errc::invalid_option, [] {
+                  return "invalid bearer token: expected only printable ASCII characters, without "
+                         "spaces or line breaks";
+                });
   check.range("heartbeat", heartbeat, 100ms, 30s);
   check.range("timeout", timeout, 100ms, 10min);
   return check.result();

@@ -27,7 +27,7 @@ void require(bool condition, const char* message) {
 /// Takes the fields of a table from the front of its bytes. Throws if the bytes run out.
 struct reader {
   std::string_view take(std::size_t size) {
-    require(size <= rest.size(), "it ends too early");
+    require(size <= rest.size(), "unexpected end of data");
     const auto part = rest.substr(0, size);
     rest.remove_prefix(size);
     return part;
@@ -42,12 +42,12 @@ struct reader {
 
   std::uint32_t segment(const table& parsed) {
     const auto value = number<std::uint32_t>();
-    require(value >> parsed.bits == 0, "it names a segment that does not exist");
+    require(value >> parsed.bits == 0, "reference to a segment that does not exist");
     return value;
   }
 
   void count_entry() {
-    require(++entries <= entries_max, "it has more than 262144 services and sharers");
+    require(++entries <= entries_max, "more than 262144 services and shared-segment entries");
   }
 
   std::string_view rest;
@@ -63,7 +63,7 @@ void read_members(reader& input, table& parsed) {
       next.services[std::move(name)] = input.text();
     }
     require(parsed.members.empty() ? !next.name.empty() : parsed.members.back().name < next.name,
-            "its members are not sorted by name");
+            "members are not sorted by name");
     parsed.members.push_back(std::move(next));
   }
 }
@@ -71,7 +71,7 @@ void read_members(reader& input, table& parsed) {
 void read_shared_segments(reader& input, table& parsed) {
   for (auto count = input.number<std::uint32_t>(); count > 0; --count) {
     auto& claimants = parsed.shared[input.segment(parsed)];
-    require(claimants.empty(), "it lists a shared segment twice");
+    require(claimants.empty(), "duplicate shared segment");
     for (auto size = input.number<std::uint16_t>(); size > 0; --size) {
       input.count_entry();
       claimants.push_back(input.number<member_number>());
@@ -95,7 +95,7 @@ void read_owners(reader& input, table& parsed) {
 void read_delta(reader& input, const table& previous, table& parsed) {
   require(input.number<std::uint64_t>() == previous.tag && previous.tag != 0 &&
               parsed.bits == previous.bits,
-          "it holds the changes to another table than ours");
+          "the delta does not apply to this client's current table");
   // A segment that the delta doesn't list keeps its owner. But owners are stored as positions in
   // the member list, which may have changed, so we map each old position to the new one.
   std::vector<member_number> renumbered{0};
@@ -117,10 +117,10 @@ void read_delta(reader& input, const table& previous, table& parsed) {
 }  // namespace
 
 result<table> parse_table(std::string_view bytes, const table& previous) try {
-  require(bytes.size() >= 8 && bytes.starts_with("LRT1"), "it does not begin with \"LRT1\"");
+  require(bytes.size() >= 8 && bytes.starts_with("LRT1"), "missing magic number \"LRT1\"");
   reader input{bytes.substr(0, bytes.size() - 4)};
   require(reader{bytes.substr(input.rest.size())}.number<std::uint32_t>() == crc32(input.rest),
-          "its checksum is wrong, so it is truncated or damaged");
+          "checksum mismatch (the data is truncated or corrupt)");
   input.take(4);
   table parsed;
   parsed.tag = input.number<std::uint64_t>();
@@ -130,16 +130,16 @@ result<table> parse_table(std::string_view bytes, const table& previous) try {
   parsed.bits = input.number<std::uint8_t>();
   require(parsed.tag != 0 && flags <= (flag_minority | flag_changes) && parsed.bits >= 1 &&
               parsed.bits <= bits_max,
-          "its tag, its flags or its number of segments is out of range");
+          "the tag, flags or segment count is out of range");
   read_members(input, parsed);
   read_shared_segments(input, parsed);
   (flags & flag_changes) != 0 ? read_delta(input, previous, parsed) : read_owners(input, parsed);
-  require(input.rest.empty(), "it has bytes after its end");
+  require(input.rest.empty(), "unexpected trailing bytes");
   require(std::ranges::max(parsed.owners) <= parsed.members.size(),
           "a segment is owned by a member that does not exist");
   return {{}, std::move(parsed)};
 } catch (const std::invalid_argument& fault) {
-  return {{errc::not_a_member, std::string("the table is refused: ") + fault.what()}};
+  return {{errc::not_a_member, std::string("invalid ring table: ") + fault.what()}};
 }
 
 }  // namespace lifering::client_detail

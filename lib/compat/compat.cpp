@@ -33,10 +33,10 @@ bool is_name(std::string_view text) noexcept {
 placement_options parse(std::string_view text) {
   const auto found = default_placement_of(text);
   if (!found) {
-    throw_if(invalid_placement(
-        "placement \"" + std::string{text.substr(0, text.find(':'))} +
-        "\" is unknown; use nginx, haproxy, ketama, envoy_ring, maglev, redis_slots "
-        "or kafka"));
+    throw_if(
+        invalid_placement("unknown placement \"" + std::string{text.substr(0, text.find(':'))} +
+                          "\": expected nginx, haproxy, ketama, envoy_ring, maglev, redis_slots "
+                          "or kafka"));
   }
   auto rule = compat_rule_of(*found)->read(option_reader{text});
   throw_if(rule->validate());

@@ -56,9 +56,10 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
     }
     for (std::size_t i = 0; i < nodes.size(); ++i) {
       if (!owns[i + 1] && !nodes[i]->weight.owns_nothing()) {
-        warnings.push_back("envoy_ring: " + base::quoted(nodes[i]->name) + " gets none of " +
-                           std::to_string(points.size()) + " points and so no key; raise max, " +
-                           std::to_string(options().maximum));
+        warnings.push_back(
+            "envoy_ring: " + base::quoted(nodes[i]->name) +
+            " will receive no keys because it owns none of the " + std::to_string(points.size()) +
+            " points; increase max, which is currently " + std::to_string(options().maximum));
       }
     }
   }
@@ -93,8 +94,8 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
  private:
   std::optional<problem> check() const override {
     if (options().minimum > options().maximum) {
-      return invalid_placement("envoy_ring: min is " + std::to_string(options().minimum) +
-                               ", above max, which is " + std::to_string(options().maximum));
+      return invalid_placement("envoy_ring: min (" + std::to_string(options().minimum) +
+                               ") must not exceed max (" + std::to_string(options().maximum) + ')');
     }
     return std::nullopt;
   }

@@ -132,14 +132,13 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (uses_addresses() && !endpoint::parse(each.id)) {
-        return invalid_placement(
-            "haproxy: " + base::quoted(each.id) +
-            " is no address, which key=addr and key=addr-port need; name nodes "
-            "IP:PORT, or give their addresses as ids");
+        return invalid_placement("haproxy: " + base::quoted(each.id) +
+                                 " is not a valid address; key=addr and key=addr-port require "
+                                 "IP:PORT as the node name or in ids");
       }
       if (uses_numbers() && each.has_id && !parse_id(each.id)) {
         return invalid_placement("haproxy: the id of " + base::quoted(each.node->name) + " is " +
-                                 base::quoted(each.id) + "; it must be a number, 1 to " +
+                                 base::quoted(each.id) + "; expected an integer from 1 to " +
                                  std::to_string(id_max));
       }
     }
@@ -160,9 +159,10 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     std::ranges::sort(masked);
     const auto duplicate = std::ranges::adjacent_find(masked, {}, &masked_number::first);
     if (duplicate == masked.end()) return;
-    warnings.push_back("haproxy: the numbers of " + base::quoted(duplicate->second) + " and " +
-                       base::quoted(std::next(duplicate)->second) +
-                       " are equal modulo 2^20, so that they share all points; use other ids");
+    warnings.push_back(
+        "haproxy: the server IDs of " + base::quoted(duplicate->second) + " and " +
+        base::quoted(std::next(duplicate)->second) +
+        " are equal modulo 2^20, so their ring points collide; assign different IDs");
   }
 
   std::uint64_t count_points(node_span nodes) const override {

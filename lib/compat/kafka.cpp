@@ -51,9 +51,9 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
     warn_of_ignored_weights(name, nodes, warnings);
     const auto all = with_positive_weight(servers_of(nodes, {}, {}, 1));
     if (all.size() > options().partitions) {
-      warnings.push_back("kafka: " + std::to_string(all.size()) + " nodes share " +
+      warnings.push_back("kafka: " + std::to_string(all.size()) + " nodes share only " +
                          std::to_string(options().partitions) +
-                         " partitions, so that some get no key");
+                         " partitions, so some nodes will receive no keys");
     }
   }
 

@@ -109,7 +109,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     for (const server& each : servers(nodes)) {
       if (is_twemproxy() && label(each).size() + sizeof "-99999" > twemproxy_label_max) {
         return invalid_placement("ketama: " + base::quoted(label(each)) +
-                                 " makes labels that twemproxy cuts off; use at most " +
+                                 " is too long and would be truncated by twemproxy; the limit is " +
                                  std::to_string(twemproxy_label_max - sizeof "-99999") + " bytes");
       }
     }
@@ -129,10 +129,10 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (label_count(each.weight, total_weight(all), all.size(), is_twemproxy()) == 0) {
-        warnings.push_back("ketama: the weight of " + base::quoted(each.node->name) + ", " +
-                           std::to_string(each.weight) + " of " +
-                           std::to_string(total_weight(all)) +
-                           ", rounds to no point, so it gets no key; raise it");
+        warnings.push_back(
+            "ketama: the weight of " + base::quoted(each.node->name) + " (" +
+            std::to_string(each.weight) + " of " + std::to_string(total_weight(all)) +
+            ") rounds to zero ring points, so the node will receive no keys; increase its weight");
       }
     }
   }
@@ -177,17 +177,18 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   std::optional<problem> check() const override {
     const ketama& given = options();
     if (given.hash_tag.size() != 0 && given.hash_tag.size() != 2) {
-      return invalid_placement("ketama: hash_tag has " + std::to_string(given.hash_tag.size()) +
-                               " bytes; use two, such as {}, or none");
+      return invalid_placement("ketama: invalid hash_tag length " +
+                               std::to_string(given.hash_tag.size()) +
+                               ": expected two bytes, such as {}, or an empty string");
     }
     if (is_twemproxy() && (!given.weighted || given.spy || !given.order.empty())) {
       return invalid_placement(
-          "ketama: weighted=off, spy and order are libmemcached's; twemproxy has none of them");
+          "ketama: weighted=off, spy and order are not supported with client=twemproxy");
     }
     if (given.hash == hashes::crc && given.weighted && !is_modula() && !given.allow_crc) {
       return invalid_placement(
-          "ketama: hash is crc, fifteen bits of CRC-32, with which every key goes to one server; "
-          "use crc32a, or allow_crc=on to reproduce it");
+          "ketama: hash=crc keeps only 15 bits of the CRC-32, so all keys would map to one server; "
+          "use hash=crc32a, or set allow_crc=on to accept this");
     }
     return std::nullopt;
   }

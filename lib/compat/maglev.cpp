@@ -55,9 +55,10 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
   void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     const auto all = servers(nodes);
     if (all.size() > options().size) {
-      warnings.push_back("maglev: " + std::to_string(all.size()) + " servers have " +
+      warnings.push_back("maglev: " + std::to_string(all.size()) + " servers share only " +
                          std::to_string(options().size) +
-                         " slots, so that some get no key; use a hundred times the servers");
+                         " slots, so some servers will receive no keys; set size to at least 100 "
+                         "times the number of servers");
     }
   }
 
@@ -82,9 +83,8 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
  private:
   std::optional<problem> check() const override {
     if (!is_prime(options().size)) {
-      return invalid_placement(
-          "maglev: size is " + std::to_string(options().size) +
-          "; it must be a prime, such as 65537, or servers would not see all slots");
+      return invalid_placement("maglev: invalid size " + std::to_string(options().size) +
+                               ": expected a prime number, such as 65537");
     }
     return std::nullopt;
   }

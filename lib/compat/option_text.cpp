@@ -55,8 +55,8 @@ option_reader::option_reader(std::string_view text) : system_(text.substr(0, tex
   for (const std::string_view option : split(text.substr(system_.size() + 1), ',')) {
     const std::size_t equals = option.find('=');
     if (equals == option.npos || equals == 0) {
-      throw_if(invalid_placement(system_ + ": \"" + std::string{option} +
-                                 "\" is no option; write option=value, with commas between"));
+      throw_if(invalid_placement(system_ + ": malformed option \"" + std::string{option} +
+                                 "\": expected comma-separated option=value pairs"));
     }
     unread_.emplace_back(option.substr(0, equals), option.substr(equals + 1));
   }
@@ -69,7 +69,8 @@ std::optional<std::string_view> option_reader::take(std::string_view name) {
   if (found == unread_.end()) return std::nullopt;
   const std::string_view value = found->second;
   if (std::erase_if(unread_, has_name) > 1) {
-    throw_if(invalid_placement(system_ + ": " + std::string{name} + " is given twice"));
+    throw_if(
+        invalid_placement(system_ + ": " + std::string{name} + " is specified more than once"));
   }
   return value;
 }
@@ -81,20 +82,20 @@ std::vector<std::string_view> option_reader::take_list(std::string_view name) {
 
 void option_reader::reject(std::string_view name, std::string_view value,
                            const std::string& advice) const {
-  throw_if(invalid_placement(system_ + ": " + std::string{name} + " is \"" + std::string{value} +
-                             "\"; " + advice));
+  throw_if(invalid_placement(system_ + ": invalid " + std::string{name} + " \"" +
+                             std::string{value} + "\": " + advice));
 }
 
 std::string option_reader::unescaped(std::string_view name, std::string_view value) const {
   const auto bytes = unescape(value);
-  if (!bytes) reject(name, value, "a backslash begins \\xHH");
+  if (!bytes) reject(name, value, "a backslash must start a \\xHH escape sequence");
   return bytes.value();
 }
 
 void option_reader::flag(std::string_view name, bool& to) {
   if (const auto value = take(name)) {
     to = *value == "on";
-    if (!to && *value != "off") reject(name, *value, "use on or off");
+    if (!to && *value != "off") reject(name, *value, "expected on or off");
   }
 }
 
@@ -111,7 +112,7 @@ void option_reader::order(std::vector<std::string>& to) {
 void option_reader::ids(std::vector<server_id>& to) {
   for (const std::string_view item : take_list("ids")) {
     const auto name_and_id = split_pair(item);
-    if (!name_and_id) reject("ids", item, "write NAME@ID, with semicolons between");
+    if (!name_and_id) reject("ids", item, "expected semicolon-separated NAME@ID entries");
     to.push_back({name_and_id.value().first, name_and_id.value().second});
   }
 }
@@ -123,7 +124,7 @@ void option_reader::ranges(std::vector<redis_slots::range>& to) {
     redis_slots::range range{0, 0, node};
     if (ends.size() > 2 || !base::parse_number(ends.front(), range.first) ||
         !base::parse_number(ends.back(), range.last)) {
-      reject("ranges", item, "write FIRST-LAST@NAME, with semicolons between");
+      reject("ranges", item, "expected semicolon-separated FIRST-LAST@NAME entries");
     }
     to.push_back(std::move(range));
   }
@@ -131,8 +132,8 @@ void option_reader::ranges(std::vector<redis_slots::range>& to) {
 
 void option_reader::finish() const {
   if (unread_.empty()) return;
-  throw_if(invalid_placement(system_ + " has no option \"" + std::string{unread_.front().first} +
-                             "\"; it has " + known_options_));
+  throw_if(invalid_placement(system_ + ": unknown option \"" + std::string{unread_.front().first} +
+                             "\"; valid options are " + known_options_));
 }
 
 void option_writer::write(std::string_view name, std::string value) {
@@ -153,8 +154,8 @@ std::string option_writer::joined(std::string_view name, const option_writer& de
 void option_checker::report(std::string_view name, std::string_view value,
                             const std::string& rule) {
   if (!first_problem) {
-    first_problem = invalid_placement(std::string{system_} + ": " + std::string{name} + " is " +
-                                      std::string{value} + "; " + rule);
+    first_problem = invalid_placement(std::string{system_} + ": invalid " + std::string{name} +
+                                      ' ' + std::string{value} + ": " + rule);
   }
 }
 
@@ -162,17 +163,17 @@ void option_checker::order(const std::vector<std::string>& value) {
   std::vector<std::string> sorted = value;
   std::ranges::sort(sorted);
   if (const auto twice = std::ranges::adjacent_find(sorted); twice != sorted.end()) {
-    report("order", "a list with " + base::quoted(*twice) + " twice", "name each server once");
+    report("order", "entry " + base::quoted(*twice), "each server must be listed only once");
   }
 }
 
 void option_checker::ids(const std::vector<server_id>& value) {
   // The ids are sorted by name, so equal names are adjacent.
   if (const auto bad = std::ranges::find(value, "", &server_id::id); bad != value.end()) {
-    report("ids", "a list with an empty id for " + base::quoted(bad->name), "ids aren't empty");
+    report("ids", "entry for " + base::quoted(bad->name), "the ID must not be empty");
   }
   if (std::ranges::adjacent_find(value, {}, &server_id::name) != value.end()) {
-    report("ids", "a list with a name twice", "give each server one id");
+    report("ids", "list", "each server must be listed only once");
   }
 }
 
@@ -180,9 +181,8 @@ void option_checker::ranges(const std::vector<redis_slots::range>& value) {
   std::uint32_t next = 0;
   for (const redis_slots::range& each : value) {  // The ranges are sorted by first slot.
     if (each.first < next || each.last < each.first || each.last >= redis_slots::count) {
-      report("ranges",
-             "a list with " + std::to_string(each.first) + '-' + std::to_string(each.last),
-             "ranges are within 0-16383 and don't overlap");
+      report("ranges", "entry " + std::to_string(each.first) + '-' + std::to_string(each.last),
+             "expected non-overlapping FIRST-LAST ranges with 0 <= FIRST <= LAST <= 16383");
     }
     next = each.last + 1;
   }

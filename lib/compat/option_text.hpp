@@ -33,7 +33,7 @@ inline std::string escape(std::string_view bytes) {
 template <class Enum>
 std::string choices_of(Enum value) {
   const auto names = names_of(value);
-  std::string text = "use ";
+  std::string text = "expected ";
   for (std::size_t i = 0; i < names.size(); ++i) {
     text += i == 0 ? "" : (i + 1 == names.size() ? " or " : ", ");
     text += names[i];
@@ -60,7 +60,8 @@ class option_reader {
   template <class Number>
   void number(std::string_view name, Number& to, Number /*min*/, Number /*max*/) {
     const auto value = take(name);
-    if (value && !base::parse_number(*value, to)) reject(name, *value, "it must be a whole number");
+    if (value && !base::parse_number(*value, to))
+      reject(name, *value, "expected a non-negative integer in the valid range");
   }
   void flag(std::string_view name, bool& to);
   void text(std::string_view name, std::string& to);
@@ -135,7 +136,7 @@ class option_checker {
   void number(std::string_view name, Number value, Number min, Number max) {
     if (value < min || value > max) {
       report(name, std::to_string(value),
-             "use " + std::to_string(min) + " to " + std::to_string(max));
+             "expected " + std::to_string(min) + " to " + std::to_string(max));
     }
   }
   void flag(std::string_view /*name*/, bool /*value*/) {}

@@ -42,12 +42,12 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
     const auto unowned = std::ranges::count(owners, ring_detail::no_node);
     if (unowned != 0) {
       warnings.push_back("redis_slots: " + std::to_string(unowned) +
-                         " of 16384 slots have no node, so their keys have no owner");
+                         " of 16384 slots are unassigned, so their keys have no owner");
     }
     auto keyless = with_positive_weight(servers_of(nodes, options().order, {}, 1));
     std::erase_if(keyless, [owning = std::set<std::uint32_t>(owners.begin(), owners.end())](
                                const server& each) { return owning.contains(each.owner); });
-    warn_of_keyless_servers(name, keyless, "none of 16384 slots is left", warnings);
+    warn_of_keyless_servers(name, keyless, "none of the 16384 slots is left", warnings);
   }
 
   std::uint64_t count_points(node_span /*nodes*/) const override { return redis_slots::count; }

@@ -58,10 +58,10 @@ std::optional<problem> validate_weights(std::string_view system, ring_detail::no
     const std::uint64_t exact = std::uint64_t{node->weight.thousandths()} * unit;
     if (exact % 1000 != 0 || exact / 1000 > max) {
       return problem{errc::invalid_weight,
-                     std::string{system} + ": the weight of " + base::quoted(node->name) + " is " +
-                         to_string(node->weight) + " times unit " + std::to_string(unit) +
-                         "; it must be a whole number up to " + std::to_string(max) +
-                         ", so choose another unit or weight"};
+                     std::string{system} + ": invalid weight for " + base::quoted(node->name) +
+                         ": " + to_string(node->weight) + " times unit " + std::to_string(unit) +
+                         " must be an integer no greater than " + std::to_string(max) +
+                         "; change the unit or the weight"};
     }
   }
   return std::nullopt;
@@ -76,9 +76,9 @@ std::optional<problem> validate_distinct(std::string_view system,
   for (const auto& [text, names] : names_by_text) {
     if (names.size() == 1) continue;
     return invalid_placement(std::string{system} + ": " + base::quoted(*names.begin()) + " and " +
-                             base::quoted(*std::next(names.begin())) + " are both " +
-                             base::quoted(text) +
-                             " there and would share all points; name or number them apart");
+                             base::quoted(*std::next(names.begin())) +
+                             " both map to server identity " + base::quoted(text) +
+                             ", so their ring points would collide; use distinct names or ids");
   }
   return std::nullopt;
 }
@@ -88,10 +88,10 @@ void warn_of_keyless_servers(std::string_view system, const std::vector<server>&
   if (!keyless.empty()) {
     warnings.push_back(std::string{system} + ": " + std::string{reason} + " for " +
                        base::quoted(keyless.front().node->name) +
-                       (keyless.size() == 1 ? ", so it gets no key"
+                       (keyless.size() == 1 ? ", so it will receive no keys"
                                             : " and " + std::to_string(keyless.size() - 1) +
                                                   (keyless.size() == 2 ? " other" : " others") +
-                                                  ", so they get no key"));
+                                                  ", so they will receive no keys"));
   }
 }
 
@@ -105,7 +105,7 @@ void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span 
     return warnings.push_back(
         std::string{placement} + " ignores weights, but " + base::quoted(first->name) + " has " +
         to_string(first->weight) + " and " + base::quoted(node->name) + " has " +
-        to_string(node->weight) + "; make them equal, or choose another placement");
+        to_string(node->weight) + "; use equal weights or a different placement");
   }
 }
 
@@ -114,9 +114,9 @@ std::optional<problem> validate_point_count(std::string_view system, std::uint64
     return std::nullopt;
   }
   return problem{errc::too_many_points,
-                 std::string{system} + ": these weights make " + std::to_string(points) +
-                     " points, which would fill memory; a ring takes up to " +
-                     std::to_string(ring_detail::points_max) + ", so use smaller weights"};
+                 std::string{system} + ": ring is too large: the weights require " +
+                     std::to_string(points) + " points, but the limit is " +
+                     std::to_string(ring_detail::points_max) + "; reduce the weights"};
 }
 
 }  // namespace lifering::compat

@@ -61,29 +61,31 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
     return problem{code, base::quoted(node.name) + ' ' + reason};
   };
   if (placement.kind != placement_kind::slots) {
-    return invalid("has pins or claims or is dedicated, but the placement is " + placement.text() +
-                       "; only slots supports that",
+    return invalid("uses pins, claims or dedicated mode, but the placement is " + placement.text() +
+                       "; these features require the slots placement",
                    errc::invalid_placement);
   }
   for (const auto& [key, generation] : claims.pins) {
     if (generation > max_pin_generation) {
-      return invalid("has a pin of generation " + to_string(generation) + "; use at most " +
-                     to_string(max_pin_generation));
+      return invalid("has a pin with invalid generation " + to_string(generation) +
+                     ": expected at most " + to_string(max_pin_generation));
     }
     if (key.empty() || key.size() > max_pinned_key_size) {
-      return invalid("pins a key of " + to_string(key.size()) + " bytes; use 1 to " +
+      return invalid("has a pinned key of " + to_string(key.size()) + " bytes: expected 1 to " +
                      to_string(max_pinned_key_size));
     }
   }
   const auto& segments = claims.segments;
   if (segments.size() > max_claimed_segments) {
-    return invalid("claims " + to_string(segments.size()) + " segments; claim at most " +
+    return invalid("claims " + to_string(segments.size()) + " segments, but the limit is " +
                    to_string(max_claimed_segments));
   }
   if (std::ranges::adjacent_find(segments, std::greater_equal{}) != segments.end())
-    return invalid("claims segments out of order; list each once, in ascending order");
+    return invalid(
+        "has an invalid list of claimed segments: expected unique segments in ascending order");
   if (!segments.empty() && segments.back() >> placement.segments != 0) {
-    return invalid("claims segment " + to_string(segments.back()) + "; the last segment is " +
+    return invalid("claims segment " + to_string(segments.back()) +
+                   ", but the highest segment number is " +
                    to_string((1U << placement.segments) - 1));
   }
   return std::nullopt;

@@ -53,13 +53,12 @@ class foreign_adapter final : public placement_rule {
   std::optional<problem> validate(const placement_options& options) const override {
     if (!options.foreign) {
       return invalid_placement(
-          "the kind is foreign and no foreign placement is given; make one with "
+          "placement kind is foreign, but no foreign placement is set; create one with "
           "<lifering/compat.hpp>");
     }
     if (options != placement_options{.kind = options.kind, .foreign = options.foreign}) {
-      return invalid_placement(
-          "vnodes, label, segments and hash are for classic, mixed and slots; " + options.text() +
-          " has options of its own, so leave them as they are");
+      return invalid_placement("vnodes, label, segments and hash are not supported by placement " +
+                               options.text() + "; leave them at their defaults");
     }
     return options.foreign.rule()->validate();
   }

@@ -81,20 +81,21 @@ placement_options placement_options::slots(std::uint32_t bits) {
 std::optional<problem> placement_options::validate() const {
   using ring_detail::invalid_placement;
   if (ring_detail::find_placement(kind) == nullptr) {
-    return invalid_placement("placement kind " + std::to_string(static_cast<unsigned>(kind)) +
-                             " is unknown; use classic, mixed or slots");
+    return invalid_placement("unknown placement kind " +
+                             std::to_string(static_cast<unsigned>(kind)) +
+                             ": expected classic, mixed or slots");
   }
   if (foreign && kind != placement_kind::foreign) {
-    return invalid_placement("a foreign placement is given for the kind " +
-                             std::string{to_string(kind)} + "; use kind foreign");
+    return invalid_placement("a foreign placement is set, but the placement kind is " +
+                             std::string{to_string(kind)} + "; set the kind to foreign");
   }
   if (auto found = ring_detail::rule_of(*this).validate(*this)) return found;
   if (hash != nullptr && hash_id == 0) {
-    return invalid_placement("hash_id is 0; a custom hash needs an id of your own choice");
+    return invalid_placement("hash_id must be nonzero when a custom hash function is set");
   }
   if (hash == nullptr && hash_id != 0) {
-    return invalid_placement("hash_id is " + std::to_string(hash_id) +
-                             "; it must be 0 without a custom hash");
+    return invalid_placement("invalid hash_id " + std::to_string(hash_id) +
+                             ": expected 0 when no custom hash function is set");
   }
   return std::nullopt;
 }

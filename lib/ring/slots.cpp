@@ -261,9 +261,9 @@ class slots_placement final : public placement_rule {
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
     if (options.segments < 1 || options.segments > segment_bits_max) {
-      return invalid_placement("segments is " + to_string(options.segments) + "; use 1 to " +
-                               to_string(segment_bits_max) +
-                               ", the base-2 logarithm of their number");
+      return invalid_placement("invalid segments value " + to_string(options.segments) +
+                               ": expected 1 to " + to_string(segment_bits_max) +
+                               " (the base-2 logarithm of the segment count)");
     }
     const placement_options defaults;
     std::string unused;
@@ -271,7 +271,8 @@ class slots_placement final : public placement_rule {
     if (options.label != defaults.label) unused = "label is " + base::quoted(options.label);
     if (unused.empty()) return std::nullopt;
     return invalid_placement(unused +
-                             ", of no use to slots; set segments, or choose classic or mixed");
+                             ", but this option is not supported by placement slots; set segments "
+                             "instead, or use placement classic or mixed");
   }
 
   std::optional<problem> validate(const placement_options&, node_span) const override {
@@ -301,9 +302,9 @@ class slots_placement final : public placement_rule {
       if (!nodes[i]->weight.owns_nothing() && !owns[i + 1]) keyless.push_back(nodes[i]->name);
     }
     if (keyless.empty()) return {};
-    return {"segments is " + std::to_string(options.segments) + ", and of these " +
-            std::to_string(table->size()) + " segments none is left for " +
-            base::name_list(keyless) + "; use more segments, or weights that differ less"};
+    return {"with segments=" + std::to_string(options.segments) + ", none of the " +
+            std::to_string(table->size()) + " segments is assigned to " + base::name_list(keyless) +
+            "; increase segments, or reduce the difference between weights"};
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {

@@ -16,7 +16,7 @@ void check_length(const ring_node& node, const char* field, std::size_t size, st
                   errc code) {
   if (size <= max) return;
   throw_if(problem{code, std::string{"the "} + field + " of node " + base::quoted(node.name) +
-                             " has " + std::to_string(size) + " bytes; use at most " +
+                             " is too long: " + std::to_string(size) + " bytes, but the limit is " +
                              std::to_string(max)});
 }
 
@@ -29,13 +29,14 @@ void sort_and_check(std::vector<ring_node>& nodes, const placement_options& plac
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     const ring_node& node = nodes[i];
     if (node.name.empty())
-      throw_if(problem{errc::empty_name, "a node's name is empty; use 1 to 255 bytes"});
+      throw_if(problem{errc::empty_name, "node name is empty: expected 1 to 255 bytes"});
     check_length(node, "name", node.name.size(), name_bytes_max, errc::name_too_long);
     check_length(node, "zone", node.zone.size(), zone_bytes_max, errc::zone_too_long);
     throw_if(check_claims(placement, node));
     if (i > 0 && node.name == nodes[i - 1].name) {
       throw_if(problem{errc::duplicate_node,
-                       "node " + base::quoted(node.name) + " is given twice; name each node once"});
+                       "node " + base::quoted(node.name) +
+                           " is specified more than once; node names must be unique"});
     }
   }
 }
@@ -163,7 +164,7 @@ std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes
     built = rule_of(placement_).build(placement_, placed, placement_table_.get(), changes);
   }
   if (built.table == nullptr) {
-    throw_if(problem{errc::too_many_points, "these nodes would need more than " +
+    throw_if(problem{errc::too_many_points, "ring is too large: the nodes require more than " +
                                                 std::to_string(points_max) +
                                                 " points; use fewer nodes or smaller weights"});
   }

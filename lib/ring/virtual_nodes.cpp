@@ -79,9 +79,9 @@ std::vector<std::string> label_warnings(std::string_view label, node_span nodes)
       }
       const std::string_view rest = number_first ? name.substr(cut) : name.substr(0, cut);
       if (std::ranges::binary_search(nodes, rest, {}, &ring_node::name)) {
-        return {"label is " + base::quoted(label) + ", in which " + base::quoted(node->name) +
+        return {"label is " + base::quoted(label) + ", so nodes " + base::quoted(node->name) +
                 " and " + base::quoted(rest) +
-                " have labels in common: put something between {node} and {i}"};
+                " can have identical virtual node labels; add a separator between {node} and {i}"};
       }
     }
   }
@@ -94,21 +94,23 @@ class virtual_nodes_rule final : public placement_rule {
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
     if (options.vnodes > vnodes_max) {
-      return invalid_placement("vnodes is " + to_string(options.vnodes) + "; use 1 to " +
-                               to_string(vnodes_max) + ", or 0 for " + to_string(vnodes_default));
+      return invalid_placement("invalid vnodes value " + to_string(options.vnodes) +
+                               ": expected 1 to " + to_string(vnodes_max) +
+                               ", or 0 for the default of " + to_string(vnodes_default));
     }
     if (options.label.size() > label_bytes_max) {
-      return invalid_placement("label has " + to_string(options.label.size()) +
-                               " bytes; use at most " + to_string(label_bytes_max));
+      return invalid_placement("label is too long: " + to_string(options.label.size()) +
+                               " bytes, but the limit is " + to_string(label_bytes_max));
     }
     if (!occurs_once(options.label, node_placeholder) ||
         !occurs_once(options.label, index_placeholder)) {
-      return invalid_placement("label is " + base::quoted(options.label) +
-                               "; it must hold {node} and {i} exactly once each");
+      return invalid_placement("invalid label " + base::quoted(options.label) +
+                               ": expected exactly one {node} and one {i}");
     }
     if (options.segments != placement_options{}.segments) {
-      return invalid_placement("segments is " + to_string(options.segments) + ", of no use to " +
-                               options.text() + "; set vnodes and label, or choose slots");
+      return invalid_placement("segments is " + to_string(options.segments) +
+                               ", but this option is not supported by placement " + options.text() +
+                               "; set vnodes and label instead, or use placement slots");
     }
     return std::nullopt;
   }
@@ -119,10 +121,9 @@ class virtual_nodes_rule final : public placement_rule {
     const std::uint64_t points = points_of(options, nodes);
     if (points <= points_max) return std::nullopt;
     return problem{errc::too_many_points,
-                   "vnodes is " + to_string(vnodes_of(options)) +
-                       ", with which these weights make " + to_string(points) +
-                       " points, which would fill memory; a ring takes up to " +
-                       to_string(points_max) + ", so use fewer or smaller weights"};
+                   "ring is too large: with vnodes=" + to_string(vnodes_of(options)) +
+                       ", the weights require " + to_string(points) + " points, but the limit is " +
+                       to_string(points_max) + "; reduce vnodes or the weights"};
   }
 
   std::vector<std::string> warnings(const placement_options& options,

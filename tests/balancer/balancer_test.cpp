@@ -135,7 +135,8 @@ TEST_CASE_METHOD(two_members, "the operator's pause is its own switch, and reach
   CHECK(testing::eventually([&] { return streams(monitor(b).stats()) > before; }));
   CHECK(testing::eventually([&] { return log.says("Control request from the member \"b\""); }));
   balancer_a.resume();
-  CHECK(send_command("status", "a") == "is paused until lifering balancer resume");
+  CHECK(send_command("status", "a") ==
+        "is paused by an operator; run lifering balancer resume to resume it");
   const balancer balancer_b(b, {.interval = 10ms});
   CHECK(testing::eventually([&] { return value_of(b, "balancer_paused") == 1.0; }, 120s));
   CHECK(send_command("resume", "b").empty());
@@ -157,8 +158,9 @@ TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't
   CHECK(offer_until([&] { return value_of(a, "balancer_claims") == 1.0; }));
   CHECK(value_of(a, "balancer_offers_taken") > 0.0);
   CHECK(offer_until([&] { return value_of(a, "balancer_barred") == 1.0; }));
-  CHECK(offer_until([&] { return log.says("The balancer takes no tenants for 1 s, because"); }));
-  CHECK(offer_until([&] { return send_command("status", "a").starts_with("takes only small"); }));
+  CHECK(offer_until(
+      [&] { return log.says("The balancer will accept no tenants for 1 s, because"); }));
+  CHECK(offer_until([&] { return send_command("status", "a").starts_with("accepts only small"); }));
   CHECK(value_of(a, "balancer_usual_load") == 50.0);
   CHECK(value_of(a, "balancer_move_cost") == 1.0);
   CHECK(value_of(a, "balancer_shedding") == 0.0);
@@ -214,7 +216,7 @@ TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]
   classic.placement = placement_options::classic();
   cluster other(classic);
   CHECK_THROWS_WITH(balancer(other),
-                    "a balancer needs the placement slots, but the cluster has classic");
+                    "the balancer requires the slots placement, but the cluster uses classic");
 }
 
 #if defined(LIFERING_OWNERSHIP)

@@ -150,7 +150,8 @@ TEST_CASE("a bad key or value is returned as an error, and a look into memory co
     CHECK(both.at(0).error == error);
     CHECK(both.at(1).or_throw() == "1");
   }
-  CHECK(values.get(longest + 'k').message == "the key has 65529 bytes; give at most 65528");
+  CHECK(values.get(longest + 'k').message ==
+        "key is too long: 65529 bytes, but the limit is 65528");
   const std::string largest((16 << 20) - (8 << 10), 'v');
   CHECK(values.set("large", largest));
   CHECK(values.set(longest, largest + 'v').error == errc::message_too_large);

@@ -170,10 +170,10 @@ TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded 
     CHECK(world[1].get(key, long_wait).or_throw() == key);
     CHECK(holds_eventually([&] {
       return report().degraded &&
-             report().summary.find("no answer from \"0\"") != std::string::npos;
+             report().summary.find("no response from \"0\"") != std::string::npos;
     }));
-    CHECK(
-        holds_eventually([&] { return world.log.says("cache: our requests get no answer from"); }));
+    CHECK(holds_eventually(
+        [&] { return world.log.says("cache: requests are not getting a response from"); }));
   }
   CHECK(holds_eventually([&] { return !report().degraded; }));
 }
@@ -341,8 +341,8 @@ TEST_CASE("a member with other shard_bits only loads, and says why, until the ot
   settings.shard_bits = 6;
   caching_member odd(world.network.options("odd"), settings);
   lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = long_wait});
-  const auto names_the_setting =
-      Catch::Matchers::ContainsSubstring("its shard_bits is 5, and ours is 6");
+  const auto names_the_setting = Catch::Matchers::ContainsSubstring(
+      "shard_bits mismatch: the peer has 5, but this node has 6");
   CHECK_THAT(cache.remove("key").message, names_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
@@ -443,7 +443,7 @@ TEST_CASE("hits without a lock end with the lease") {
   REQUIRE(holds_eventually([&] { return !!world[0].set(key, "new"); }));
   CHECK(world[2].get(key).value != "old");
   world.network.heal();
-  CHECK(holds_eventually([&] { return world.log.says("other nodes have served without us"); }));
+  CHECK(holds_eventually([&] { return world.log.says("continued serving without this node"); }));
   CHECK(holds_eventually([&] { return !!world[2].remove(key); }));
 }
 

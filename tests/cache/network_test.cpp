@@ -276,13 +276,15 @@ TEST_CASE("each way in which a handshake fails has its own event") {
 
   credentials other_shards = identity_of(2);
   other_shards.settings.shard_bits = 4;
-  const std::string difference = ": its shard_bits is 4, and ours is 10; give all nodes the same";
+  const std::string difference =
+      ": shard_bits mismatch: the peer has 4, but this node has 10; set the same value on all "
+      "cache nodes";
   node.expect_closed(node.answer_at(peer_address(2), other_shards));
-  node.expect({"can't join the node at " + peer_address(2) + difference,
-               "closed a connection with " + peer_address(2) + difference});
+  node.expect({"failed to join the cache node at " + peer_address(2) + difference,
+               "closed the connection to peer " + peer_address(2) + difference});
   peer_end& accepted = node.dial_as(other_shards);
   const std::string source = "127.0.0.1:" + std::to_string(accepted.socket.local_endpoint().port());
-  node.expect({"closed a connection with " + source + difference});
+  node.expect({"closed the connection to peer " + source + difference});
 
   // Of two addresses of the same node, only the first is used.
   peer_end& first = node.answer_at(peer_address(2), identity_of(2));
@@ -307,9 +309,11 @@ TEST_CASE(
 
   // Node 2 answers. Node 3 only sends messages of its own on the connection that we have dialed.
   const auto has_given_up = [&](int number) {
-    return std::ranges::count(node.events, "the node at " + peer_address(number) +
-                                               " doesn't answer; it is frozen, cut off, or behind "
-                                               "a firewall") != 0;
+    return std::ranges::count(
+               node.events,
+               "the cache node at " + peer_address(number) +
+                   " is not responding; it may be paused, partitioned, or blocked by a firewall") !=
+           0;
   };
   CHECK(node.run_until([&] {
     for (const node_id id : {2U, 3U}) {

@@ -125,7 +125,7 @@ TEST_CASE("a node takes exactly max_requests requests, and counts each key that 
   auto reads = begin_reads(a.node, {{"x", ""}, {"y", "throw"}, {"z", ""}});
   const auto refused = begin_write(a.node, "key").get();
   CHECK(refused.error == errc::busy);
-  CHECK(refused.message == "too many requests are waiting; try again later");
+  CHECK(refused.message == "too many pending requests; retry later");
   CHECK(begin_reads(a.node, {{"x", ""}, {"y", ""}}).get().at(1).error == errc::busy);
   CHECK(begin_reads(a.node, {}).get().empty());
   CHECK(a.node.stats().failed == 3);
@@ -178,12 +178,12 @@ TEST_CASE("while a peer is frozen, requests and waits end at their timeouts or w
   write_key(a.node, key, "value").or_throw();
   const auto frozen = freeze(b.node);
   CHECK(write_key(a.node, key, "late", 10ms).message ==
-        "no answer came in time; the request may still be executed");
+        "timed out waiting for a response; the request may still be executed");
 
   a.member.drain();
   const result<> waited = a.node.wait_balanced(10ms);
   CHECK(waited.error == errc::timed_out);
-  CHECK(waited.message.starts_with("at the timeout the node was "));
+  CHECK(waited.message.starts_with("timed out waiting for the cache node; current state: "));
   CHECK(eventually([&] { return a.report() && !a.report()->settled_in; }));
 
   auto balanced = begin_call([&](reply done) { a.node.when_balanced(long_wait, done); });

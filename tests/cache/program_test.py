@@ -530,7 +530,7 @@ def service_manager():
             expect(talk(0, "mn\r\n"), "MN\r\n")
             key.write_text("broken")
             members[0].send_signal(signal.SIGHUP)
-            eventually(lambda: "the keys stay as they were" in log.read_text(), log.read_text)
+            eventually(lambda: "Failed to reload the encryption keys" in log.read_text(), log.read_text)
             expect(talk(0, "mn\r\n"), "MN\r\n")
             with socket.create_connection(client_address(0), PATIENCE) as idle:
                 idle.sendall(b"mn\r\n")
@@ -541,7 +541,7 @@ def service_manager():
                 await_state(b"STOPPING=1")
                 expect(idle.recv(100), b"")
             expect(members[0].wait(PATIENCE), 0)
-        assert "not all entries" not in log.read_text()
+        assert "failed to hand off" not in log.read_text()
 
 
 def unreachable_owner():
@@ -553,8 +553,8 @@ def unreachable_owner():
         eventually(lambda: not stat(1, "serving") and talk(1, "get a\r\n") == "END\r\n")
         replies = [pool.submit(talk, 1, "get a\r\ndelete a\r\n"), pool.submit(talk, 1, "flush_all\r\n"),
                    pool.submit(talk_binary, 1, binary(0x04, b"a"))]
-        error = "SERVER_ERROR a member doesn't answer\r\n"
-        expect([each.result() for each in replies], ["END\r\n" + error, error, [(0x04, 0x86, b"", b"", b"a member doesn't answer")]])
+        error = "SERVER_ERROR a cache member is not responding\r\n"
+        expect([each.result() for each in replies], ["END\r\n" + error, error, [(0x04, 0x86, b"", b"", b"a cache member is not responding")]])
         freeze(members[0], False)
         eventually(lambda: all(stat(n, "serving") for n in members))
 
@@ -645,7 +645,7 @@ def client_limit():
             eventually(lambda: "curr_connections 199" in ask(clients[0], "stats"))
             resource.prlimit(members[0].pid, resource.RLIMIT_NOFILE, (3, 400))
             delayed, _ = connect(), connect((HOST, 11310))
-            eventually(lambda: "can't accept connections from other nodes" in log.read_text(), log.read_text)
+            eventually(lambda: "failed to accept a connection from another cache node" in log.read_text(), log.read_text)
             resource.prlimit(members[0].pid, resource.RLIMIT_NOFILE, (400, 400))
             expect(ask(delayed, "mg k"), "EN\r\n")
 

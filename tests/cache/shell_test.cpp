@@ -79,7 +79,7 @@ TEST_CASE("a connection ends when its encryption key is removed, and returns wit
   const options of_b = with_keyring("b");
   caching_member& b = all.add(of_b);
   replace_key(*of_a.keys);
-  CHECK(eventually([&] { return all.log.says("closed a connection with"); }));
+  CHECK(eventually([&] { return all.log.says("closed the connection to peer"); }));
   replace_key(*of_b.keys);
   CHECK(eventually([&] { return !!b.values->set(key_of(a), "value"); }, 1min));
 }

@@ -342,7 +342,7 @@ TEST_CASE("while no member takes keys, a get takes only as long as its load") {
       0, {.kind = detail::operation::clear, .timeout_ms = 100, .waits_for_deadline = true},
       [&](detail::outcome, const std::string& body) { reason = body; });
   cache.world.run_for(150ms);
-  CHECK(reason == "no member takes keys, since all are joining or drained");
+  CHECK(reason == "no member is available to own the key: all members are joining or drained");
 }
 
 TEST_CASE("only the first gets wait for an owner that answers only pings, and it is named") {
@@ -370,7 +370,7 @@ TEST_CASE("only the first gets wait for an owner that answers only pings, and it
   world.breaks_per_thousand = 0;
   world.run_for(100ms);
   CHECK(report().degraded);
-  CHECK_THAT(report().summary, Catch::Matchers::EndsWith(", no answer from \"0\""));
+  CHECK_THAT(report().summary, Catch::Matchers::EndsWith(", no response from \"0\""));
 
   world.heal();
   world.run_for(200ms);

@@ -193,25 +193,24 @@ TEST_CASE("rings of impossible sizes are refused, and servers without a point wa
           "[compat]") {
   compat::envoy_ring options;
   options.minimum = 0;
-  CHECK(options.placement().validate()->text == "envoy_ring: min is 0; use 1 to 8388608");
+  CHECK(options.placement().validate()->text == "envoy_ring: invalid min 0: expected 1 to 8388608");
   options.minimum = 5000;
   options.maximum = 4096;
   CHECK(options.placement().validate()->text ==
-        "envoy_ring: min is 5000, above max, which is 4096");
+        "envoy_ring: min (5000) must not exceed max (4096)");
   options.minimum = 1;
   options.maximum = 2;
   CHECK_FALSE(options.placement().validate());
   const std::vector<ring_node> nodes{{"a"}, {"b"}, {"c"}};
   CHECK(options.placement().warnings(nodes) ==
-        std::vector<std::string>{
-            "envoy_ring: \"c\" gets none of 2 points and so no key; raise max, 2"});
+        std::vector<std::string>{"envoy_ring: \"c\" will receive no keys because it owns none of "
+                                 "the 2 points; increase max, which is currently 2"});
 
   compat::maglev table;
   CHECK_FALSE(table.placement().validate());
   table.size = 65536;
   CHECK(table.placement().validate()->text ==
-        "maglev: size is 65536; it must be a prime, such as 65537, or servers would not see all "
-        "slots");
+        "maglev: invalid size 65536: expected a prime number, such as 65537");
   CHECK_FALSE(compat::slot(table.placement(), "key"));
   table.size = 2;
   CHECK(table.placement().warnings(nodes).size() == 1);

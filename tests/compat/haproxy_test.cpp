@@ -239,11 +239,11 @@ TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[
   options.key = compat::haproxy::keys::addr;
   CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.2:80"}}) == "");
   CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) ==
-        "haproxy: \"10.0.0.1:80\" and \"10.0.0.1:81\" are both \"10.0.0.1:0\" there and would "
-        "share all points; name or number them apart");
+        "haproxy: \"10.0.0.1:80\" and \"10.0.0.1:81\" both map to server identity \"10.0.0.1:0\", "
+        "so their ring points would collide; use distinct names or ids");
   CHECK(refusal(options, {{"cache-1"}}) ==
-        "haproxy: \"cache-1\" is no address, which key=addr and key=addr-port need; name nodes "
-        "IP:PORT, or give their addresses as ids");
+        "haproxy: \"cache-1\" is not a valid address; key=addr and key=addr-port require IP:PORT "
+        "as the node name or in ids");
   options.key = compat::haproxy::keys::addr_port;
   CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) == "");
 
@@ -251,21 +251,21 @@ TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[
   CHECK(refusal(options, {{"a", weight_of(100'000)}}) == "");
   options.unit = 3;
   CHECK(refusal(options, {{"a", weight_of(100'000)}}) ==
-        "haproxy: the weight of \"a\" is 100 times unit 3; it must be a whole number up to 256, so "
-        "choose another unit or weight");
+        "haproxy: invalid weight for \"a\": 100 times unit 3 must be an integer no greater than "
+        "256; change the unit or the weight");
   options.unit = 1;
   options.ids = {{"a", "x"}};
   CHECK(refusal(options, {{"a"}}) ==
-        "haproxy: the id of \"a\" is \"x\"; it must be a number, 1 to 2147483647");
+        "haproxy: the id of \"a\" is \"x\"; expected an integer from 1 to 2147483647");
   options.ids = {{"a", "7"}, {"b", "07"}};
   CHECK(refusal(options, {{"a"}, {"b"}}) ==
-        "haproxy: \"a\" and \"b\" are both \"7\" there and would share all points; name or number "
-        "them apart");
+        "haproxy: \"a\" and \"b\" both map to server identity \"7\", so their ring points would "
+        "collide; use distinct names or ids");
   options.ids = {{"a", "7"}, {"b", "1048583"}};
   CHECK(refusal(options, {{"a"}, {"b"}}) == "");
   CHECK(options.placement().warnings(std::vector<ring_node>{{"a"}, {"b"}}) ==
-        std::vector<std::string>{"haproxy: the numbers of \"a\" and \"b\" are equal modulo 2^20, "
-                                 "so that they share all points; use other ids"});
+        std::vector<std::string>{"haproxy: the server IDs of \"a\" and \"b\" are equal modulo "
+                                 "2^20, so their ring points collide; assign different IDs"});
 }
 
 TEST_CASE("the hash `none` reads a key's leading number as HAProxy does", "[compat]") {

@@ -147,8 +147,8 @@ TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one ser
   options.hash = hashes::crc;
   REQUIRE(options.placement().validate());
   CHECK(options.placement().validate()->text ==
-        "ketama: hash is crc, fifteen bits of CRC-32, with which every key goes to one server; use "
-        "crc32a, or allow_crc=on to reproduce it");
+        "ketama: hash=crc keeps only 15 bits of the CRC-32, so all keys would map to one server; "
+        "use hash=crc32a, or set allow_crc=on to accept this");
   options.allow_crc = true;
   CHECK_FALSE(options.placement().validate());
   options.allow_crc = false;
@@ -162,9 +162,9 @@ TEST_CASE("a weight that rounds to no point is warned of", "[compat]") {
     return options.placement().warnings(std::vector<ring_node>{{"a:1"}, {"b:1", weight_of(heavy)}});
   };
   CHECK(warned(79'000).empty());
-  CHECK(warned(80'000) == std::vector<std::string>{
-                              "ketama: the weight of \"a:1\", 1 of 81, rounds to no point, so it "
-                              "gets no key; raise it"});
+  CHECK(warned(80'000) ==
+        std::vector<std::string>{"ketama: the weight of \"a:1\" (1 of 81) rounds to zero ring "
+                                 "points, so the node will receive no keys; increase its weight"});
   const hash_ring ring =
       ring_of(options.placement(), {{"a:1"}, {"b:1", weight_of(80'000)}, {"c:1", weight_of(0)}});
   CHECK(ring.owners("key", 3) == std::vector<std::string>{"b:1"});
@@ -185,16 +185,17 @@ TEST_CASE("what only one of the clients has is refused with the other", "[compat
   options.weighted = false;
   REQUIRE(options.placement().validate());
   CHECK(options.placement().validate()->text ==
-        "ketama: weighted=off, spy and order are libmemcached's; twemproxy has none of them");
+        "ketama: weighted=off, spy and order are not supported with client=twemproxy");
   options.weighted = true;
   options.hash_tag = "{";
   CHECK(options.placement().validate()->text ==
-        "ketama: hash_tag has 1 bytes; use two, such as {}, or none");
+        "ketama: invalid hash_tag length 1: expected two bytes, such as {}, or an empty string");
   options.hash_tag.clear();
   CHECK(options.placement().validate(std::vector<ring_node>{{std::string(90, 'x')}})->text ==
         "ketama: \"" + std::string(64, 'x') +
-            "...\" (90 bytes) makes labels that twemproxy cuts off; use at most 78 bytes");
+            "...\" (90 bytes) is too long and would be truncated by twemproxy; the limit is 78 "
+            "bytes");
   CHECK(compat::ketama{}.placement().validate(std::vector<ring_node>{{"h"}, {"h:11211"}})->text ==
-        "ketama: \"h\" and \"h:11211\" are both \"h\" there and would share all points; name or "
-        "number them apart");
+        "ketama: \"h\" and \"h:11211\" both map to server identity \"h\", so their ring points "
+        "would collide; use distinct names or ids");
 }

@@ -66,8 +66,8 @@ TEST_CASE("a server's port is what nginx takes as one", "[compat]") {
   const std::vector<ring_node> same{{"a"}, {"b"}};
   REQUIRE(placement.validate(same));
   CHECK(placement.validate(same)->text ==
-        "nginx: \"a\" and \"b\" are both \"10.0.0.1:\" there and would share all points; name or "
-        "number them apart");
+        "nginx: \"a\" and \"b\" both map to server identity \"10.0.0.1:\", so their ring points "
+        "would collide; use distinct names or ids");
   CHECK_FALSE(placement.validate(std::vector<ring_node>{{"a"}, {"c"}, {"d"}}));
 }
 
@@ -80,8 +80,8 @@ TEST_CASE("weights that nginx can't have, or that would fill memory, are refused
   };
   CHECK(refusal({}, 100'000) == "");
   CHECK(refusal({}, 500) ==
-        "nginx: the weight of \"a\" is 0.5 times unit 1; it must be a whole number up to "
-        "100000000, so choose another unit or weight");
+        "nginx: invalid weight for \"a\": 0.5 times unit 1 must be an integer no greater than "
+        "100000000; change the unit or the weight");
   compat::nginx tens;
   tens.unit = 10;
   CHECK(refusal(tens, 500) == "");
@@ -94,8 +94,8 @@ TEST_CASE("weights that nginx can't have, or that would fill memory, are refused
   large.unit = 1000;
   large.points = 65536;
   CHECK(refusal(large, 100'000) ==
-        "nginx: these weights make 6619136000 points, which would fill memory; a ring takes up to "
-        "67108864, so use smaller weights");
+        "nginx: ring is too large: the weights require 6619136000 points, but the limit is "
+        "67108864; reduce the weights");
   hash_ring ring{large.placement()};
   CHECK(thrown_by([&] {
           ring.add({"a", weight_of(100'000)});
@@ -110,11 +110,11 @@ TEST_CASE("a server that nginx would give no key is warned of", "[compat]") {
   CHECK(warnings("nginx").empty());  // 1.6 points, rounded.
   CHECK(warnings("nginx:points=10") ==
         std::vector<std::string>{
-            "nginx: the weight rounds to no point for \"c\", so it gets no key"});
+            "nginx: the weight rounds to zero ring points for \"c\", so it will receive no keys"});
   CHECK(warnings("nginx:method=modulo,unit=100").empty());
   CHECK(warnings("nginx:method=modulo,unit=1000") ==
-        std::vector<std::string>{"nginx: of 32768 values of the hash none is left for \"b\" and 1 "
-                                 "other, so they get no key"});
+        std::vector<std::string>{"nginx: none of the 32768 hash values is left for \"b\" and 1 "
+                                 "other, so they will receive no keys"});
   const hash_ring ring = ring_of(compat::parse("nginx:method=modulo,unit=1000"), nodes);
   CHECK(ring.view().share("a") == std::uint64_t{1} << 32);
 }

@@ -73,8 +73,9 @@ TEST_CASE("slots are spread as redis-cli spreads them over new masters", "[compa
     const hash_ring ring = ring_of(placement, address_nodes(count));
     std::vector<std::string> expected;
     if (count > 16384) {
-      expected.push_back("redis_slots: none of 16384 slots is left for \"" +
-                         ring.nodes()[16384].name + "\" and 3615 others, so they get no key");
+      expected.push_back("redis_slots: none of the 16384 slots is left for \"" +
+                         ring.nodes()[16384].name +
+                         "\" and 3615 others, so they will receive no keys");
     }
     CHECK(placement.warnings(ring.nodes()) == expected);
   }
@@ -87,13 +88,15 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
   const auto placement = options.placement();
   hash_ring ring = ring_of(placement, named({"a", "b", "idle"}));
   CHECK(ends_of(ring, 16384) == ends{{"a", 99}, {"", 8191}, {"b", 16000}, {"", 16383}});
-  CHECK(placement.warnings(ring.nodes()) ==
-        std::vector<std::string>{
-            "redis_slots: 8475 of 16384 slots have no node, so their keys have no owner",
-            "redis_slots: none of 16384 slots is left for \"idle\", so it gets no key"});
+  CHECK(
+      placement.warnings(ring.nodes()) ==
+      std::vector<std::string>{
+          "redis_slots: 8475 of 16384 slots are unassigned, so their keys have no owner",
+          "redis_slots: none of the 16384 slots is left for \"idle\", so it will receive no keys"});
   const std::vector<ring_node> idlers{{"a"}, {"b"}, {"idle"}, {"lazy"}, {"slow"}};
   CHECK(placement.warnings(idlers).back() ==
-        "redis_slots: none of 16384 slots is left for \"idle\" and 2 others, so they get no key");
+        "redis_slots: none of the 16384 slots is left for \"idle\" and 2 others, so they will "
+        "receive no keys");
   CHECK(ring.view().share("b") == std::uint64_t{16000 - 8192 + 1} << 18);
 
   // A key in an unassigned slot has no owner and no replicas. Other keys' lists skip such slots.
@@ -118,8 +121,8 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
   CHECK(ring.add({"gone"}).moved == std::uint64_t{8191 - 100 + 1} << 18);
   options.ranges.push_back({16000, 16383, "a"});
   CHECK(options.placement().validate()->text ==
-        "redis_slots: ranges is a list with 16000-16383; ranges are within 0-16383 and don't "
-        "overlap");
+        "redis_slots: invalid ranges entry 16000-16383: expected non-overlapping FIRST-LAST ranges "
+        "with 0 <= FIRST <= LAST <= 16383");
 }
 
 TEST_CASE("partitions are the clients' in every row", "[compat]") {
@@ -160,8 +163,10 @@ TEST_CASE("partitions are dealt out as Kafka's assignors deal them", "[compat]")
         ends{{"a", 0}, {"b", 1}, {"c", 2}, {"a", 3}, {"b", 4}, {"c", 5}, {"a", 6}, {"b", 7}});
   options.partitions = 2;
   CHECK(options.placement().warnings(nodes) ==
-        std::vector<std::string>{"kafka: 3 nodes share 2 partitions, so that some get no key"});
+        std::vector<std::string>{
+            "kafka: 3 nodes share only 2 partitions, so some nodes will receive no keys"});
   options.partitions = 0;
-  CHECK(options.placement().validate()->text == "kafka: partitions is 0; use 1 to 1000000");
+  CHECK(options.placement().validate()->text ==
+        "kafka: invalid partitions 0: expected 1 to 1000000");
   CHECK_FALSE(compat::slot(options.placement(), "key"));
 }

@@ -63,46 +63,56 @@ TEST_CASE("options that say the same are one placement with one id, others have 
 
 TEST_CASE("what is wrong with a text is said with what would be right", "[compat]") {
   CHECK(refusal("squid") ==
-        "placement \"squid\" is unknown; use nginx, haproxy, ketama, envoy_ring, maglev, "
+        "unknown placement \"squid\": expected nginx, haproxy, ketama, envoy_ring, maglev, "
         "redis_slots or kafka");
-  CHECK(refusal("nginx:") == "nginx: \"\" is no option; write option=value, with commas between");
+  CHECK(refusal("nginx:") ==
+        "nginx: malformed option \"\": expected comma-separated option=value pairs");
   CHECK(refusal("nginx:method") ==
-        "nginx: \"method\" is no option; write option=value, with commas between");
-  CHECK(refusal("nginx:method=ring") == "nginx: method is \"ring\"; use consistent or modulo");
+        "nginx: malformed option \"method\": expected comma-separated option=value pairs");
+  CHECK(refusal("nginx:method=ring") ==
+        "nginx: invalid method \"ring\": expected consistent or modulo");
   CHECK(refusal("nginx:methods=modulo") ==
-        "nginx has no option \"methods\"; it has method, points, unit, order, ids");
-  CHECK(refusal("nginx:unit=1,unit=2") == "nginx: unit is given twice");
-  CHECK(refusal("nginx:unit=x") == "nginx: unit is \"x\"; it must be a whole number");
-  CHECK(refusal("nginx:unit=") == "nginx: unit is \"\"; it must be a whole number");
-  CHECK(refusal("nginx:unit=-1") == "nginx: unit is \"-1\"; it must be a whole number");
-  CHECK(refusal("nginx:unit=1001") == "nginx: unit is 1001; use 1 to 1000");
-  CHECK(refusal("nginx:points=99999999999") ==
-        "nginx: points is \"99999999999\"; it must be a whole number");
-  CHECK(refusal("haproxy:avalanche=yes") == "haproxy: avalanche is \"yes\"; use on or off");
+        "nginx: unknown option \"methods\"; valid options are method, points, unit, order, ids");
+  CHECK(refusal("nginx:unit=1,unit=2") == "nginx: unit is specified more than once");
+  CHECK(refusal("nginx:unit=x") ==
+        "nginx: invalid unit \"x\": expected a non-negative integer in the valid range");
+  CHECK(refusal("nginx:unit=") ==
+        "nginx: invalid unit \"\": expected a non-negative integer in the valid range");
+  CHECK(refusal("nginx:unit=-1") ==
+        "nginx: invalid unit \"-1\": expected a non-negative integer in the valid range");
+  CHECK(refusal("nginx:unit=1001") == "nginx: invalid unit 1001: expected 1 to 1000");
+  CHECK(
+      refusal("nginx:points=99999999999") ==
+      "nginx: invalid points \"99999999999\": expected a non-negative integer in the valid range");
+  CHECK(refusal("haproxy:avalanche=yes") ==
+        "haproxy: invalid avalanche \"yes\": expected on or off");
   CHECK(refusal("haproxy:hash=md5") ==
-        "haproxy: hash is \"md5\"; use sdbm, djb2, wt6, crc32 or none");
+        "haproxy: invalid hash \"md5\": expected sdbm, djb2, wt6, crc32 or none");
   CHECK(refusal("haproxy:ids=a") ==
-        "haproxy: ids is \"a\"; write NAME@ID, with semicolons between");
+        "haproxy: invalid ids \"a\": expected semicolon-separated NAME@ID entries");
   CHECK(refusal("haproxy:ids=a@1;a@2") ==
-        "haproxy: ids is a list with a name twice; give each server one id");
+        "haproxy: invalid ids list: each server must be listed only once");
   CHECK(refusal("haproxy:ids=a@") ==
-        "haproxy: ids is a list with an empty id for \"a\"; ids aren't empty");
+        "haproxy: invalid ids entry for \"a\": the ID must not be empty");
   CHECK(refusal("haproxy:order=a;a") ==
-        "haproxy: order is a list with \"a\" twice; name each server once");
+        "haproxy: invalid order entry \"a\": each server must be listed only once");
   CHECK(refusal("haproxy:order=a\\xg0") ==
-        "haproxy: order is \"a\\xg0\"; a backslash begins \\xHH");
-  CHECK(refusal("haproxy:order=a\\x1") == "haproxy: order is \"a\\x1\"; a backslash begins \\xHH");
+        "haproxy: invalid order \"a\\xg0\": a backslash must start a \\xHH escape sequence");
+  CHECK(refusal("haproxy:order=a\\x1") ==
+        "haproxy: invalid order \"a\\x1\": a backslash must start a \\xHH escape sequence");
   CHECK(refusal("redis_slots:ranges=1-x@a") ==
-        "redis_slots: ranges is \"1-x@a\"; write FIRST-LAST@NAME, with semicolons between");
+        "redis_slots: invalid ranges \"1-x@a\": expected semicolon-separated FIRST-LAST@NAME "
+        "entries");
   CHECK(refusal("redis_slots:ranges=5-4@a") ==
-        "redis_slots: ranges is a list with 5-4; ranges are within 0-16383 and don't overlap");
-  CHECK(refusal("kafka") == "kafka: partitions is 0; use 1 to 1000000");
+        "redis_slots: invalid ranges entry 5-4: expected non-overlapping FIRST-LAST ranges with 0 "
+        "<= FIRST <= LAST <= 16383");
+  CHECK(refusal("kafka") == "kafka: invalid partitions 0: expected 1 to 1000000");
   try {
     compat::parse("nginx:unit=0");
     FAIL("taken");
   } catch (const std::system_error& error) {
     CHECK(error.code() == lifering::errc::invalid_placement);
-    CHECK(std::string_view{error.what()}.starts_with("nginx: unit is 0; use 1 to 1000"));
+    CHECK(std::string_view{error.what()}.starts_with("nginx: invalid unit 0: expected 1 to 1000"));
   }
 }
 
@@ -123,19 +133,19 @@ TEST_CASE("a foreign placement can't be half given", "[compat]") {
   placement_options options;
   options.kind = placement_kind::foreign;
   CHECK(options.validate()->text ==
-        "the kind is foreign and no foreign placement is given; make one with "
+        "placement kind is foreign, but no foreign placement is set; create one with "
         "<lifering/compat.hpp>");
   options = compat::nginx{}.placement();
   CHECK_FALSE(options.validate());
   options.kind = placement_kind::slots;
   CHECK(options.validate()->text ==
-        "a foreign placement is given for the kind slots; use kind foreign");
+        "a foreign placement is set, but the placement kind is slots; set the kind to foreign");
   options.kind = placement_kind::foreign;
   options.hash = [](std::string_view) { return std::uint32_t{0}; };
   options.hash_id = 1;
   CHECK(options.validate()->text ==
-        "vnodes, label, segments and hash are for classic, mixed and slots; nginx has options "
-        "of its own, so leave them as they are");
+        "vnodes, label, segments and hash are not supported by placement nginx; leave them at "
+        "their defaults");
   // An enumerator that is out of range is refused.
   compat::haproxy proxy;
   proxy.hash = static_cast<compat::haproxy::hashes>(9);
@@ -168,7 +178,7 @@ TEST_CASE("every placement takes a list of servers, and is as valid with it as w
   CHECK(compat::with_servers(compat::parse("ketama:client=twemproxy"), {"b", "a"}, {}) ==
         compat::parse("ketama:client=twemproxy"));
   CHECK(refusal("ketama:client=twemproxy,order=b;a") ==
-        "ketama: weighted=off, spy and order are libmemcached's; twemproxy has none of them");
+        "ketama: weighted=off, spy and order are not supported with client=twemproxy");
 }
 
 TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[compat]") {
@@ -192,7 +202,7 @@ TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[c
       compat::parse("kafka:partitions=2")
           .warnings(std::vector<ring_node>{{"a"}, {"b", 10}})
           .at(0) ==
-      R"(kafka ignores weights, but "a" has 1 and "b" has 10; make them equal, or choose another placement)");
+      R"(kafka ignores weights, but "a" has 1 and "b" has 10; use equal weights or a different placement)");
 }
 
 TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[compat]") {

@@ -222,11 +222,21 @@ TEST_CASE("every truncated or damaged table is refused") {
 
   // Each row sets one byte, counted from the start or from the end, and repairs the checksum.
   const std::tuple<std::size_t, int, char, const char*> rows[] = {
-      {0, 3, '2', "LRT1"},           {0, 20, 4, "flags"},           {0, 21, 0, "out of range"},
-      {0, 21, 23, "out of range"},   {0, 21, 22, "too early"},      {0, 25, 'b', "not sorted"},
-      {0, -5, 4, "owned by"},        {0, -9, 0, "shared by"},       {0, -9, 4, "shared by"},
-      {0, -13, 1, "fewer than two"}, {0, -15, 4, "does not exist"}, {1, 21, 3, "another table"},
-      {1, -15, 0, "another table"},  {1, -7, 4, "does not exist"},  {1, -5, 3, "owned by"}};
+      {0, 3, '2', "LRT1"},
+      {0, 20, 4, "flags"},
+      {0, 21, 0, "out of range"},
+      {0, 21, 23, "out of range"},
+      {0, 21, 22, "unexpected end of data"},
+      {0, 25, 'b', "not sorted"},
+      {0, -5, 4, "owned by"},
+      {0, -9, 0, "shared by"},
+      {0, -9, 4, "shared by"},
+      {0, -13, 1, "fewer than two"},
+      {0, -15, 4, "does not exist"},
+      {1, 21, 3, "delta does not apply"},
+      {1, -15, 0, "delta does not apply"},
+      {1, -7, 4, "does not exist"},
+      {1, -5, 3, "owned by"}};
   for (const auto& [which, at, value, message] : rows) {
     auto bytes = tables[which];
     *((at < 0 ? bytes.end() : bytes.begin()) + at) = value;
@@ -322,20 +332,21 @@ TEST_CASE("each kind of wrong response has its own error, which the next table c
   scripted_server server(listener.socket());
   const std::size_t largest = (16 << 20) - status_200.size();
   const std::tuple<std::string, errc, std::string> rows[] = {
-      {"HTTP/1.1 204 X\r\n\r\n", errc::invalid_option, "status 204 "},
-      {"HTTP/1.1 499 X\r\n\r\none\ntwo", errc::invalid_option, "status 499 one"},
+      {"HTTP/1.1 204 X\r\n\r\n", errc::invalid_option, "HTTP status 204 "},
+      {"HTTP/1.1 499 X\r\n\r\none\ntwo", errc::invalid_option, "HTTP status 499 one"},
       {"HTTP/1.1 500 X\r\n\r\n" + std::string(301, 'x'), errc::busy,
-       "status 500 " + std::string(300, 'x')},
+       "HTTP status 500 " + std::string(300, 'x')},
       {status_200 + std::string(largest, 'x'), errc::not_a_member,
-       R"(the table is refused: it does not begin with "LRT1")"},
+       R"(invalid ring table: missing magic number "LRT1")"},
       {status_200 + std::string(largest + 1, 'x'), errc::not_a_member,
-       "the answer is larger than 16 MiB: " + make_error_code(errc::not_a_member).message()}};
+       "the response is larger than 16 MiB: " + make_error_code(errc::not_a_member).message()}};
   for (const auto& [bytes, code, message] : rows) {
     server.answer_with(bytes);
     const lifering::ring_client client({.members = {folder / "s"}, .timeout = 60s});
     REQUIRE(eventually([&] { return !client.last_error(); }));
     CHECK(client.last_error().error == code);
-    CHECK(client.last_error().message == "no table from " + folder / "s" + ": " + message);
+    CHECK(client.last_error().message ==
+          "failed to fetch the ring table from " + folder / "s" + ": " + message);
     if (code != errc::busy) continue;
     server.answer_with(table_response(1, false, "a"));
     CHECK(client.wait_for_table(agent_patience));
@@ -381,7 +392,7 @@ TEST_CASE("a client that gets no table says why") {
   CHECK(complaint_of(following("b"), "knows no owners") == lifering::errc::busy);
   const lifering::control::listening_socket silent(control_of('s'));
   CHECK(complaint_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
-                     "no table from") == lifering::errc::timed_out);
+                     "failed to fetch the ring table from") == lifering::errc::timed_out);
   CHECK(lifering::ring_client_options{}.validate());
   CHECK((lifering::ring_client_options{.members = {"/s"}, .heartbeat = 30001ms}.validate()));
   CHECK((lifering::ring_client_options{.members = {"/s"}, .timeout = 99ms}.validate()));
@@ -689,7 +700,7 @@ TEST_CASE("a table may list 262144 services and sharers, and each shared segment
   };
   CHECK(error_for(126, 1) == "");
   CHECK_THAT(error_for(127, 1), ContainsSubstring("more than 262144 services"));
-  CHECK_THAT(error_for(0, 2), ContainsSubstring("a shared segment twice"));
+  CHECK_THAT(error_for(0, 2), ContainsSubstring("duplicate shared segment"));
 }
 
 TEST_CASE("no message of a client shows its bearer token") {
@@ -838,7 +849,8 @@ TEST_CASE("a client finds a member by a host name, and goes on after a name that
   const lifering::ring_client lost({.members = {unknown}});
   REQUIRE(eventually([&] { return !lost.last_error(); }));
   CHECK(lost.last_error().error == lifering::errc::unreachable);
-  CHECK_THAT(lost.last_error().message, ContainsSubstring("no table from " + unknown));
+  CHECK_THAT(lost.last_error().message,
+             ContainsSubstring("failed to fetch the ring table from " + unknown));
 
   // The name localhost stands for 127.0.0.1, where only the kernel knows a free port.
   const lifering::base::descriptor socket(

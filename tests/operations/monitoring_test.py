@@ -98,7 +98,7 @@ class Monitoring(unittest.TestCase):
                 self.assertEqual(graph(target, "another"), [], f"{target} shows other clusters too")
 
     def test_dashboard_shows_lifering_cache_too(self):
-        for title in "Hit rate", "Gets and loads", "Memory", "Nodes that serve":
+        for title in "Hit rate", "Gets and loads", "Memory", "Serving nodes":
             wait_until(lambda: graph(targets_of(title)[0], "cache"), f"the panel '{title}' draws a line")
 
 

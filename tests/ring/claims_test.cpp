@@ -190,13 +190,14 @@ TEST_CASE("claims are accepted up to each limit, and refused with a message beyo
   const std::pair<ring_claims, std::string> rows[] = {
       {{.pins = {{std::string(255, 'k'), max_pin_generation}}, .segments = {0, 1023}}, ""},
       {first_segments(64), ""},
-      {first_segments(65), "claims 65 segments; claim at most 64"},
-      {{.pins = {{"", 0}}}, "pins a key of 0 bytes; use 1 to 255"},
-      {{.pins = {{std::string(256, 'k'), 0}}}, "pins a key of 256 bytes; use 1 to 255"},
+      {first_segments(65), "claims 65 segments, but the limit is 64"},
+      {{.pins = {{"", 0}}}, "has a pinned key of 0 bytes: expected 1 to 255"},
+      {{.pins = {{std::string(256, 'k'), 0}}}, "has a pinned key of 256 bytes: expected 1 to 255"},
       {{.pins = {{"k", max_pin_generation + 1}}},
-       "has a pin of generation 281474976710656; use at most 281474976710655"},
-      {{.segments = {1024}}, "claims segment 1024; the last segment is 1023"},
-      {{.segments = {5, 5}}, "claims segments out of order; list each once, in ascending order"},
+       "has a pin with invalid generation 281474976710656: expected at most 281474976710655"},
+      {{.segments = {1024}}, "claims segment 1024, but the highest segment number is 1023"},
+      {{.segments = {5, 5}},
+       "has an invalid list of claimed segments: expected unique segments in ascending order"},
   };
   for (const auto& row : rows) {
     const std::vector<ring_node> nodes{{.name = "a", .claims = row.first}};

@@ -73,10 +73,12 @@ TEST_CASE("a change that is refused changes nothing", "[ring][classic]") {
     CHECK(thrown.error == code);
     CHECK_THAT(thrown.message, Catch::Matchers::ContainsSubstring(message));
   };
-  check_refused([&] { ring.add({""}); }, errc::empty_name, "name is empty; use 1 to 255 bytes");
-  check_refused([&] { ring.add({"a"}); }, errc::duplicate_node, "node \"a\" is given twice");
+  check_refused([&] { ring.add({""}); }, errc::empty_name,
+                "name is empty: expected 1 to 255 bytes");
+  check_refused([&] { ring.add({"a"}); }, errc::duplicate_node,
+                "node \"a\" is specified more than once");
   check_refused([&] { ring.add({std::string(256, 'x')}); }, errc::name_too_long,
-                "has 256 bytes; use at most 255");
+                "is too long: 256 bytes, but the limit is 255");
   check_refused([&] { ring.remove("b"); }, errc::unknown_node, "no node named \"b\"");
   check_refused([&] { ring.remove(""); }, errc::empty_name, "no node named \"\"");
   check_refused([&] { ring.set_weight("b", {}); }, errc::unknown_node, "no node named \"b\"");
@@ -84,7 +86,7 @@ TEST_CASE("a change that is refused changes nothing", "[ring][classic]") {
       [&] {
         ring.add({"b", {}, std::string(65, 'z')});
       },
-      errc::zone_too_long, "the zone of node \"b\" has 65 bytes; use at most 64");
+      errc::zone_too_long, "the zone of node \"b\" is too long: 65 bytes, but the limit is 64");
   check_refused([&] { ring.assign({{"b"}, {"c"}, {"b"}}); }, errc::duplicate_node, "node \"b\"");
   check_refused([&] { ring.assign({{"b"}, {""}}); }, errc::empty_name, "name is empty");
   check_refused([&] { before.with({""}); }, errc::empty_name, "name is empty");

@@ -93,8 +93,8 @@ refuses "a command is missing: owner, slot, report or diff (--help)"
 refuses 'command "own" is unknown; use owner, slot, report or diff (--help)' own
 refuses "no nodes are given; use --nodes a,b,c or --nodes-file FILE" owner key
 refuses "no keys are given; name some, or use --keys-file FILE" owner --nodes a
-refuses 'node "a" is given twice; name each node once' owner --nodes a,b,a key
-refuses "a node's name is empty; use 1 to 255 bytes" owner --nodes a,,b key
+refuses 'node "a" is specified more than once; node names must be unique' owner --nodes a,b,a key
+refuses "node name is empty: expected 1 to 255 bytes" owner --nodes a,,b key
 refuses '--nodes: "\x20b" holds a byte that must be written \x20' owner --nodes 'a, b' key
 refuses '"--node" is no option; lifering ring --help lists them all' owner --node a key
 refuses '--vnodes takes a whole number up to 4294967295, not "x"' owner --nodes a --vnodes x key
@@ -102,7 +102,7 @@ refuses '--vnodes takes a whole number up to 4294967295, not "-1"' owner --nodes
 refuses '--vnodes takes a whole number up to 4294967295, not "4294967296"' owner --nodes a --vnodes 4294967296 key
 refuses '--vnodes needs a value, and "--label" is an option; if it is meant, write --vnodes=--label' owner --nodes a --vnodes --label x key
 refuses '--vnodes needs a value' owner --nodes a key --vnodes
-refuses 'vnodes is 70000; use 1 to 65536, or 0 for 150' owner --placement classic --nodes a --vnodes 70000 key
+refuses 'invalid vnodes value 70000: expected 1 to 65536, or 0 for the default of 150' owner --placement classic --nodes a --vnodes 70000 key
 refuses '--placement takes slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka, not "rendezvous"' \
   owner --nodes a --placement rendezvous key
 for own in classic mixed slots; do
@@ -111,8 +111,8 @@ for own in classic mixed slots; do
       owner --nodes a --placement "$text" key
   done
 done
-refuses 'label is "x"; it must hold {node} and {i} exactly once each' owner --nodes a --placement classic --label x key
-refuses 'segments is 30; use 1 to 22, the base-2 logarithm of their number' owner --nodes a --placement slots --segments 30 k
+refuses 'invalid label "x": expected exactly one {node} and one {i}' owner --nodes a --placement classic --label x key
+refuses 'invalid segments value 30: expected 1 to 22 (the base-2 logarithm of the segment count)' owner --nodes a --placement slots --segments 30 k
 refuses '--replicas takes a whole number from 1 to 4294967295, not "0"' owner --nodes a --replicas 0 key
 refuses 'key "zz" isn'"'"'t pairs of hexadecimal digits' owner --nodes a --hex zz
 refuses 'file "absent" can'"'"'t be read; give one that exists and is readable' owner --nodes-file absent key
@@ -122,13 +122,13 @@ refuses 'nodes, line 2: weight is "heavy"; use 0, or 0.01 to 1000000 with at mos
 printf 'a\tno\r\n' >nodes
 refuses 'nodes, line 1: weight is "no"; use 0, or 0.01 to 1000000 with at most three places' owner --nodes-file nodes k
 printf 'a\n\n' >nodes
-refuses 'nodes, line 2: a node'"'"'s name is empty; use 1 to 255 bytes' owner --nodes-file nodes k
-refuses 'vnodes is 65536, with which these weights make 67174400 points, which would fill memory; a ring takes up to 67108864, so use fewer or smaller weights' \
+refuses 'nodes, line 2: node name is empty: expected 1 to 255 bytes' owner --nodes-file nodes k
+refuses 'ring is too large: with vnodes=65536, the weights require 67174400 points, but the limit is 67108864; reduce vnodes or the weights' \
   report --placement classic --nodes 1025 --vnodes 65536
 printf 'a\\y\n' >nodes
 refuses 'nodes, line 1: "a\y" has a backslash that doesn'"'"'t begin \xHH' owner --nodes-file nodes k
 printf 'a\n\nb\n' >nodes
-refuses "nodes, line 2: a node's name is empty; use 1 to 255 bytes" owner --nodes-file nodes k
+refuses "nodes, line 2: node name is empty: expected 1 to 255 bytes" owner --nodes-file nodes k
 printf 'a\nb 2 z1\n' >nodes
 refuses 'nodes, line 2: "b\x202\x20z1" holds a byte that must be written \x20' owner --nodes-file nodes k
 printf 'a\t1\tz\tid\tmore\n' >nodes
@@ -144,11 +144,11 @@ refuses 'file "planted.svg" can'"'"'t be written; give one in a folder that exis
 
 # What the placement doesn't use, whichever flag comes first.
 for other in classic mixed; do
-  refuses "segments is 12, of no use to $other; set vnodes and label, or choose slots" owner --nodes a --segments 12 --placement $other k
+  refuses "segments is 12, but this option is not supported by placement $other; set vnodes and label instead, or use placement slots" owner --nodes a --segments 12 --placement $other k
 done
-refuses 'segments is 12, of no use to classic; set vnodes and label, or choose slots' report --placement classic --nodes 5 --segments 12
-refuses 'vnodes is 5, of no use to slots; set segments, or choose classic or mixed' report --nodes 5 --placement slots --vnodes 5
-refuses 'label is "{i}{node}", of no use to slots; set segments, or choose classic or mixed' owner --nodes a --label '{i}{node}' --placement slots k
+refuses 'segments is 12, but this option is not supported by placement classic; set vnodes and label instead, or use placement slots' report --placement classic --nodes 5 --segments 12
+refuses 'vnodes is 5, but this option is not supported by placement slots; set segments instead, or use placement classic or mixed' report --nodes 5 --placement slots --vnodes 5
+refuses 'label is "{i}{node}", but this option is not supported by placement slots; set segments instead, or use placement classic or mixed' owner --nodes a --label '{i}{node}' --placement slots k
 
 # One line, whatever bytes are in it; nothing before an error; and an error when nobody takes the answers.
 refuses '"--no\x0ade" is no option; lifering ring --help lists them all' owner $'--no\nde' a key
@@ -231,11 +231,11 @@ says "key-16${tab}9" owner --placement kafka:partitions=12,hash=consistent key-1
 says "key-16${tab}b" owner --nodes a,b --placement kafka:partitions=12,hash=consistent key-16
 refuses 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or maglev' slot --placement haproxy k
 refuses 'no keys are given; name some, or use --keys-file FILE' slot
-refuses '--placement: kafka: partitions is 0; use 1 to 1000000' owner --placement kafka k
-refuses '--placement: haproxy: hash is "md5"; use sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
-refuses 'vnodes, label, segments and hash are for classic, mixed and slots; nginx has options of its own, so leave them as they are' \
+refuses '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
+refuses '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
+refuses 'vnodes, label, segments and hash are not supported by placement nginx; leave them at their defaults' \
   owner --nodes a --placement nginx --vnodes 5 k
-refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" are both "10.0.0.1:0" there and would share all points; name or number them apart' \
+refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k
 "$program" ring owner --placement classic --nodes 12.0.0.1:80,2.0.0.1:80 --label '{i}{node}' k 2>err >/dev/null
 grep -q '^lifering ring: warning: label is "{i}{node}"' err || fail "no warning of an ambiguous label: $(cat err)"

@@ -57,8 +57,8 @@ TEST_CASE("points that would fill memory are refused with their number before a 
   REQUIRE(found);
   CHECK(found->code == lifering::errc::too_many_points);
   CHECK(found->text ==
-        "vnodes is 65536, with which these weights make 67174400 points, which would fill memory; "
-        "a ring takes up to 67108864, so use fewer or smaller weights");
+        "ring is too large: with vnodes=65536, the weights require 67174400 points, but the limit "
+        "is 67108864; reduce vnodes or the weights");
   CHECK_FALSE(placement_options::slots().validate(nodes));
 }
 
@@ -66,37 +66,39 @@ TEST_CASE("what is wrong with a placement is one message with the value and the 
           "[ring][placement]") {
   auto options = placement_options::classic();
   options.vnodes = 65'537;
-  CHECK(problem_text(options) == "vnodes is 65537; use 1 to 65536, or 0 for 150");
+  CHECK(problem_text(options) ==
+        "invalid vnodes value 65537: expected 1 to 65536, or 0 for the default of 150");
 
   options = placement_options::slots();
   options.segments = 0;
   CHECK(problem_text(options) ==
-        "segments is 0; use 1 to 22, the base-2 logarithm of their number");
+        "invalid segments value 0: expected 1 to 22 (the base-2 logarithm of the segment count)");
   options.segments = 23;
   CHECK(!problem_text(options).empty());
 
   options = placement_options::classic();
   options.label = "{node}";
   CHECK(problem_text(options) ==
-        "label is \"{node}\"; it must hold {node} and {i} exactly once each");
+        "invalid label \"{node}\": expected exactly one {node} and one {i}");
   for (const char* bad : {"", "x", "{i}", "{node}{node}{i}", "{node}{i}{i}", "{NODE}{i}"}) {
     options.label = bad;
     CHECK(!problem_text(options).empty());
   }
   options.label = "{node}{i}" + std::string(250, 'x');
-  CHECK(problem_text(options) == "label has 259 bytes; use at most 255");
+  CHECK(problem_text(options) == "label is too long: 259 bytes, but the limit is 255");
 
   options = placement_options::classic();
   options.hash = some_hash;
-  CHECK(problem_text(options) == "hash_id is 0; a custom hash needs an id of your own choice");
+  CHECK(problem_text(options) == "hash_id must be nonzero when a custom hash function is set");
   options.hash_id = 5;
   CHECK(problem_text(options).empty());
   options.hash = nullptr;
-  CHECK(problem_text(options) == "hash_id is 5; it must be 0 without a custom hash");
+  CHECK(problem_text(options) ==
+        "invalid hash_id 5: expected 0 when no custom hash function is set");
 
   options = placement_options::classic();
   options.kind = static_cast<placement_kind>(9);
-  CHECK(problem_text(options) == "placement kind 9 is unknown; use classic, mixed or slots");
+  CHECK(problem_text(options) == "unknown placement kind 9: expected classic, mixed or slots");
 }
 
 TEST_CASE("a placement's id differs for all that decides and for nothing else",
@@ -141,19 +143,21 @@ TEST_CASE("what another kind of placement uses is refused, as it would do nothin
     const std::string kind{to_string(options.kind)};
     options.segments = 12;
     CHECK(problem_text(options) ==
-          "segments is 12, of no use to " + kind + "; set vnodes and label, or choose slots");
+          "segments is 12, but this option is not supported by placement " + kind +
+              "; set vnodes and label instead, or use placement slots");
     options.segments = 18;
     CHECK(problem_text(options).empty());
   }
   auto options = placement_options::slots();
   options.vnodes = 200;
   CHECK(problem_text(options) ==
-        "vnodes is 200, of no use to slots; set segments, or choose classic or mixed");
+        "vnodes is 200, but this option is not supported by placement slots; set segments instead, "
+        "or use placement classic or mixed");
   options.vnodes = 0;
   options.label = "{node}-{i}";
   CHECK(problem_text(options) ==
-        "label is \"{node}-{i}\", of no use to slots; set segments, or "
-        "choose classic or mixed");
+        "label is \"{node}-{i}\", but this option is not supported by placement slots; set "
+        "segments instead, or use placement classic or mixed");
 }
 
 TEST_CASE("the words for placements read back", "[ring][placement]") {
@@ -201,9 +205,9 @@ TEST_CASE("nodes for which no segment is left are named", "[ring][placement]") {
   const auto warnings = few.warnings(nodes);
   REQUIRE(warnings.size() == 1);
   std::sort(idle.begin(), idle.end());
-  CHECK(warnings.front() == "segments is 10, and of these 1024 segments none is left for " +
+  CHECK(warnings.front() == "with segments=10, none of the 1024 segments is assigned to " +
                                 lifering::base::name_list(idle) +
-                                "; use more segments, or weights that differ less");
+                                "; increase segments, or reduce the difference between weights");
   // A node of weight 0 wants no segment.
   CHECK(few.warnings(std::vector<ring_node>{{"a"}, {"b", weight_of(10)}, {"c", weight_of(0)}})
             .empty());
@@ -236,9 +240,10 @@ TEST_CASE("a warning names two nodes whose labels can be equal", "[ring][placeme
     const placement_options options{.kind = placement_kind::classic, .label = each.label};
     std::vector<std::string> expected;
     if (each.collide) {
-      expected.push_back("label is \"" + options.label + "\", in which \"" + each.longer +
-                         "\" and \"" + each.shorter +
-                         "\" have labels in common: put something between {node} and {i}");
+      expected.push_back(
+          "label is \"" + options.label + "\", so nodes \"" + each.longer + "\" and \"" +
+          each.shorter +
+          "\" can have identical virtual node labels; add a separator between {node} and {i}");
     }
     CHECK(options.warnings(std::vector<ring_node>{{each.longer}, {each.shorter}}) == expected);
   }

@@ -12,53 +12,55 @@
 namespace lifering {
 
 /// The options of a cache_node. All members must have the same `name` and `shard_bits`. A rolling
-/// restart can change the others.
+/// restart can change the other options.
 struct LIFERING_API cache_node_options {
   /// The memory for the entries of all caches on this member, in bytes, at least 64 KiB. Local
-  /// copies of other members' values may take an eighth more; see `cache_options::near_time`. A
-  /// value that is too large for its owner's memory is not cached, so each member that wants it
-  /// loads it.
+  /// copies of other members' values can use up to one eighth more; see `cache_options::near_time`.
+  /// A value that is too large for its owner's memory is not cached, so each member that requests
+  /// it loads it locally.
   std::size_t memory = std::size_t{64} << 20;
 
-  /// The name of the cache's entry in member::services, and so of its service ring. 1 to 64 bytes.
-  /// Pinning a key to a member on that ring moves the key's whole shard there.
+  /// The name of the cache's entry in member::services, which is also the name of its service ring.
+  /// 1 to 64 bytes. Pinning a key to a member on that ring moves the key's whole shard there.
   std::string name = "cache";
 
-  /// The `IP:PORT` for TCP connections from other cache nodes, to which `options::allow` applies
-  /// too. Port 0 lets the system choose.
+  /// The `IP:PORT` for TCP connections from other cache nodes. `options::allow` also applies to
+  /// these connections. Port 0 lets the system choose.
   ///
-  /// Empty means the cluster's address with its port plus 1000, so 8946 by default, or any free
-  /// port if the cluster's is 0 or above 64535. A member's second cache_node needs another port.
+  /// If empty, the node uses the cluster's address and the gossip port plus 1000 (8946 by default).
+  /// If the gossip port is 0 or above 64535, it uses any free port. A second cache_node on the same
+  /// member requires a different port.
   std::string bind{};
 
-  /// The `IP:PORT` at which other cache nodes reach this one. Empty: `bind`, with the cluster's
-  /// advertised IP address in place of a wildcard.
+  /// The `IP:PORT` at which other cache nodes reach this one. Defaults to `bind`, with the
+  /// cluster's advertised IP address in place of a wildcard.
   std::string advertise{};
 
   /// How many members hold each entry, including its owner, 1 to 8. set() and remove() wait for all
-  /// of them. If members have different values, the greatest applies.
+  /// of them. If members have different values, the highest applies.
   unsigned replicas = 1;
 
   /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
-  /// member. A member whose value differs from that of the running members bypasses the cache until
-  /// they are gone.
+  /// member. If a member's value differs from that of the running members, it bypasses the cache
+  /// until those members are gone.
   unsigned shard_bits = 10;
 
   /// How long set() and remove() wait for their key's replicas. 1 ms to 1 h.
   std::chrono::milliseconds request_timeout{5000};
 
-  /// If a key's owner has not answered a ping for this long, or has left requests unanswered for
-  /// twice as long, get() asks a backup or loads the key locally. 10 ms to 1 h.
+  /// If a key's owner has not responded to a ping for this long, or to requests for twice as long,
+  /// get() queries a backup or loads the key locally. 10 ms to 1 h.
   std::chrono::milliseconds peer_timeout{500};
 
-  /// How long a cache node may serve after a majority last answered its pings. The others wait as
-  /// long before they take over its shards. 100 ms to 1 min, and at least four round trips.
+  /// How long a cache node may serve after a majority last acknowledged its pings. The remaining
+  /// nodes wait for the same duration before they take over its shards. 100 ms to 1 min, and at
+  /// least four round trips.
   std::chrono::milliseconds lease{1000};
 
   /// How long cache nodes that can't reach a majority bypass the cache and fail set() and remove().
-  /// Then they start an empty cache of their own. When the partition heals, only one side's cache
-  /// is kept. The keys that the other side has changed meanwhile are removed from it, except those
-  /// whose owner is gone. From twice `lease` to ten years.
+  /// After this timeout, they start a separate, empty cache. When the partition heals, only one
+  /// side's cache is kept. Keys that the other side wrote during the partition are removed from
+  /// that cache, unless their owner is gone. From twice `lease` to ten years.
   std::chrono::milliseconds partition_timeout{30000};
 
   /// The cluster-wide rate limit for copying shards. A shard's old owner serves it until the copy
@@ -66,8 +68,9 @@ struct LIFERING_API cache_node_options {
   std::uint64_t move_bytes_per_second = 256 << 20;
 
   /// How many of this member's get() calls may be waiting. Requests from peers have a separate
-  /// limit of the same size. Further ones fail with errc::busy. Once the waiting gets of popular
-  /// keys reach half of this limit, this member also loads those keys itself. 1 to 10,000,000.
+  /// limit of the same size. Calls beyond the limit fail with errc::busy. If the number of waiting
+  /// gets for hot keys reaches half of this limit, this member also loads those keys locally. 1 to
+  /// 10,000,000.
   std::size_t max_requests = 65536;
 
   /// The first option that is out of range, if any.
@@ -76,33 +79,35 @@ struct LIFERING_API cache_node_options {
 
 /// The options of a cache. They may differ between members, though `near_time` should be equal.
 struct LIFERING_API cache_options {
-  /// How long a value or a "not found" is kept, unless it has an expiry of its own. Up to ten
+  /// How long a value or a "not found" is kept, unless it specifies its own expiry. Up to ten
   /// years; 0 keeps it until it is evicted or removed.
   std::chrono::milliseconds expiry{0};
 
-  /// A get() within this time before a value expires reloads it in the background. Choose more than
-  /// a load takes. It is capped at half of the value's lifetime. Up to ten years; 0 is off.
+  /// A get() within this time before a value expires reloads it in the background. Set it longer
+  /// than the duration of a load. It is capped at half of the value's lifetime. Up to ten years; 0
+  /// disables it.
   std::chrono::milliseconds refresh_ahead{0};
 
   /// How long after its expiry a value is still returned if the loader fails or is too slow, like
-  /// HTTP's stale-if-error. The loader is retried about once a second. Up to ten years; 0 is off.
+  /// HTTP's stale-if-error. The loader is retried about once a second. Up to ten years; 0 disables
+  /// it.
   std::chrono::milliseconds stale_if_error{0};
 
   /// How long a member reuses its *near cache* entry, a local copy of a value that another member
-  /// owns. That keeps a popular key from overloading its owner. Up to 1 min; 0 asks the owner every
-  /// time.
+  /// owns. This prevents a hot key from overloading its owner. Up to 1 min; 0 queries the owner
+  /// every time.
   ///
-  /// set() and remove() wait this long for the copies to expire, so if members differ in this
-  /// option, a copy of the old value may outlast those calls. A value may be returned for this long
-  /// after its `expiry`.
+  /// set() and remove() wait this long for the copies to expire. If members use different values
+  /// for this option, a copy of the old value may survive those calls. A value may be returned for
+  /// this long after its `expiry`.
   std::chrono::milliseconds near_time{100};
 
-  /// After this time a load is abandoned, and begun again for the callers that still wait. 10 ms to
-  /// 1 h.
+  /// After this time a load is abandoned, and restarted for the callers that are still waiting. 10
+  /// ms to 1 h.
   std::chrono::milliseconds load_timeout{10000};
 
-  /// How many calls of the loader may run at once on this member, 1 to 1024. Calls that hang beyond
-  /// `load_timeout` don't count against this limit, up to 1024 of them.
+  /// How many calls of the loader may run concurrently on this member, 1 to 1024. Up to 1024 calls
+  /// that have exceeded `load_timeout` don't count against this limit.
   unsigned loaders = 128;
 
   /// The first option that is out of range, if any.
@@ -111,8 +116,9 @@ struct LIFERING_API cache_options {
 
 /// The state of a cache_node, and its counters since it was constructed.
 struct cache_node_stats {
-  /// The node may answer requests: either a majority has recently answered its pings (see
-  /// `cache_node_options::lease`), or it is idle and will ping them when a request comes.
+  /// Whether the node can serve requests: either a majority has recently acknowledged its pings
+  /// (see `cache_node_options::lease`), or it is idle and will ping its peers when a request
+  /// arrives.
   bool serving = false;
   bool balanced = false;          ///< No rebalancing is in progress.
   std::size_t nodes = 0;          ///< Cache nodes, including this one.
@@ -122,25 +128,25 @@ struct cache_node_stats {
   std::size_t entries = 0;        ///< The entries that it holds as owner or backup.
   std::size_t bytes = 0;          ///< The entries' keys and values, plus 80 bytes for each.
 
-  std::uint64_t evictions = 0;         ///< Entries that were dropped to make room.
+  std::uint64_t evictions = 0;         ///< Entries that were evicted to free memory.
   std::uint64_t entries_sent = 0;      ///< Entries sent while copying shards.
   std::uint64_t entries_received = 0;  ///< Entries received with a shard's copy, or as a backup.
   std::uint64_t shards_lost = 0;       ///< Shards started empty because all replicas were gone.
   std::uint64_t forwarded = 0;         ///< Requests sent to another node.
   std::uint64_t redirected = 0;        ///< Requests sent again because their shard had moved.
-  /// Reads that were answered together with a concurrent read of the same key. Only the program
-  /// lifering-cache does that.
+  /// Reads that were coalesced with a concurrent read of the same key. Only lifering-cache
+  /// coalesces reads.
   std::uint64_t shared_reads = 0;
-  std::uint64_t backup_reads = 0;  ///< Reads served from a backup, as the owner was silent.
-  std::uint64_t failed = 0;        ///< Requests that ended with an error.
+  std::uint64_t backup_reads = 0;  ///< Reads served by a backup of an unresponsive owner.
+  std::uint64_t failed = 0;        ///< Requests that failed.
   std::uint64_t resets = 0;        ///< How often the node dropped its entries and rejoined.
 };
 
 /// One member's counters for one cache. The metrics call them `cache_hits` and so on.
 struct cache_stats {
-  std::uint64_t hits = 0;  ///< Gets answered without a load, by this member or by the key's owner.
-  std::uint64_t misses = 0;         ///< Gets that waited for a load or got no answer.
-  std::uint64_t loads = 0;          ///< Keys that this member has passed to the loader.
+  std::uint64_t hits = 0;    ///< Gets served without a load, by this member or by the key's owner.
+  std::uint64_t misses = 0;  ///< Gets that waited for a load or got no response.
+  std::uint64_t loads = 0;   ///< Keys that this member has passed to the loader.
   std::uint64_t load_failures = 0;  ///< Loads that failed or exceeded `load_timeout`.
 };
 

@@ -2,14 +2,15 @@
 // *segments*. An operator *pins* a key to a node, and lifering::balancer makes a node *claim* a
 // segment. These rules decide who owns a segment:
 //
-//   1. A node that has pinned one of its keys owns it alone. Among several, the latest pin (highest
-//      generation) wins, and then the smallest name.
-//   2. Otherwise the nodes that claim it share it, and one of them is its owner.
+//   1. If a key in the segment is pinned to a node, that node is the segment's only owner. If there
+//      are several such nodes, the latest pin (highest generation) wins, and then the smallest
+//      name.
+//   2. Otherwise the nodes that claim the segment share it, and one of them is its owner.
 //   3. Otherwise the placement decides among the nodes that are neither `dedicated` nor
-//      `claims_only`. If there is none, it decides among those that are not `dedicated`, or else
-//      among all.
+//      `claims_only`. If there is no such node, it decides among the nodes that are not
+//      `dedicated`. If all nodes are `dedicated`, it decides among all of them.
 //
-// A pin moves the key's whole segment: one key in 262,144 by default. Pins and claims count only
+// A pin moves the key's whole segment: one key in 262,144 by default. Pins and claims apply only
 // while their node is in the ring with a weight above 0. <lifering/cluster/routing.hpp> sets pins
 // in a running cluster.
 #pragma once
@@ -27,14 +28,14 @@ namespace lifering {
 /// The length of the longest key that can be pinned, in bytes.
 inline constexpr std::size_t max_pinned_key_size = 255;
 
-/// The limit for a pin's generation, the counter by which a later pin of a key beats an earlier
-/// one.
+/// The maximum generation of a pin. The generation is a counter that lets a later pin of a key
+/// override an earlier one.
 inline constexpr std::uint64_t max_pin_generation = (std::uint64_t{1} << 48) - 1;
 
 /// How many segments one node can claim on one ring.
 inline constexpr std::size_t max_claimed_segments = 64;
 
-/// The greatest value of ring_claims::segment_bits: a service ring may ask for 2^18 segments.
+/// The maximum value of ring_claims::segment_bits: a service ring may request 2^18 segments.
 inline constexpr unsigned max_named_ring_bits = 18;
 
 /// The keys and segments that are explicitly assigned to one node on one ring, overriding the
@@ -54,17 +55,17 @@ struct ring_claims {
   bool claims_only = false;
 
   /// Gives a service ring the placement `slots` with 2^`segment_bits` segments. The smallest value
-  /// among the members applies, and 0 means no preference. Any other value also marks the service's
-  /// address as internal, so a ring_client is given member::service instead.
+  /// among the members applies, and 0 means no preference. A nonzero value also marks the service's
+  /// address as internal, so a ring_client receives member::service instead.
   unsigned segment_bits = 0;
 
   /// Compares all fields.
   friend bool operator==(const ring_claims&, const ring_claims&) = default;
 };
 
-/// A member's pins and claims by the name of the ring, which is empty for the cluster ring. They
-/// may take 1000 bytes: 4 for each ring plus its name, 3 for each claimed segment, and 7 for each
-/// pin plus its key.
+/// A member's pins and claims by the name of the ring, which is empty for the cluster ring. Their
+/// size is limited to 1000 bytes: 4 for each ring plus its name, 3 for each claimed segment, and 7
+/// for each pin plus its key.
 using claim_map = std::map<std::string, ring_claims, std::less<>>;
 
 /// A key that `options::pins` pins to this member.

@@ -1,6 +1,6 @@
 // A *placement* is the algorithm that assigns keys to nodes. It divides the circle of 32-bit key
-// hashes among them, by their names, weights and claims alone; zones affect only replicas.
-// Processes that are to agree on owners need the same placement with the same parameters.
+// hashes among them, by their names, weights and claims alone; zones affect only replicas. To agree
+// on owners, processes must use the same placement with the same parameters.
 #pragma once
 
 #include <cstdint>
@@ -22,7 +22,7 @@ class foreign_rule;  ///< The algorithm behind a `foreign_placement`.
 }  // namespace ring_detail
 
 /// The available placements. Choose `slots` unless you must agree with another system. In the first
-/// three, shares follow the weights, and a change of one node moves keys only to it or from it.
+/// three, shares follow the weights, and changing one node moves keys only to or from that node.
 enum class placement_kind : std::uint8_t {
   /// The usual consistent-hash ring (Karger et al. 1997). A node has `vnodes` points, at the CRC-32
   /// of "name#0", "name#1" and so on. A key belongs to the first point at or after its CRC-32.
@@ -53,13 +53,13 @@ enum class placement_kind : std::uint8_t {
 /// "classic", "mixed", "slots" or "foreign".
 LIFERING_API std::string_view to_string(placement_kind kind) noexcept;
 
-/// Reads "classic", "mixed" or "slots". Returns nothing for any other word.
+/// Parses "classic", "mixed" or "slots". Returns std::nullopt for any other word.
 LIFERING_API std::optional<placement_kind> parse_placement(std::string_view word) noexcept;
 
 /// A custom hash function. It must be deterministic and thread-safe, and must not throw.
 using hash_function = std::uint32_t (*)(std::string_view bytes);
 
-/// Another system's placement, made by <lifering/compat.hpp>. Immutable and cheap to copy.
+/// Another system's placement, created by <lifering/compat.hpp>. Immutable and cheap to copy.
 class LIFERING_API foreign_placement {
  public:
   foreign_placement() = default;  ///< No foreign placement.
@@ -125,13 +125,13 @@ struct LIFERING_API placement_options {
   /// The first invalid parameter, if any.
   std::optional<problem> validate() const;
 
-  /// Like validate(), and also checks that these nodes need at most 67,108,864 points, and that the
-  /// other system of a foreign placement would accept their names and weights. Of these two checks,
-  /// a hash_ring makes only the first.
+  /// Like validate(), and also checks that these nodes require at most 67,108,864 points, and that
+  /// the other system of a foreign placement would accept their names and weights. Of these two
+  /// checks, a hash_ring performs only the first.
   std::optional<problem> validate(std::span<const ring_node> nodes) const;
 
-  /// Describes what is valid but probably unintended, such as a node that gets no keys. Can take as
-  /// long as building the ring.
+  /// Describes settings that are valid but probably unintended, such as a node that gets no keys.
+  /// Can take as long as building the ring.
   std::vector<std::string> warnings(std::span<const ring_node> nodes) const;
 
   /// "classic", "mixed" or "slots", or foreign_placement::text() for a foreign placement.

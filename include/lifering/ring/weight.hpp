@@ -15,8 +15,9 @@ namespace lifering {
 /// A relative share of the keys: weight 2 owns twice as many as weight 1. It is 0, which owns none,
 /// or 0.01 to 1000000.
 ///
-/// Choose weights by capacity. With `slots`, large weights cost nothing, but a share below one
-/// segment may get no keys. With `classic` and `mixed`, each unit of weight costs `vnodes` points.
+/// Choose weights by capacity. With `slots`, large weights cost nothing, but a node whose share is
+/// less than one segment may get no keys. With `classic` and `mixed`, each unit of weight costs
+/// `vnodes` points.
 class weight {
  public:
   /// The smallest positive weight and the largest weight, in thousandths.
@@ -35,7 +36,7 @@ class weight {
     thousandths_ = static_cast<std::uint32_t>(value * 1000 + 0.5);
   }
 
-  /// From thousandths: 500 is 0.5. Returns nothing if the value is out of range.
+  /// From thousandths: 500 is 0.5. Returns std::nullopt if the value is out of range.
   static constexpr std::optional<weight> from_thousandths(std::uint64_t thousandths) noexcept {
     if (thousandths != 0 && (thousandths < min_thousandths || thousandths > max_thousandths)) {
       return std::nullopt;
@@ -45,8 +46,8 @@ class weight {
     return result;
   }
 
-  /// Reads a plain decimal number with at most three decimals, such as "0.25". Returns nothing if
-  /// it is malformed or out of range.
+  /// Parses a plain decimal number with at most three decimals, such as "0.25". Returns
+  /// std::nullopt if it is malformed or out of range.
   static constexpr std::optional<weight> parse(std::string_view text) noexcept {
     std::uint64_t value = 0;
     unsigned places = 0;

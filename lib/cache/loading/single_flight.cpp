@@ -52,8 +52,10 @@ result<std::string> error_of(std::error_code code, std::string_view message) {
 void single_flight::get(const std::string& key, instant began, instant deadline, caller_id caller,
                         batch_id batch) {
   if (stopped_ || (fetches_.size() >= fetches_max_ && !fetches_.contains(key))) {
-    const auto refusal = stopped_ ? error_of(errc::stopped, "the cache is being destroyed")
-                                  : error_of(errc::busy, "too many keys are being loaded");
+    const auto refusal = stopped_ ? error_of(errc::stopped, "the cache is shutting down")
+                                  : error_of(errc::busy,
+                                             "too many keys are being loaded concurrently; retry "
+                                             "later or increase max_requests");
     if (caller != 0) output_.answer(caller, refusal, false);
     return;
   }
@@ -492,8 +494,9 @@ void single_flight::abandon(load overdue) {
   latest_load_failed_ = true;
   if (!overdue.has_lock) return on_fallback_loaded(overdue, -forever, {});
   if (!stopped_ && (overdue.is_refresh || fetches_.at(overdue.key).stale))
-    return begin_fill(
-        {std::move(overdue), error_of(errc::timed_out, "the load has exceeded load_timeout"), {}});
+    return begin_fill({std::move(overdue),
+                       error_of(errc::timed_out, "the loader did not finish within load_timeout"),
+                       {}});
   if (stopped_) release_lock(overdue);
   back_off_after(overdue);
   if (overdue.is_refresh) return static_cast<void>(refreshes_.erase(overdue.key));
@@ -553,7 +556,7 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
     answer_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
     if (now_ < each.deadline) return false;
-    const auto timed_out = error_of(errc::timed_out, "the key was not loaded before the timeout");
+    const auto timed_out = error_of(errc::timed_out, "timed out waiting for the key to be loaded");
     output_.answer(each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timed_out, false);
     return true;
   });

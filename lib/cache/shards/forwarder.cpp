@@ -82,7 +82,7 @@ void forwarder::abort() {
 void forwarder::fail(const call& done) {
   if (done.may_have_run || !done.awaited.empty()) return finish(done.request.id, outcome::unknown);
   finish(done.request.id, outcome::unavailable,
-         "this member has left, and no member that it knew could make the change");
+         "this member has left the cluster, and none of its former peers could apply the write");
 }
 
 void forwarder::finish(call_id id, outcome result, std::string body) {

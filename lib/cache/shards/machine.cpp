@@ -204,7 +204,7 @@ std::optional<node_condition> machine::report_condition() const {
   condition.unresponsive = group_.unresponsive_names();
   condition.degraded = !condition.unresponsive.empty();
   for (const std::string& name : condition.unresponsive)
-    condition.summary += ", no answer from " + base::quoted(name);
+    condition.summary += ", no response from " + base::quoted(name);
   if (!state.serving) {
     condition.available = condition.degraded = true;
     condition.summary += ", loading without caching";

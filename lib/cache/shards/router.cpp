@@ -158,7 +158,7 @@ void router::check_call(call& pending) {
 void router::give_up(call& pending) {
   response answer{.result = withdraw_request(pending)};
   if (replicator_.is_unplaced(pending.request.shard))
-    answer.body = "no member takes keys, since all are joining or drained";
+    answer.body = "no member is available to own the key: all members are joining or drained";
   finish(pending, std::move(answer));
 }
 

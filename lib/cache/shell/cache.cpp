@@ -15,8 +15,8 @@ namespace {
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
   if (value->size() <= cached_size_max) return {{}, *std::move(value)};
-  const std::string explanation = "the value has " + std::to_string(value->size()) +
-                                  " bytes; give at most " + std::to_string(cached_size_max);
+  const std::string explanation = "value is too large: " + std::to_string(value->size()) +
+                                  " bytes, but the limit is " + std::to_string(cached_size_max);
   return {{std::make_error_code(std::errc::value_too_large), explanation}, {}};
 }
 
@@ -183,7 +183,8 @@ cache::cache(cache_node& shared, const std::string& name,
   check.range("the length of the cache's name", name.size(), 1, 64);
   throw_if(check.result());
   throw_if(settings.validate());
-  if (!load) throw_if(problem{errc::invalid_option, "the loader is empty; give a function"});
+  if (!load)
+    throw_if(problem{errc::invalid_option, "invalid loader: expected a non-empty function"});
   shell_ = std::make_shared<cache_shell>(*shared.host_, name, std::move(load), batches, settings);
 }
 

@@ -42,7 +42,8 @@ cache_host::cache_host(cluster& members, const cache_node_options& given)
 
 load_state::~load_state() {
   if (!ended)
-    end({{errc::canceled, "the loader dropped the load; call finish() or fail() on each"}, {}});
+    end({{errc::canceled, "the loader destroyed a pending_load without calling finish() or fail()"},
+         {}});
 }
 
 void load_state::end(result<std::string> outcome, std::optional<milliseconds> expiry) {
@@ -59,8 +60,9 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
       single_flight_(given, node().settings().max_requests, random_number() >> 1, *this) {
   base::unique_lock lock(host_.mutex);
   if (!host_.prefixes.insert(prefix_).second) {
-    throw_if(problem{errc::name_in_use, "there is a cache named '" + name +
-                                            "' already; give each cache a name of its own"});
+    throw_if(problem{errc::name_in_use,
+                     "a cache named '" + name +
+                         "' already exists on this cache node; cache names must be unique"});
   }
   lock.unlock();
   extension(node().member()).attach(*this);
@@ -120,10 +122,10 @@ void cache_shell::feed(const std::function<void()>& input) {
 
 result<> cache_shell::check_key(std::string_view key) const {
   const std::size_t size_max = key_size_max - prefix_.size();
-  if (key.empty()) return {errc::empty_key, "the key is empty; give at least one byte"};
+  if (key.empty()) return {errc::empty_key, "key must not be empty"};
   if (key.size() <= size_max) return {};
-  return {errc::message_too_large, "the key has " + std::to_string(key.size()) +
-                                       " bytes; give at most " + std::to_string(size_max)};
+  return {errc::message_too_large, "key is too long: " + std::to_string(key.size()) +
+                                       " bytes, but the limit is " + std::to_string(size_max)};
 }
 
 // Looks for the key among the entries that this member owns, or else in the near cache. It also
@@ -159,7 +161,8 @@ bool cache_shell::try_finish_at_once(local_lookup& keys, std::optional<milliseco
   if (!keys.missing.empty() && (!timeout || *timeout > milliseconds{0})) return false;
   if (keys.missing.empty() && keys.to_refresh.empty()) return true;
   for (const auto& each : keys.missing)
-    keys.values[each.position] = {{errc::timed_out, "the key is not in this member's memory"}, {}};
+    keys.values[each.position] = {
+        {errc::timed_out, "the key is not cached on this member, and the timeout is zero"}, {}};
   fetch_missing({{}, std::move(keys.missing), std::move(keys.to_refresh)}, timeout, nullptr);
   return true;
 }
@@ -173,7 +176,7 @@ void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> t
     if (!done) continue;
     ++misses_;
     keys.values[keys.missing.back().position] = {
-        {errc::busy, "too many callers are waiting; try again later"}, {}};
+        {errc::busy, "too many pending get() calls; retry later or increase max_requests"}, {}};
   }
   if (done && keys.missing.empty()) return done->complete(std::move(keys.values));
 
@@ -372,10 +375,13 @@ void cache_shell::add_metrics(std::vector<metric>& all) {
                    static_cast<double>(value)});
   };
   const cache_stats counted = stats();
-  add("cache_hits", counted.hits, "Gets that the cache answered without a load.");
-  add("cache_misses", counted.misses, "Gets that waited for a load, or failed.");
-  add("cache_loads", counted.loads, "Keys that this member has begun to load.");
-  add("cache_load_failures", counted.load_failures, "Loads that failed or timed out.");
+  add("cache_hits", counted.hits,
+      "Total number of get requests served from the cache without a load.");
+  add("cache_misses", counted.misses,
+      "Total number of get requests that waited for a load or failed.");
+  add("cache_loads", counted.loads, "Total number of key loads started by this member.");
+  add("cache_load_failures", counted.load_failures,
+      "Total number of loads that failed or timed out.");
 }
 
 }  // namespace lifering::cache_detail

@@ -132,7 +132,8 @@ network::network(asio::io_context& io, const lifering::options& member, const en
                if (!has_left_) events_.on_turned_away(warning);
              },
              [this](std::error_code error) {
-               events_.on_error("can't accept connections from other nodes: " + error.message());
+               events_.on_error("failed to accept a connection from another cache node: " +
+                                error.message());
              }}) {}
 
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
@@ -169,8 +170,9 @@ void network::check_link(const link_ptr& each, instant previous_check) {
   if (each->frames.is_authenticated() ? each->answers.is_silent(maintained_at_, silence_max_)
                                       : previous_check > each->deadline) {
     if (each->dialed) {
-      events_.on_error("the node at " + each->address +
-                       " doesn't answer; it is frozen, cut off, or behind a firewall");
+      events_.on_error(
+          "the cache node at " + each->address +
+          " is not responding; it may be paused, partitioned, or blocked by a firewall");
     }
     return close(each);
   }
@@ -236,9 +238,10 @@ void network::decode_input(const link_ptr& from) {
   const std::string& error = from->frames.error();
   if (error.empty()) return;
   if (from->dialed && from->frames.met_incompatible_group())
-    events_.on_incompatible_group("can't join the node at " + from->address + ": " + error,
-                                  from->frames.peer_has_group());
-  events_.on_error("closed a connection with " + from->address + ": " + error);
+    events_.on_incompatible_group(
+        "failed to join the cache node at " + from->address + ": " + error,
+        from->frames.peer_has_group());
+  events_.on_error("closed the connection to peer " + from->address + ": " + error);
   close(from);
 }
 

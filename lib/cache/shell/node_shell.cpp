@@ -33,8 +33,9 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
   // that: a peer can stop us at any moment, for example because our name is in use.
   if (!monitor(members).running()) members.update({});
   if (members.self().services.contains(settings.name)) {
-    throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
-                                            "' already; give each node a name of its own"});
+    throw_if(problem{errc::name_in_use,
+                     "a service named '" + settings.name +
+                         "' already exists on this member; set a unique cache_node_options::name"});
   }
   return net::stream_port::bind_address(settings.bind, monitor(members).settings(),
                                         monitor(members).local_address(), default_port_offset);
@@ -50,23 +51,25 @@ result<std::string> result_of(outcome ended, std::string body) {
       return {{}, std::move(body)};
     case outcome::moved:
     case outcome::unavailable:
-      return failure(errc::unreachable,
-                     "the shard's replicas, or a majority of the nodes, don't answer");
+      return failure(
+          errc::unreachable,
+          "shard is unavailable: its replicas or a majority of the cache nodes are not responding");
     case outcome::busy:
-      return failure(errc::busy, "too many requests are waiting; try again later");
+      return failure(errc::busy, "too many pending requests; retry later");
     case outcome::threw:
       return failure(std::make_error_code(std::errc::io_error), "the store threw an exception");
     case outcome::too_large:
       return failure(std::make_error_code(std::errc::value_too_large),
-                     "the store's response is larger than 16 MiB");
+                     "the store's response exceeds the 16 MiB limit");
     case outcome::unknown:
       break;
   }
-  return failure(errc::timed_out, "no answer came in time; the request may still be executed");
+  return failure(errc::timed_out,
+                 "timed out waiting for a response; the request may still be executed");
 }
 
 result<std::string> stopped_error() {
-  return {{errc::stopped, "the node has stopped"}, {}};
+  return {{errc::stopped, "the cache node has stopped"}, {}};
 }
 
 /// Calls each callback in the list with its result, and empties the list.
@@ -454,8 +457,8 @@ void node_shell::on_error(const std::string& explanation) {
 
 void node_shell::warn(const std::string& explanation) const {
   // The next comment lists parts of these warnings for tests/control/runbook.sh.
-  // Runbook: closed a connection with, behind a firewall, get no answer, other nodes have served
-  // without us, turned away by the allow list
+  // Runbook: closed the connection to peer, blocked by a firewall, not getting a response,
+  // continued serving without this node, turned away by the allow list
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
@@ -581,7 +584,8 @@ void node_shell::report_to_cluster() {
   if (!condition->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
     next_unresponsive_log_ = clock_now() + error_log_interval;
     const std::string names = base::name_list(condition->unresponsive);
-    warn("our requests get no answer from " + names + ", so we load those keys ourselves");
+    warn("requests are not getting a response from " + names +
+         "; loading the affected keys locally");
   }
   if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
   extension(cluster_).report(
@@ -594,7 +598,9 @@ void node_shell::report_to_cluster() {
 }
 
 void node_shell::rejoin() {
-  warn("other nodes have served without us, so we dropped our entries and join anew");
+  warn(
+      "other cache nodes continued serving without this node; discarded local entries and "
+      "rejoining");
   network_.close_connections();
   start_machine(machine_->end());
   if (forwarder_) forwarder_->abort();
@@ -656,11 +662,13 @@ void node_shell::check_waiters(instant now) {
     }
     result<> ended;
     if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
-      ended = {errc::unreachable, "the node was removed before it could hand its entries over"};
+      ended = {errc::unreachable,
+               "this cache node was removed by its peers before it could hand off its entries"};
     } else if (!reached && stopping_) {
       ended = stopped_error();
     } else if (!reached) {
-      ended = {errc::timed_out, "at the timeout the node was " + to_string(machine_->stats())};
+      ended = {errc::timed_out, "timed out waiting for the cache node; current state: " +
+                                    to_string(machine_->stats())};
       const std::string_view difference = machine_->group().bootstrap().incompatibility();
       if (!difference.empty()) ended.message = difference;
     }
@@ -682,19 +690,25 @@ void node_shell::add_metrics(std::vector<metric>& all) {
         {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
   };
   const cache_node_stats state = stats();
-  add("cache_serving", false, state.serving, "1 while this node may answer requests.");
-  add("cache_shards_owned", false, state.shards_owned, "Shards that this node owns.");
+  add("cache_serving", false, state.serving,
+      "Whether this cache node can serve requests (1) or not (0).");
+  add("cache_shards_owned", false, state.shards_owned,
+      "Number of shards owned by this cache node.");
   add("cache_shards_moving", false, state.shards_moving,
-      "Shards that have yet to move from or to this node.");
+      "Number of shards waiting to be transferred to or from this cache node.");
   add("cache_moved_entries", true, state.entries_sent,
-      "Entries that this node has sent to new replicas.");
+      "Total number of entries that this cache node sent to new replicas.");
   add("cache_shards_lost", true, state.shards_lost,
-      "Shards started empty since their replicas were gone.");
-  add("cache_forwarded_requests", true, state.forwarded, "Requests sent to another node.");
-  add("cache_request_failures", true, state.failed, "Requests that ended with an error.");
-  add("cache_entries", false, state.entries, "Entries that this node holds as owner or backup.");
-  add("cache_bytes", false, state.bytes, "The size of the entries that this node holds.");
-  add("cache_evictions", true, state.evictions, "Live entries that were dropped to make room.");
+      "Total number of shards that were recreated empty because all their replicas were lost.");
+  add("cache_forwarded_requests", true, state.forwarded,
+      "Total number of requests forwarded to another cache node.");
+  add("cache_request_failures", true, state.failed, "Total number of cache requests that failed.");
+  add("cache_entries", false, state.entries,
+      "Number of entries stored on this cache node, including backups.");
+  add("cache_bytes", false, state.bytes,
+      "Size of the entries stored on this cache node, in bytes.");
+  add("cache_evictions", true, state.evictions,
+      "Total number of unexpired entries evicted to free memory.");
 }
 
 void node_shell::set_timer(instant at) {

@@ -9,12 +9,14 @@ namespace lifering {
 std::optional<problem> cache_node_options::validate() const {
   using namespace std::chrono_literals;
   if (!bind.empty() && !endpoint::parse(bind)) {
-    return problem{errc::invalid_address, "bind is '" + bind + "'; give IP:PORT or [IPV6]:PORT"};
+    return problem{errc::invalid_address,
+                   "invalid bind address '" + bind + "': expected IP:PORT or [IPV6]:PORT"};
   }
   if (const auto at = endpoint::parse(advertise);
       !advertise.empty() && (!at || at->is_unspecified() || at->port == 0)) {
     return problem{errc::invalid_address,
-                   "advertise is '" + advertise + "'; give an IP:PORT that other nodes reach"};
+                   "invalid advertise address '" + advertise +
+                       "': expected a non-wildcard IP address and a nonzero port"};
   }
   constexpr std::uint64_t rate_max = 1'000'000'000'000;
   base::option_checks check;

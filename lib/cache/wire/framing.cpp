@@ -82,7 +82,7 @@ void framing::send_greeting() {
 
 void framing::on_greeting(std::string_view peer_greeting) {
   if (!peer_greeting.starts_with(protocol_name) || peer_greeting.size() < greeting_size)
-    return fail("it speaks another protocol");
+    return fail("the peer is not using the lifering cache protocol");
   greeted_ = true;
   if (!is_dialer_) {
     encryption_key_id_ = peer_greeting.substr(greeting_size);
@@ -93,9 +93,9 @@ void framing::on_greeting(std::string_view peer_greeting) {
       static_cast<std::uint8_t>(peer_greeting[protocol_name.size() + 1]);
   if (peer_version < oldest_version || peer_oldest_reader > protocol_version) {
     met_incompatible_group_ = true;
-    return fail("it speaks version " + std::to_string(peer_version) +
-                " of the nodes' protocol, and we speak version " +
-                std::to_string(protocol_version) + "; upgrade through each release in between");
+    return fail("the peer uses cache protocol version " + std::to_string(peer_version) +
+                ", which is incompatible with this node's version " +
+                std::to_string(protocol_version) + "; upgrade one release at a time");
   }
   const auto derive = [&](std::string_view sender, std::string_view receiver, bool from_dialer,
                           direction& into) {
@@ -106,8 +106,8 @@ void framing::on_greeting(std::string_view peer_greeting) {
   if (!encryption_is_current() ||
       (encrypted_ && !(derive(greeting_, peer_greeting, is_dialer_, sending_) &&
                        derive(peer_greeting, greeting_, !is_dialer_, receiving_)))) {
-    return fail(encrypted_ ? "it encrypts with a key that we don't hold"
-                           : "it doesn't encrypt, as we require");
+    return fail(encrypted_ ? "the peer uses an encryption key that is not in this node's keyring"
+                           : "the peer does not use encryption, but this node requires it");
   }
   send_hello();
 }
@@ -131,13 +131,15 @@ void framing::on_hello(std::string_view hello) {
   const std::uint64_t shard_bits = take_number(hello);
   const auto name_size = static_cast<std::size_t>(take_number(hello));
   if (const std::string_view name = hello.substr(0, name_size); name != service_name()) {
-    fail("it runs " + base::quoted(name) + ", but we run " + base::quoted(service_name()));
+    fail("cluster or cache name mismatch: the peer has " + base::quoted(name) +
+         ", but this node has " + base::quoted(service_name()));
   } else if (shard_bits != identity_.settings.shard_bits) {
-    fail("its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
-         std::to_string(identity_.settings.shard_bits) + "; give all nodes the same");
+    fail("shard_bits mismatch: the peer has " + std::to_string(shard_bits) +
+         ", but this node has " + std::to_string(identity_.settings.shard_bits) +
+         "; set the same value on all cache nodes");
     met_incompatible_group_ = peer_has_group_;
   } else if (id == 0 || id == identity_.id) {
-    fail("it is this node itself");
+    fail("the peer's node ID is zero or the same as this node's; check the advertised addresses");
   } else {
     peer_ = id;
     commitment_ = is_dialer_ ? proof : commitment_to(proof);
@@ -152,7 +154,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     if (crypto_aead_chacha20poly1305_ietf_decrypt(bytes, nullptr, nullptr, bytes, frame.size(),
                                                   nullptr, 0, receiving_.next_nonce().data(),
                                                   receiving_.key.data()) != 0) {
-      return fail("a frame failed authentication");
+      return fail("failed to authenticate an encrypted frame");
     }
     body.remove_suffix(tag_size);
   }
@@ -164,7 +166,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     // a huge number of messages at once.
     const bool overlong = size - body.size() >= frame_target_size;
     auto next = decode(body, identity_.settings);
-    if (!next || overlong) return fail("it sent a malformed frame");
+    if (!next || overlong) return fail("received a malformed frame");
     messages.push_back(std::move(*next));
   }
 }
@@ -175,7 +177,8 @@ std::size_t framing::consume(std::span<char> input, std::vector<message>& messag
          input.size() - used >= length_size) {
     std::string_view rest(input.data() + used, input.size() - used);
     const std::uint64_t length = take_number(rest);
-    if (length > (peer_ == 0 ? handshake_frame_max : frame_max)) fail("it speaks another protocol");
+    if (length > (peer_ == 0 ? handshake_frame_max : frame_max))
+      fail("the peer is not using the lifering cache protocol");
     if (!error_.empty() || length > rest.size()) break;
     const auto frame = input.subspan(used + length_size, static_cast<std::size_t>(length));
     on_frame(frame, messages);

@@ -16,16 +16,22 @@ using programs::flag_value;
 constexpr const char* help_before_flags =
     R"(Usage: lifering-cache --name NAME --cluster ID --clients IP:PORT [option...]
 
-Any number of members act as one memcached. Prints "ready" when it serves. SIGTERM or SIGINT
-hands the entries over and leaves; SIGHUP reads the key files again. Only a majority serves, so
-run three or more to survive the loss of a host. --bind is [::]:7946 by default. With
---key-file, gossip and the connections between members are encrypted: --encryption is require.
+Runs one member of a distributed cache that clients use like a single memcached server. Prints
+"ready" when the member starts serving. The cache requires a majority of its members, so run at
+least three to tolerate the loss of a host.
+
+SIGTERM and SIGINT hand off the entries and leave the cluster. SIGHUP reloads the encryption key
+files. --bind defaults to [::]:7946. With --key-file, gossip and connections between members are
+encrypted, and --encryption defaults to require.
 
 )";
 
 constexpr const char* help_after_flags = R"(
-Exit codes: 1 the entries couldn't be handed over within 60 s, or another failure; 2 wrong options;
-75 an address or the key file isn't available; 76 the name is taken.
+Exit codes:
+  1   failed to hand off the entries within 60 s, or any other error
+  2   invalid options
+  75  an address or the encryption key file is unavailable
+  76  the member name is already in use
 )";
 
 lifering::endpoint read_endpoint(const flag_value& given) {
@@ -37,33 +43,41 @@ lifering::endpoint read_endpoint(const flag_value& given) {
 std::vector<programs::flag> cache_flags(arguments& to) {
   return {
       {"clients", "IP:PORT",
-       "where to speak memcached's text and binary protocol, without authentication",
+       "address to listen on for memcached clients (text and binary protocols, no authentication)",
        [&to](const flag_value& given) {
          to.clients = read_endpoint(given);
          if (to.clients.port == 0) given.reject("IP:PORT with a port other than 0");
        }},
       {"peers", "IP:PORT",
-       "for requests and entries from other members (default: --bind's port + 1000)",
+       "address to listen on for cache traffic from other members (default: the --bind port + "
+       "1000)",
        [&to](const flag_value& given) { to.node.bind = read_endpoint(given).to_string(); }},
       {"advertise-peers", "IP:PORT",
-       "where others reach --peers, if NAT changes its port (default: the IP of --advertise)",
+       "address that other members use to reach --peers, for example behind NAT (default: the "
+       "--advertise IP address with the --peers port)",
        [&to](const flag_value& given) { to.node.advertise = read_endpoint(given).to_string(); }},
       {"take-all-when-isolated", "",
-       "keep serving after all other members have vanished, although they may serve too",
+       "keep serving when all other members are unreachable, at the risk of split brain",
        programs::store(to.member.options.take_all_when_isolated)},
-      {"memory", "MIB", "for entries, backups included; the process takes up to twice that (256)",
+      {"memory", "MIB",
+       "memory limit for entries, including backups; the process can use up to twice this amount "
+       "(default: 256)",
        [&to](const flag_value& given) {
          to.node.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
        }},
       {"replicas", "R",
-       "members that hold each entry; the most that any member asks for (default 1)",
+       "number of members that store each entry; if members differ, the highest value applies "
+       "(default: 1)",
        [&to](const flag_value& given) { to.node.replicas = given.number(1, 8); }},
       {"peer-timeout", "MS",
-       "how long requests wait for a silent member (default 500; with replicas 120)",
+       "how long requests wait for an unresponsive member (default: 500, or 120 if --replicas is "
+       "greater than 1)",
        [&to](const flag_value& given) {
          to.node.peer_timeout = std::chrono::milliseconds{given.number(1, 3'600'000)};
        }},
-      {"threads", "N", "threads for clients (default: one for two cores; at most one for 32 MiB)",
+      {"threads", "N",
+       "number of threads that serve clients, limited to one per 32 MiB of --memory (default: half "
+       "the number of CPU cores)",
        [&to](const flag_value& given) { to.threads = given.number(1, 256); }},
   };
 }

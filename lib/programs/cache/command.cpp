@@ -101,7 +101,8 @@ answer decode_answer(std::string_view bytes) {
   answer response;
   bool has_details = false;
   response.result = take_big_endian<outcome>(bytes);
-  if (response.result > outcome::last) return {.result = outcome::failed, .data = "unknown answer"};
+  if (response.result > outcome::last)
+    return {.result = outcome::failed, .data = "unexpected response from another member"};
   unpack_bits(bytes, {&response.marks.is_stale, &response.marks.is_being_recached, &has_details});
   response.flags = take_big_endian<std::uint32_t>(bytes);
   response.cas_id = take_big_endian<std::uint64_t>(bytes);

@@ -53,7 +53,7 @@ std::string cluster_failure(const command& request, std::error_code error) {
   // broken, although the fault lies with another member.
   if (request.retrieves()) return encode(answer{outcome::not_found});
   const std::string reason =
-      error == lifering::errc::unreachable ? "a member doesn't answer" : error.message();
+      error == lifering::errc::unreachable ? "a cache member is not responding" : error.message();
   return encode(answer{.result = outcome::failed, .data = reason});
 }
 

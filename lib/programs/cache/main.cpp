@@ -40,8 +40,9 @@ bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
   if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
     if (const auto reloaded = keys->reload(); !reloaded)
-      lifering::extension(cluster).log(lifering::log_level::warning,
-                                       "the keys stay as they were: " + reloaded.message);
+      lifering::extension(cluster).log(
+          lifering::log_level::warning,
+          "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message);
   }
   if (!lifering::monitor(cluster).running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&
@@ -101,7 +102,8 @@ int run(const memcache::arguments& given) {
   programs::exit_at_the_latest_in(hand_over_timeout + 10s);
   const auto handed_over = clients.leave(hand_over_timeout);
   if (!handed_over)
-    programs::write_line(STDERR_FILENO, "lifering-cache: not all entries were handed over");
+    programs::write_line(STDERR_FILENO,
+                         "lifering-cache: failed to hand off all entries before shutdown");
   // An error is harmless here: peers that miss the leave notice that the gossip port is closed.
   static_cast<void>(cluster.leave(2s));
   return handed_over ? programs::exit_ok : programs::exit_failed;

@@ -79,9 +79,10 @@ void server::add_metrics(std::vector<lifering::metric>& all) {
   const auto misses =
       static_cast<double>(count_commands({verb::get, verb::gat}, outcome::not_found));
   const auto clients = static_cast<double>(client_count());
-  all.push_back({"cache_hits", "Retrievals that found their key.", {}, true, hits});
-  all.push_back({"cache_misses", "Retrievals that didn't.", {}, true, misses});
-  all.push_back({"cache_clients", "Open connections of clients.", {}, false, clients});
+  all.push_back({"cache_hits", "Total number of retrievals that found the key.", {}, true, hits});
+  all.push_back(
+      {"cache_misses", "Total number of retrievals that did not find the key.", {}, true, misses});
+  all.push_back({"cache_clients", "Number of open client connections.", {}, false, clients});
 }
 
 void server::start() {

@@ -72,14 +72,15 @@ TEST_CASE(
     receiver = &outsider;
   }
   CHECK(ends.deliver(frame, *receiver).empty());
-  CHECK(receiver->error() == "a frame failed authentication");
+  CHECK(receiver->error() == "failed to authenticate an encrypted frame");
 }
 
 TEST_CASE("a connection needs matching keys and settings") {
   CHECK(two_ends(nullptr, nullptr).acceptor.peer() == 1);
   CHECK(two_ends(nullptr, keyring_of('a', encryption_mode::accept)).acceptor.peer() == 1);
   CHECK(two_ends(keyring_of('a'), keyring_of('a', encryption_mode::off)).dialer.peer() == 2);
-  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.error() == "it doesn't encrypt, as we require");
+  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.error() ==
+        "the peer does not use encryption, but this node requires it");
   CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
   CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
   CHECK(
@@ -87,7 +88,8 @@ TEST_CASE("a connection needs matching keys and settings") {
       2);
   const two_ends other_bits(nullptr, nullptr, {.shard_bits = 12});
   CHECK(other_bits.dialer.error() ==
-        "its shard_bits is 12, and ours is 10; give all nodes the same");
+        "shard_bits mismatch: the peer has 12, but this node has 10; set the same value on all "
+        "cache nodes");
   CHECK(other_bits.dialer.met_incompatible_group());
   CHECK(!other_bits.acceptor.met_incompatible_group());
 }
@@ -221,7 +223,8 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   SECTION("from one that we can't") {
     greeting[15] = greeting[16] = 7;
     two_ends::deliver(framed(greeting), acceptor);
-    CHECK_THAT(acceptor.error(), Catch::Matchers::StartsWith("it speaks version 7 of"));
+    CHECK_THAT(acceptor.error(),
+               Catch::Matchers::StartsWith("the peer uses cache protocol version 7, which"));
     CHECK(acceptor.met_incompatible_group());
     CHECK(!acceptor.output().empty());  // It learns our version too.
     return;
@@ -264,7 +267,7 @@ TEST_CASE("each fault in a handshake or a frame has its error, and each limit is
     encode({0, ping{}}, bytes);
     return framed(bytes);
   };
-  const std::string other_protocol = "it speaks another protocol";
+  const std::string other_protocol = "the peer is not using the lifering cache protocol";
   const std::pair<std::string, std::string> cases[]{
       {handshake, ""},
       {framed(greeting.substr(0, greeting.size() - 1)), other_protocol},
@@ -275,20 +278,23 @@ TEST_CASE("each fault in a handshake or a frame has its error, and each limit is
       {handshake + length((17 << 20) + 1), other_protocol},
       {with_versions("\7\6"), ""},
       {with_versions("\5\5"),
-       "it speaks version 5 of the nodes' protocol, and we speak version 6; upgrade through each "
-       "release in between"},
-      {framed(greeting + "key"), "it encrypts with a key that we don't hold"},
+       "the peer uses cache protocol version 5, which is incompatible with this node's version 6; "
+       "upgrade one release at a time"},
+      {framed(greeting + "key"),
+       "the peer uses an encryption key that is not in this node's keyring"},
       {framed(greeting) + framed(hello.substr(0, hello.size() - 1)),
-       R"(it runs "shop/shard", but we run "shop/shards")"},
-      {framed(greeting) + framed(length(0) + hello.substr(8)), "it is this node itself"},
-      {handshake + framed("junk"), "it sent a malformed frame"},
+       R"(cluster or cache name mismatch: the peer has "shop/shard", but this node has "shop/shards")"},
+      {framed(greeting) + framed(length(0) + hello.substr(8)),
+       "the peer's node ID is zero or the same as this node's; check the advertised addresses"},
+      {handshake + framed("junk"), "received a malformed frame"},
       {handshake + ping_after(65'535), ""},
-      {handshake + ping_after(65'536), "it sent a malformed frame"}};
+      {handshake + ping_after(65'536), "received a malformed frame"}};
   for (const auto& [bytes, error] : cases) {
     CAPTURE(bytes.size());
     CHECK(error_after(bytes) == error);
   }
-  CHECK(error_after(handshake, 7) == "it is this node itself");
+  CHECK(error_after(handshake, 7) ==
+        "the peer's node ID is zero or the same as this node's; check the advertised addresses");
 }
 
 TEST_CASE("a frame ends at 64 KB, and an empty frame is a receipt") {
