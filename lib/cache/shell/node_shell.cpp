@@ -458,7 +458,7 @@ void node_shell::on_error(const std::string& explanation) {
 void node_shell::warn(const std::string& explanation) const {
   // The next comment lists parts of these warnings for tests/control/runbook.sh.
   // Runbook: closed the connection to peer, blocked by a firewall, not getting a response,
-  // continued serving without this node, turned away by the allow list
+  // continued serving without this node, rejected by the allow list
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
