@@ -3,12 +3,13 @@
 //
 //     options.control = "/run/lifering/shop.sock";   // or "127.0.0.1:7947"
 //
-// The built-in server then serves a status page at /, a readiness probe at /ready, Prometheus'
-// metrics at /metrics, and the routes of the `lifering` program. You need this header only to serve
-// those routes from your own HTTP server.
+// The built-in server then serves a status page at /, a readiness probe at /ready, Prometheus
+// metrics at /metrics, and the routes that the `lifering` command uses. You need this header only
+// to serve those routes from your own HTTP server.
 //
-// Whoever controls one member can drain any other, and rotate the encryption key. So use a Unix
-// socket, or set `options::control_token`. Otherwise every user of this host may do everything.
+// Anyone with access to one member's control interface can drain any member and rotate the
+// encryption key. Use a Unix socket or set `options::control_token`. Otherwise, every user on this
+// host has full access.
 #pragma once
 
 #include <chrono>
@@ -42,26 +43,27 @@ struct request {
   std::map<std::string, std::string, std::less<>> query{};
   std::string body{};
 
-  /// Who is asking, such as the client's address or user name. Every POST is logged with it.
+  /// The caller's identity, such as the client's address or user name. Every POST is logged with
+  /// it.
   std::string caller{};
 };
 
-/// The answer that your server should send.
+/// The response that your server should send.
 struct response {
-  /// The HTTP status. 503 means that a later attempt may succeed, and 4xx that it will not. With
-  /// both, the body is {"error": message}.
+  /// The HTTP status. 503 means that a later attempt may succeed, and 4xx that it will not. In
+  /// both cases, the body is {"error": message}.
   int status = 200;
   std::string content_type = "application/json";
   std::string body{};
 
-  /// Set only for /events, an endless stream. After `body`, call it repeatedly and send what it
+  /// Set only for /events, an unbounded stream. After `body`, call it repeatedly and send what it
   /// returns: new events, or an empty string after `wait`. Call it from one thread at a time, while
   /// the handler exists.
   std::function<std::string(std::chrono::milliseconds wait)> more{};
 };
 
-/// Answers the control routes, for use in an HTTP server of your own. It checks no permission, so
-/// your server must decide who may call it.
+/// Handles the control routes in your own HTTP server. It performs no authorization, so your server
+/// must restrict access.
 class LIFERING_API handler {
  public:
   /// Construct it before cluster::start(), or /events misses the first events. The cluster must
@@ -69,10 +71,10 @@ class LIFERING_API handler {
   explicit handler(cluster& member);
   ~handler();
 
-  /// Answers one request, with any error in the response. Thread-safe. GET /ready and GET /metrics
-  /// never block, unless the query has the parameter `wait`. For other routes, the overload with a
-  /// callback starts a thread. It answers 503 if 64 such threads are running or the call is
-  /// canceled. The destructor waits for running requests, also those of peers.
+  /// Handles one request and reports any error in the response. Thread-safe. GET /ready and
+  /// GET /metrics never block, unless the query has the parameter `wait`. For other routes, the
+  /// callback overload starts a thread. It responds with 503 if 64 such threads are running or the
+  /// call is canceled. The destructor waits for requests in progress, including those from peers.
   response operator()(const request& asked) const;
   pending_call operator()(request asked, callback<response> done) const;
 
@@ -88,8 +90,8 @@ inline std::string to_string(const response& answer) {
 }
 using lifering::operator<<;
 
-/// Reads a bearer token from a file that holds one word. The file's permissions must be as for
-/// keyring::add_file(). Errors: invalid_option.
+/// Reads a bearer token from a file that contains a single word. The file requires the same
+/// permissions as for keyring::add_file(). Errors: invalid_option.
 LIFERING_API result<std::string> read_token_file(const std::string& path);
 
 }  // namespace control

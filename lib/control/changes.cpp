@@ -24,9 +24,10 @@ response post_drain_or_uncordon(context& shared, const request& asked) {
   if (wait) answer["lagging"] = lagging;
   if (phase == member_phase::serving && local.self().phase != phase)
     return error_reply(
-        503, "this member takes its keys only when it has joined, is healthy and isn't leaving",
+        503,
+        "this member cannot serve keys: it has not joined the cluster, is unhealthy, or is leaving",
         answer);
-  const std::string made_but = "the change is made, but ";
+  const std::string made_but = "the change was applied, but ";
   if (!lagging.empty()) {
     const auto within = " did not confirm the new ring within " + std::to_string(timeout.count());
     return error_reply(503, made_but + base::name_list(lagging) + within + " ms", answer);
@@ -36,7 +37,7 @@ response post_drain_or_uncordon(context& shared, const request& asked) {
     if (!condition.is_rebalancing) break;
     if (std::chrono::steady_clock::now() >= deadline || !monitor(local).running()) {
       const auto reports = " (" + condition.component_reports + ')';
-      return error_reply(503, made_but + "this member's data has not all moved yet" + reports,
+      return error_reply(503, made_but + "this member's data migration has not finished" + reports,
                          answer);
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
@@ -74,8 +75,8 @@ response post_force_leave(context& shared, const request& asked) {
   const auto& name = parameter(asked, "name");
   const auto forgotten = monitor(shared.cluster).force_leave(name);
   if (forgotten.error == errc::unknown_member) {
-    throw http_error(404, "no failed or suspected member is called " + base::quoted(name) +
-                              "; lifering members --all lists them");
+    throw http_error(404, "no failed or suspected member is named " + base::quoted(name) +
+                              "; run 'lifering members --all' to list members");
   }
   forgotten.or_throw();
   return reply({{"name", name}});
@@ -91,8 +92,8 @@ response post_log(context& shared, const request& asked) {
     monitor(shared.cluster).set_log_level(level);
     return reply({{"level", name}});
   }
-  throw http_error(400,
-                   "the level is debug, info, warning, error or off, not " + base::quoted(name));
+  throw http_error(400, "invalid log level " + base::quoted(name) +
+                            ": expected debug, info, warning, error or off");
 }
 
 }  // namespace lifering::control

@@ -20,23 +20,24 @@ struct misconfiguration {
 };
 
 constexpr misconfiguration misconfigurations[] = {
-    {errc::wrong_key, "wrong_key", "has another encryption key or mode",
-     "give it a member's key file and encryption mode, and restart it"},
-    {errc::wrong_cluster, "wrong_cluster", "has another cluster id",
-     "restart it with our cluster id, or with the seeds of its own cluster"},
-    {errc::wrong_version, "wrong_version", "speaks another protocol version",
-     "install a release there that is at most one step from ours"},
-    {errc::wrong_placement, "wrong_placement", "has another placement",
-     "restart it with the placement options of the members"},
+    {errc::wrong_key, "wrong_key", "uses a different encryption key or mode",
+     "restart it with the key file and encryption mode of an existing member"},
+    {errc::wrong_cluster, "wrong_cluster", "has a different cluster ID",
+     "restart it with this cluster's ID, or with the seeds of its own cluster"},
+    {errc::wrong_version, "wrong_version", "uses an incompatible protocol version",
+     "install a release whose protocol version differs from this member's by at most one"},
+    {errc::wrong_placement, "wrong_placement", "uses different placement options",
+     "restart it with the same placement options as the existing members"},
     {errc::invalid_address, "wrong_address",
-     "advertises an address at which members can't reach it",
-     "correct its advertised address, or open that one for UDP and TCP"},
-    {errc::name_in_use, "name_in_use", "wants a name that is in use",
-     "give it another name, or stop the member that has the name first"},
-    {errc::too_many_members, "cluster_full", "exceeds the limit of members",
-     "raise limits.members on all members"},
-    {errc::not_a_member, "other_program", "speaks another protocol",
-     "check the address, and which program has the port"},
+     "advertises an address that other members cannot reach",
+     "correct its advertised address, or allow UDP and TCP traffic to that address"},
+    {errc::name_in_use, "name_in_use", "uses a name that is already in use",
+     "choose a different name, or stop the existing member first"},
+    {errc::too_many_members, "cluster_full",
+     "cannot join because the cluster has reached its member limit",
+     "increase limits.members on all members"},
+    {errc::not_a_member, "other_program", "does not use the lifering protocol",
+     "check the address and which program is listening on that port"},
 };
 
 /// Makes the finding for a process that can't join because of a wrong setting. `code` says which
@@ -46,7 +47,8 @@ finding misconfigured(std::error_code code, const std::string& target, const std
   for (const auto& each : misconfigurations)
     if (code == each.code)
       return {each.cause, "there", target + ' ' + each.symptom + remark + ": " + each.remedy + '.'};
-  return {"refused", "there", target + " is refused" + remark + ": read its log."};
+  return {"refused", "there",
+          target + " was rejected" + remark + ": check its log for the reason."};
 }
 
 std::string describe_process(const std::string& name, const endpoint& address) {
@@ -94,49 +96,48 @@ std::optional<finding> compare_settings(const process_evidence& evidence) {
 finding explain_silence(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   if (inspected.tcp == errc::invalid_address)
-    return {
-        "not_allowed", "here",
-        " lies outside of the networks that this member allows: add its network on all members."};
+    return {"not_allowed", "here",
+            " is outside this member's allowed networks: add its network to options.allow "
+            "(--allow) on all members."};
   for (const auto& [name, result] : evidence.peers_to_target) {
     if (!result.udp && !result.tcp) continue;
-    return {
-        "path_blocked", "between",
-        " answers " + base::quoted(name) +
-            ", but not this member: check routes and firewalls between this host and that one."};
+    return {"path_blocked", "between",
+            " responds to " + base::quoted(name) +
+                ", but not to this member: check the routes and firewalls between the two hosts."};
   }
   if (inspected.tcp_connected && inspected.tcp == errc::timed_out)
     return {"process_hangs", "there",
-            " does not answer, although its host accepts connections: it is stopped, overloaded or "
-            "another program; resume or restart it."};
+            " accepts TCP connections but does not respond. The process may be suspended or "
+            "overloaded, or another program may be using the port: resume or restart it."};
   if (inspected.tcp_connected)
     return {"connection_closed", "there",
-            " closes our connections unanswered: check that it is a member's port, and that it "
-            "allows our network."};
+            " closes connections without responding: check that this is a gossip port and that the "
+            "process allows this member's network."};
   if (evidence.listed_member && evidence.listed_member->state == member_state::left)
-    return {
-        "left", "there",
-        " has left or was forgotten, and nothing answers there: start it if it is still wanted."};
+    return {"left", "there",
+            " has left the cluster or was forced to leave, and its address does not respond: start "
+            "it again if it is still needed."};
   if (inspected.udp == errc::unreachable)
     return {"process_gone", "there",
-            " is not running: its host is up and reports the port closed; start it there (if it "
-            "does run, check its bind address and firewall rules that reject)."};
+            " is not running: its host is reachable, but the port is closed. Start the process. If "
+            "it is already running, check its bind address and any firewall reject rules."};
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
-  std::string text = " gives no answer over UDP or TCP";
-  if (!peers.empty()) text += ", nor to " + base::name_list(peers);
+  std::string text = " does not respond over UDP or TCP";
+  if (!peers.empty()) text += " (also unreachable from " + base::name_list(peers) + ')';
   if (!evidence.isolation_advice.empty())
     return {"host_gone", "unknown",
             text + ". This member is isolated: " + evidence.isolation_advice};
   if (!evidence.is_joined)
     return {"host_gone", "unknown",
             text +
-                ", and this member reaches no other: check the network of this host first, then "
-                "that host."};
-  text += ": its host is down or cut off; ";
+                ", and this member cannot reach any peer: check the network of this host first, "
+                "then the remote host."};
+  text += ": its host is down or partitioned; ";
   if (evidence.other_failures < 2)
     return {"host_gone", "there",
-            text + "bring the host back, or force the member to leave with lifering force-leave."};
-  text += "since " + std::to_string(evidence.other_failures) + " other members have failed too";
-  return {"host_gone", "there", text + ", look for a partition first."};
+            text + "restore the host, or force the member to leave with lifering force-leave."};
+  text += "since " + std::to_string(evidence.other_failures) + " other members have also failed";
+  return {"host_gone", "there", text + ", check for a network partition first."};
 }
 
 /// Describes in which directions UDP or TCP fails, such as "from here to X". Returns an empty
@@ -172,19 +173,20 @@ std::optional<finding> check_protocol(const process_evidence& evidence, protocol
                            const char* where) {
     return finding{is_udp ? "udp_blocked" : "tcp_blocked", side,
                    name + " is blocked " + directions + reason + ": allow " + name + " port " +
-                       std::to_string(address.port) + ", in and out, on " + where + '.'};
+                       std::to_string(address.port) + ", inbound and outbound, on " + where + '.'};
   };
   const auto all_fail = [protocol](const reachability_by_member& peers) {
     return !peers.empty() && names_without_answer(peers, protocol).size() == peers.size();
   };
   if (all_fail(evidence.peers_to_target))
-    return blocked("there", ", and other members get no answer from it either", evidence.address,
+    return blocked("there", ", and other members cannot reach it either", evidence.address,
                    "that host");
   if (all_fail(evidence.peers_to_us))
-    return blocked("here", ", and other members get no answer from us either",
+    return blocked("here", ", and other members cannot reach this member either",
                    evidence.self.address, "this host");
   if (!evidence.listed_member && !evidence.peers_to_us.empty())
-    return blocked("there", ", while it works among the members", evidence.address, "that host");
+    return blocked("there", ", although it works between existing members", evidence.address,
+                   "that host");
   return blocked("between", "", evidence.address, "both hosts and between them");
 }
 
@@ -196,11 +198,11 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
   if (evidence.flap_damping_left) {
-    return finding{"flap_damped", side,
-                   target + " runs, but is " + describe_flap_damping(*evidence.flap_damping_left) +
-                       ": it then returns by itself, or at once if you restart it or run lifering "
-                       "uncordon for it; look for pauses "
-                       "or packet loss on that host."};
+    return finding{
+        "flap_damped", side,
+        target + " is running, but is " + describe_flap_damping(*evidence.flap_damping_left) +
+            ". It will rejoin automatically. To rejoin it immediately, restart it or run lifering "
+            "uncordon for it. Check that host for process pauses or packet loss."};
   }
   // An isolated member has joined, and the verdict reports its isolation.
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty()
@@ -215,9 +217,11 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
       problem.empty() ? "lifering join with a member's address" : "lifering why SEED";
   const auto remedy = is_self ? own_remedy : "lifering join " + seed;
   std::string reason =
-      "has not joined this cluster, or is held down (lifering status there says so):";
-  if (!problem.empty()) reason = "can't join (" + problem + "): check its seeds, or";
-  return finding{"not_joined", side, target + " runs, but " + reason + " run " + remedy + '.'};
+      "has not joined this cluster, or is suppressed by flap damping (check lifering status on "
+      "that host):";
+  if (!problem.empty()) reason = "cannot join (" + problem + "): check its seeds, or";
+  return finding{"not_joined", side,
+                 target + " is running, but " + reason + " run " + remedy + '.'};
 }
 
 /// Explains why a serving member nevertheless owns no keys on the ring.
@@ -236,7 +240,7 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (!evidence.is_joined) {
       wrong->side = "unknown";
       wrong->explanation +=
-          " This member has no peers either, so the wrong setting may be its own.";
+          " This member has no peers either, so it may be the one that is misconfigured.";
     }
     return {*wrong};
   }
@@ -255,8 +259,8 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (std::ranges::count(each.members, evidence.inspected.name) == 0) continue;
     if (each.cause == "unresponsive" && findings.empty()) {
       findings.push_back({"no_queries", side,
-                          target + " is a member, but answers no queries in time: look at its "
-                                   "load and its threads, or restart it."});
+                          target + " is a member, but queries to it time out: check its load and "
+                                   "look for blocked threads, or restart it."});
     } else {
       findings.push_back({each.cause, side, target + " is unhealthy: " + each.text + '.'});
     }
@@ -282,27 +286,27 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
   std::string text = describe_target(evidence) + (is_unheard ? " is a " : " is a healthy, ") +
                      std::string(to_string(subject.phase)) + " member; UDP and TCP work " +
                      (evidence.target_to_us ? "in both directions." : "from here to there.");
-  if (is_unheard) text += " It has said nothing about its health.";
+  if (is_unheard) text += " It has not reported its health.";
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)
     text += " It owns no keys, because " + reason_for_no_keys(subject, evidence.health.ring) + '.';
   if (!evidence.health.faults.empty())
-    text += " But the cluster is unhealthy: " + evidence.health.faults.front().text + '.';
+    text += " However, the cluster is unhealthy: " + evidence.health.faults.front().text + '.';
   return {"none", "", text};
 }
 
 finding unknown_name_finding(const std::string& name) {
   return {"unknown", "unknown",
-          "No member has heard of " + base::quoted(name) +
-              ": it is not running, reaches none of us, or started only seconds ago; ask again "
-              "with its IP:PORT."};
+          "No member has a record of " + base::quoted(name) +
+              ": the process is not running, cannot reach any member, or has only just started. "
+              "Retry with its IP:PORT."};
 }
 
 finding address_taken_finding(const member& known, const std::string& answering_name) {
-  return {
-      "process_gone", "there",
-      describe_process(known.name, known.address) + " is not running, and " +
-          base::quoted(answering_name) +
-          " answers there: start it elsewhere, or force it to leave with lifering force-leave."};
+  return {"process_gone", "there",
+          describe_process(known.name, known.address) + " is not running, and " +
+              base::quoted(answering_name) +
+              " now uses that address: start the member at a different address, or force it to "
+              "leave with lifering force-leave."};
 }
 
 }  // namespace lifering::control

@@ -58,9 +58,10 @@ const route& find_route(const request& asked) {
   }
   const auto* same_path = std::ranges::find(routes, asked.path, &route::path);
   if (same_path == std::end(routes))
-    throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + route_list);
-  throw http_error(405, asked.path + " takes " + std::string(same_path->method) + ", not " +
-                            base::quoted(method));
+    throw http_error(
+        404, "unknown path " + base::quoted(asked.path) + "; available routes: " + route_list);
+  throw http_error(405, "method " + base::quoted(method) + " is not allowed for " + asked.path +
+                            ": expected " + std::string(same_path->method));
 }
 
 /// The log line for a POST request: who sent it, and its path and parameters.
@@ -128,7 +129,7 @@ pending_call handler::operator()(request asked, callback<response> done) const {
   const auto start_worker = [&](std::shared_ptr<async_detail::completion<response>> call) {
     if (++shared.busy_workers > busy_workers_max) {
       --shared.busy_workers;
-      return call->complete(error_reply(503, "too many requests are waiting; try again later"));
+      return call->complete(error_reply(503, "too many pending requests; try again later"));
     }
     shared.workers->post([&shared, asked = std::move(asked), call] {
       call->complete(route_request(shared, asked));
@@ -147,7 +148,7 @@ const std::string& parameter(const request& asked, std::string_view name) {
   const auto found = asked.query.find(name);
   if (found != asked.query.end()) return found->second;
   throw http_error(
-      400, "a parameter is missing; write " + asked.path + '?' + std::string(name) + "=...");
+      400, "missing required parameter: expected " + asked.path + '?' + std::string(name) + "=...");
 }
 
 std::string optional_parameter(const request& asked, std::string_view name) {
@@ -160,8 +161,8 @@ std::uint64_t number_parameter(const request& asked, const std::string& name,
   const auto& text = parameter(asked, name);
   std::uint64_t value = 0;
   if (base::parse_number(text, value) && value <= max) return value;
-  throw http_error(400, name + " takes a whole number up to " + std::to_string(max) + ", not " +
-                            base::quoted(text));
+  throw http_error(400, "invalid value " + base::quoted(text) + " for " + name +
+                            ": expected an integer from 0 to " + std::to_string(max));
 }
 
 bool bool_parameter(const request& asked, const std::string& name) {
@@ -169,7 +170,8 @@ bool bool_parameter(const request& asked, const std::string& name) {
   const auto& text = parameter(asked, name);
   if (text.empty() || text == "1" || text == "true") return true;
   if (text == "0" || text == "false") return false;
-  throw http_error(400, name + " takes true or false, not " + base::quoted(text));
+  throw http_error(
+      400, "invalid value " + base::quoted(text) + " for " + name + ": expected true or false");
 }
 
 std::chrono::milliseconds timeout_parameter(const request& asked) {
@@ -181,12 +183,13 @@ std::chrono::milliseconds timeout_parameter(const request& asked) {
 void accept_only(const request& asked, std::initializer_list<std::string_view> names) {
   std::string hint;
   for (const auto name : names)
-    hint.append(hint.empty() ? "; its query may have " : ", ").append(name);
+    hint.append(hint.empty() ? "; supported query parameters: " : ", ").append(name);
   if (!asked.body.empty() && asked.body != "{}")
-    throw http_error(400, asked.path + " takes no body" + hint);
+    throw http_error(400, asked.path + " does not accept a request body" + hint);
   for (const auto& [name, value] : asked.query) {
     if (std::ranges::find(names, name) == names.end())
-      throw http_error(400, asked.path + " has no parameter " + base::quoted(name) + hint);
+      throw http_error(400,
+                       "unknown parameter " + base::quoted(name) + " for " + asked.path + hint);
   }
 }
 

@@ -82,13 +82,14 @@ std::string install(keyring& keys, std::string_view argument) {
   const auto space = argument.find(' ');
   wrapped_key wrapped{};
   if (space == argument.npos || argument.size() - space - 1 != wrapped.size())
-    throw std::runtime_error("can't read the new key; all members need the same version");
+    throw std::runtime_error(
+        "failed to parse the new encryption key; check that all members run the same version");
   std::ranges::copy(argument.substr(space + 1), wrapped.begin());
   key_text key;
   if (crypto_secretbox_open_easy(key.bytes(), &wrapped[nonce_size], wrapped.size() - nonce_size,
                                  wrapped.data(),
                                  wrapping_key(keys, argument.substr(0, space)).bytes.data()) != 0)
-    throw std::runtime_error("can't decrypt the new key");
+    throw std::runtime_error("failed to decrypt the new encryption key");
   keys.add(key.view());
   return key_id_of(key.view());
 }
@@ -101,11 +102,11 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
   // and the query with the new key would cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)
     throw std::runtime_error("the encryption mode is " + std::string(to_string(keys.mode())) +
-                             ", not require");
+                             ", but key rotation requires the mode \"require\"");
   if (step == "check") {
     if (keys.ids().size() == keyring::max_keys)
       throw std::runtime_error(
-          "the keyring is full; delete unused keys from the file and reload it");
+          "the keyring is full; remove unused encryption keys from the key file and reload it");
     return keys.check_save().or_throw();
   }
   if (step == "install") {
@@ -113,15 +114,15 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
   } else if (step == "discard") {
     keys.remove(argument);
   } else if (argument != new_key_id) {
-    throw std::runtime_error(new_key_id.empty() ? "started during the rotation"
-                                                : "another rotation is under way");
+    throw std::runtime_error(new_key_id.empty() ? "member started during the key rotation"
+                                                : "another key rotation is in progress");
   } else if (step == "verify") {
     if (std::ranges::count(keys.ids(), argument) > 0) return;
-    throw std::runtime_error("has lost the new key");
+    throw std::runtime_error("the new encryption key is missing from the keyring");
   } else if (step == "use") {
     keys.use(argument);
   } else if (keys.ids().front() != argument) {
-    throw std::runtime_error("does not encrypt with the new key");
+    throw std::runtime_error("the new encryption key is not the primary key");
   } else if (step == "confirm") {
     return;
   } else if (step == "revert") {
@@ -130,7 +131,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     for (const auto& id : keys.ids())
       if (id != argument) keys.remove(id);
   } else {
-    throw std::runtime_error("does not know the step " + base::quoted(step));
+    throw std::runtime_error("unknown key rotation step " + base::quoted(step));
   }
   keys.save().or_throw();
 }
@@ -148,7 +149,7 @@ key_report parse_key_report(const std::string& answer) try {
   return {fields.at("ids").get<std::vector<std::string>>(), fields.at("mode").get<std::string>(),
           base::in_one_line(fields.at("problem").get<std::string>())};
 } catch (const std::exception&) {
-  return {.problem = "the answer is malformed"};
+  return {.problem = "malformed response"};
 }
 
 /// Sends a step of a key rotation, or the command "list", to all present members, and returns their
@@ -159,9 +160,9 @@ key_reports send_step_to_all(cluster& local, std::string step, std::chrono::mill
   for (const auto& [name, answer] : replies.responses)
     reports[name] = parse_key_report(answer);
   for (const auto& name : replies.declined)
-    reports[name].problem = "no control address, without which keys are not managed";
+    reports[name].problem = "no control address is configured, which key management requires";
   for (const auto& name : replies.unresponsive)
-    reports[name].problem = "no answer";
+    reports[name].problem = "no response";
   return reports;
 }
 
@@ -173,7 +174,7 @@ void mark_missing_keys(key_reports& reports) {
   for (auto& [name, report] : reports) {
     for (const auto& id : primary_ids)
       if (report.problem.empty() && std::ranges::count(report.ids, id) == 0)
-        report.problem = "lacks the key " + id;
+        report.problem = "missing encryption key " + id;
   }
 }
 
@@ -285,7 +286,7 @@ void require_whole_cluster(cluster& local, bool is_forced) {
   if (absent.empty()) return;
   throw http_error(503, "cannot rotate the encryption key while members are absent: " + absent +
                             "; nothing was changed, because they could not rejoin with the old "
-                            "key; if none of them is still running, rotate with --force");
+                            "key. If none of them is still running, retry with --force");
 }
 
 }  // namespace
@@ -304,7 +305,9 @@ void peer_service::answer_keys(const incoming_query& query) {
       // deadline is on the system clock, because older ThreadSanitizers know no other timed lock.
       const std::unique_lock lock(rotation_mutex_,
                                   std::chrono::system_clock::now() + query_timeout(cluster_, 0));
-      if (!lock) throw std::runtime_error("is still writing its key file; check its disk");
+      if (!lock)
+        throw std::runtime_error(
+            "timed out waiting for an earlier write to the key file; check the member's disk");
       take_step(keys, step, payload.substr(std::min(step.size() + 1, payload.size())), new_key_id_);
     }
   } catch (const std::runtime_error& error) {
@@ -344,8 +347,9 @@ response post_rotate(context& shared, const request& asked) {
   const auto require_step = [&](std::string step, const std::string& consequence) {
     auto reports = send_step_to_all(shared.cluster, std::move(step), timeout);
     for (const auto& [name, report] : initial_reports)
-      reports.try_emplace(name, key_report{.problem = "left during the rotation"});
-    require_no_problem(reports, 503, consequence + "; rotate again when the cluster is healthy");
+      reports.try_emplace(name, key_report{.problem = "member left during the key rotation"});
+    require_no_problem(reports, 503,
+                       consequence + "; retry the rotation when the cluster is healthy");
   };
   const auto [id, new_key] = make_new_key(*monitor(shared.cluster).settings().keys);
   try {
@@ -356,14 +360,14 @@ response post_rotate(context& shared, const request& asked) {
     throw;
   }
   try {
-    require_step("use " + id, "the members go back to the old key");
-    require_step("confirm " + id, "the members go back to the old key");
+    require_step("use " + id, "reverting to the old encryption key");
+    require_step("confirm " + id, "reverting to the old encryption key");
   } catch (const http_error&) {
     send_step_to_all(shared.cluster, "revert " + id, timeout);
     throw;
   }
-  require_step("retire " + id,
-               "all others have only the key " + id + ", so copy their key file there");
+  require_step("retire " + id, "all other members now have only encryption key " + id +
+                                   ", so copy their key file to the listed members");
   std::vector<std::string> left;
   for (const auto& each : monitor(shared.cluster).tombstones())
     left.push_back(each.name);

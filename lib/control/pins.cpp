@@ -18,7 +18,7 @@ response reply_when_confirmed(cluster& local, const request& asked, const member
     answer["owner"] = owner ? json(owner->name) : json();
   }
   if (problem.empty()) return reply(answer);
-  return error_reply(503, "the change is made, but " + problem, answer);
+  return error_reply(503, "the change was applied, but " + problem, answer);
 }
 
 /// JSON has no form for bytes that are not UTF-8, so a key with such bytes is escaped as \xHH.
@@ -147,13 +147,13 @@ response post_balancer_command(context& shared, const request& asked) {
   const auto replies =
       messenger(shared.cluster).query(query, query_timeout(shared.cluster)).or_throw();
   if (replies.responses.empty() && replies.unresponsive.empty())
-    throw http_error(409, "no member has a lifering::balancer");
+    throw http_error(409, "no member is running a lifering::balancer");
   json answer{{"members", replies.responses.size()}, {"unresponsive", replies.unresponsive}};
   if (replies.unresponsive.empty()) return reply(answer);
   answer["error"] = std::to_string(replies.responses.size()) +
                     " members have applied the command, but " +
                     base::name_list(replies.unresponsive) +
-                    " did not answer; a balancer also learns of the command from its peers";
+                    " did not respond; balancers also receive the command from their peers";
   return reply(answer, 503);
 }
 

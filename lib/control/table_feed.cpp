@@ -119,7 +119,7 @@ const response* encoded_table::response_to(const table_request& asked) const {
 
 table_request table_feed::parse_request(const request& asked) const {
   if (const auto format = optional_parameter(asked, "format"); !format.empty() && format != "1")
-    throw http_error(400, "this member has format 1 of the table, not " + base::quoted(format));
+    throw http_error(400, "unsupported ring table format " + base::quoted(format) + ": expected 1");
   const auto& own_cluster = monitor(cluster_).settings().cluster;
   if (const auto wanted = optional_parameter(asked, "cluster");
       !wanted.empty() && wanted != own_cluster) {
@@ -136,12 +136,13 @@ table_request table_feed::parse_request(const request& asked) const {
   if (after.empty() ||
       (after.size() == 16 && std::from_chars(after.data(), end, result.after, 16).ptr == end))
     return result;
-  throw http_error(400, "after takes a tag of 16 hexadecimal digits, not " + base::quoted(after));
+  throw http_error(400, "invalid value " + base::quoted(after) +
+                            " for after: expected a tag of 16 hexadecimal digits");
 }
 
 std::shared_ptr<const encoded_table> table_feed::current(const std::string& name) try {
   if (const auto reason = extension(cluster_).reason_to_distrust_ring(); !reason.empty())
-    return error_table(503, "this member is " + reason + "; ask another one");
+    return error_table(503, "this member is " + reason + "; try another member");
   const base::unique_lock lock(mutex_);
   // If no member offers the named service, we serve one shared empty table. Otherwise requests with
   // made-up names could fill the cache.
@@ -149,9 +150,9 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
   const bool exists =
       name.empty() || cache_.contains(name) || std::ranges::any_of(cluster_.members(), offers);
   if (exists && !make_room_for(name)) {
-    return error_table(
-        503, "clients follow " + std::to_string(cached_rings_max) +
-                 " other service rings at this member, which is the limit; ask another one");
+    return error_table(503, "clients are already watching the maximum of " +
+                                std::to_string(cached_rings_max) +
+                                " service rings on this member; try another member");
   }
   const auto ring = exists ? routing(cluster_, name).snapshot() : empty_ring_;
   const auto members = cluster_.members();
@@ -159,14 +160,13 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
   const bool has_custom_hash = ring.placement().hash != nullptr;
   if (ring.placement().kind != placement_kind::slots || has_custom_hash ||
       ring.size() > table_members_max) {
-    return error_table(
-        409,
-        "a table needs the placement slots, no custom hash and at most 65535 members, "
-        "but this is a " +
-            to_string(ring) + (has_custom_hash ? ", with a custom hash" : ""));
+    return error_table(409,
+                       "the ring table requires the slots placement, the default hash function and "
+                       "at most 65535 members, but this is a " +
+                           to_string(ring) + (has_custom_hash ? ", with a custom hash" : ""));
   }
   if (alone && ring.empty())
-    return error_table(503, "this member is alone and knows no owners; ask another one");
+    return error_table(503, "this member is alone and its ring is empty; try another member");
 
   cached_table& latest = exists ? cache_[name] : unknown_service_table_;
   latest.requested_at = std::chrono::steady_clock::now();

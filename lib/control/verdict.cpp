@@ -21,9 +21,9 @@ std::vector<std::string> advise_on_rings(const placement_options& placement,
                                    std::size_t count, const char* option, unsigned better_bits) {
     if (better_bits <= bits) return;
     sentences.push_back(ring + " has " + std::to_string(1u << bits) + ' ' + unit + " for " +
-                        std::to_string(count) + " members, so their shares are uneven. " + option +
-                        " = " + std::to_string(better_bits) +
-                        " would suit them; see \"Large clusters\" in the guide.");
+                        std::to_string(count) + " members, so keys are distributed unevenly. Set " +
+                        option + " = " + std::to_string(better_bits) +
+                        " for this cluster size; see \"Large clusters\" in the guide.");
   };
   std::size_t serving = 0;
   std::map<std::pair<std::string, unsigned>, std::size_t> group_sizes;
@@ -104,9 +104,11 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
   }
   const auto& keys = monitor(local).settings().keys;
   const auto ids = keys ? keys->ids() : std::vector<std::string>();
-  add_fault(health, "split", names, "the cluster is split by its encryption key",
-            (ids.empty() ? "we have none" : "ours is " + ids.front()) +
-                ", and another answers at " + places + "; give all members the same key file");
+  add_fault(
+      health, "split", names, "the cluster is split by an encryption key mismatch",
+      (ids.empty() ? "this member has no encryption key" : "this member uses key " + ids.front()) +
+          ", but a different key is in use at " + places +
+          "; install the same key file on all members");
 }
 
 /// Adds the faults that members report about themselves. This member's own condition is read now,
@@ -140,16 +142,16 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
     add_members_fault(health, cause, names, singular, plural, reports);
   };
   add(&member_condition::is_out_of_descriptors, "exhausted",
-      " is out of file descriptors, so raise its limit or restart it",
-      " are out of file descriptors, so raise their limits or restart them");
-  add(&member_condition::is_unhealthy, "unhealthy", " has an application that reports a fault",
-      " have applications that report a fault");
-  add(&member_condition::is_stalled, "stalled", " hangs in a listener or callback",
-      " hang in a listener or callback");
+      " is out of file descriptors (increase the limit or restart it)",
+      " are out of file descriptors (increase the limit or restart them)");
+  add(&member_condition::is_unhealthy, "unhealthy", " is reported unhealthy by its application",
+      " are reported unhealthy by their applications");
+  add(&member_condition::is_stalled, "stalled", " is blocked in a listener or callback",
+      " are blocked in a listener or callback");
   add(&member_condition::is_degraded, "degraded", " has a degraded component",
       " have degraded components");
-  add(&member_condition::is_rebalancing, "rebalancing", " is moving data or can't serve it",
-      " are moving data or can't serve it");
+  add(&member_condition::is_rebalancing, "rebalancing", " is migrating data or cannot serve it",
+      " are migrating data or cannot serve it");
 }
 
 /// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
@@ -157,9 +159,10 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
 void add_disagreements(verdict& health, const survey& responses) {
   member_names differing(responses.differing.begin(), responses.differing.end());
   std::erase_if(differing, [&](const auto& name) { return !health.members.find(name); });
-  add_members_fault(health, "differing", differing, " has another view than this member",
-                    " have other views than this member",
-                    responses.is_changing ? "while the cluster keeps changing" : "");
+  add_members_fault(health, "differing", differing,
+                    " disagrees with this member about the ring or member list",
+                    " disagree with this member about the ring or member list",
+                    responses.is_changing ? "the cluster is still changing" : "");
   const auto& path = responses.blocked;
   if (!path || !health.members.find(path->from) || !health.members.find(path->to)) return;
   add_fault(health, "blocked", {path->to, path->from},
@@ -179,11 +182,11 @@ void write_summary(verdict& health, const survey& responses) {
     text += '.';
   } else if (!health.unheard.empty()) {
     const std::string heard = std::to_string(health.members.size() - health.unheard.size());
-    health.headline = "No fault is known of " + heard + " of the " + count + " members.";
-    text = health.headline + " Not heard: " + base::name_list(health.unheard) + '.';
+    health.headline = "No faults found on " + heard + " of " + count + " members.";
+    text = health.headline + " No health report from: " + base::name_list(health.unheard) + '.';
   } else {
     health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
-    text = "Healthy: all " + count + " members answer, and agree on the ring " + health.fingerprint;
+    text = "Healthy: all " + count + " members respond and agree on the ring " + health.fingerprint;
     text += health.ring.empty() ? "." : " of " + base::quoted(health.ring) + '.';
   }
   std::map<member_phase, member_names> not_serving;
@@ -231,7 +234,7 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   member_names silent;
   for (const std::string& name : responses.silent)
     if (members.find(name) && !health.unhealthy.contains(name)) silent.push_back(name);
-  add_members_fault(health, "unresponsive", silent, " does not answer", " do not answer");
+  add_members_fault(health, "unresponsive", silent, " is not responding", " are not responding");
   add_self_reported_faults(health, local, responses);
   add_disagreements(health, responses);
 
@@ -251,11 +254,11 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
     add_fault(health, "bootstrap", waiting,
               "only " + std::to_string(non_observers) + " of the " +
                   std::to_string(settings.bootstrap_expect) +
-                  " members that bootstrap_expect names are present");
+                  " members required by bootstrap_expect are present");
   }
   if (ring.size() == 0) add_fault(health, "no_owners", {}, "no member owns keys");
   if (health.faults.empty() && responses.members.empty())
-    add_fault(health, "unasked", {}, "the members have yet to answer");
+    add_fault(health, "unasked", {}, "waiting for the first health reports from members");
   for (const member& each : members) {
     if (each.name != local.name() && !has_spoken(responses, each) &&
         !health.unhealthy.contains(each.name))
@@ -283,9 +286,9 @@ std::string advice_when_isolated(const std::string& own_name, const member_list&
 }
 
 std::string describe_flap_damping(std::chrono::milliseconds remaining) {
-  return "held down for another " +
+  return "suppressed by flap damping for another " +
          std::to_string(std::chrono::ceil<std::chrono::seconds>(remaining).count()) +
-         " s, because it has failed repeatedly";
+         " s after repeated failures";
 }
 
 }  // namespace lifering::control

@@ -255,11 +255,17 @@ response get_metrics(context& shared, const request& asked) {
   const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
   };
-  add_gauge("cluster_healthy", "1 if members have answered, and lifering status finds no fault.",
+  add_gauge("cluster_healthy",
+            "Whether the cluster is healthy: 1 if members have responded and lifering status "
+            "reports no fault, otherwise 0.",
             health.faults.empty());
-  add_gauge("member_healthy", "1 if no fault of lifering status names this member.",
-            !health.unhealthy.contains(shared.cluster.name()));
-  add_gauge("ring_info", "The ring checksum, as logs and JSON write it.", true);
+  add_gauge(
+      "member_healthy",
+      "Whether this member is healthy: 1 if lifering status reports no fault for it, otherwise 0.",
+      !health.unhealthy.contains(shared.cluster.name()));
+  add_gauge("ring_info",
+            "Always 1. The fingerprint label contains the ring checksum as shown in logs and JSON.",
+            true);
   // Put the exact ring checksum into a label. The gauge lifering_ring_fingerprint has it too, but
   // Prometheus stores values as doubles, which round it to 53 bits.
   all.back().labels = {{"fingerprint", fingerprint_text(shared.cluster.ring().fingerprint())}};

@@ -117,7 +117,8 @@ class investigation {
  private:
   inspection await_inspection(std::future<result<inspection>> pending) {
     if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
-      throw http_error(503, "this member is stuck; ask another member");
+      throw http_error(503,
+                       "this member timed out while running the network check; try another member");
     auto found = pending.get().or_throw();
     if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
     return found;
@@ -220,7 +221,8 @@ class investigation {
     for (const auto& each : rejections_) {
       const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
       if (!each.rejected.name.empty() || std::ranges::any_of(explained_, is_sender)) continue;
-      add_rejection(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
+      add_rejection(each,
+                    " Its name could not be decoded; it may be " + base::quoted(target_) + '.');
       explained_.push_back(each.rejected.address);
       if (++added == unknown_senders_max) break;
     }
@@ -309,7 +311,8 @@ std::vector<endpoint> look_up(const cluster& local, const std::string& host,
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
   while (pending.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
     if (monitor(local).running() && std::chrono::steady_clock::now() < deadline) continue;
-    throw http_error(503, "looking up " + base::quoted(host) + " takes too long; check the DNS");
+    throw http_error(
+        503, "DNS lookup of " + base::quoted(host) + " timed out; check the DNS configuration");
   }
   return pending.get().addresses;
 }
@@ -358,8 +361,8 @@ response get_why(context& shared, const request& asked) {
   accept_only(asked, {"target"});
   const auto& target = parameter(asked, "target");
   if (target.empty() || target.size() > 255)
-    throw http_error(400,
-                     "the target is a member's name or HOST:PORT, not " + base::quoted(target));
+    throw http_error(
+        400, "invalid target " + base::quoted(target) + ": expected a member name or HOST:PORT");
   const auto all = investigation(shared, target).run();
   auto findings = json::array();
   for (const auto& each : all)

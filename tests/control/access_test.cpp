@@ -31,7 +31,7 @@ int status_under(const lifering::options& settings, const lifering::control::req
 
 }  // namespace
 
-TEST_CASE("without a bearer token, other hosts get only the probes") {
+TEST_CASE("without a bearer token, remote clients can access only the probes") {
   CHECK(status_under({}, {"GET", "/ready"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, {"GET", "/metrics"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, read_members, client_at("192.0.2.1")) == 403);
@@ -61,7 +61,7 @@ TEST_CASE("without a bearer token, only host names that no web site can have are
   CHECK_THAT(refusal_for(client_at("127.0.0.1"), "x"),
              Catch::Matchers::ContainsSubstring("use localhost or an IP"));
   CHECK_THAT(refusal_for(client_at("192.0.2.1"), ""),
-             Catch::Matchers::ContainsSubstring("other hosts get only"));
+             Catch::Matchers::ContainsSubstring("remote clients can access only"));
 }
 
 TEST_CASE("with either bearer token set, loopback needs it but the Unix socket does not") {
@@ -105,7 +105,8 @@ TEST_CASE("wrong bearer tokens are counted, logged once, and refused one at a ti
     guess();
   CHECK(guess() == 10s);
   CHECK(rules.wrong_bearer_tokens() == 1000);
-  CHECK(log.lines() == std::vector<std::string>{"A wrong control token came from somebody."});
+  CHECK(log.lines() == std::vector<std::string>{
+                           "Rejected a request with an invalid control token from somebody."});
 }
 
 TEST_CASE("a quick answer doesn't reveal the right bearer token, and no other address waits") {

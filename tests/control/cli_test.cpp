@@ -162,7 +162,7 @@ TEST_CASE("with the read token lifering only reads, and changes need the control
   CHECK_THAT(ask_at(at, {"members"}).err, ContainsSubstring("requires a bearer token"));
   CHECK(ask_at(at, {"owner", "key", "--control-token-file", read_token.path()}).out == "a\n");
   CHECK_THAT(ask_at(at, {"drain", "--control-token-file", read_token.path()}).err,
-             ContainsSubstring("may only read"));
+             ContainsSubstring("is read-only"));
   CHECK(ask_at(at, {"drain", "--control-token-file", control_token.path()}).code == 0);
 }
 
@@ -189,7 +189,7 @@ TEST_CASE("a rolling restart doesn't begin if a name is unsafe in a command, or 
   const auto is_refused = [&](const agent::words& words, const char* reason) {
     return eventually([&] { return ask_at(at, words).err.find(reason) != std::string::npos; });
   };
-  CHECK(is_refused({"rolling", "--", "ssh", "{name}"}, "is not safe in a command"));
+  CHECK(is_refused({"rolling", "--", "ssh", "{name}"}, "cannot be safely substituted"));
   second.ask("drain");
   CHECK(is_refused({"rolling", "--", "false"}, "b;reboot is draining"));
   CHECK(is_refused({"rolling", "a", "--", "false"}, "only a owns keys"));
@@ -241,8 +241,8 @@ TEST_CASE("status names a member that is out of file descriptors, and blames no 
   CHECK(eventually([&] {
     return ask_at(at, {"status"})
         .out.starts_with(
-            "Unhealthy, with 2 present: \"b\" is out of file descriptors, so raise its limit or "
-            "restart it. Try: lifering why b\n");
+            "Unhealthy, with 2 present: \"b\" is out of file descriptors (increase the limit or "
+            "restart it). Try: lifering why b\n");
   }));
 
   REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &usual, nullptr) == 0);
@@ -322,7 +322,7 @@ TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes par
   };
   CHECK(comes_to_print({"rolling", "--json", "--", "false"}, R"("remaining":["b","a"])"));
   CHECK(comes_to_print({"rolling", "--json", "a-front-end", "--", "false"},
-                       "stopped at a-front-end: false exited with 1"));
+                       "stopped at a-front-end: false exited with status 1"));
 }
 
 TEST_CASE("drains, pins and a rolling restart go on while other rings keep changing", "[long]") {
@@ -351,10 +351,10 @@ TEST_CASE("drains, pins and a rolling restart go on while other rings keep chang
       {{"drain", "b", "--wait"}, "every member has the new ring"},
       {{"uncordon", "b", "--wait"}, "every member has the new ring"},
       {{"uncordon", "--wait"}, "every member has the new ring"},
-      {{"dedicate", "b"}, "takes only the keys"},
+      {{"dedicate", "b"}, "owns only the keys"},
       {{"pin", "acme", "b"}, "The pin survives"},
       {{"unpin", "acme"}, "it now belongs to"},
-      {{"rolling", "b", "--", "false"}, "stopped at b: false exited with 1"}};
+      {{"rolling", "b", "--", "false"}, "stopped at b: false exited with status 1"}};
   for (const auto& step : steps) {
     // A member waits only two seconds for a peer's answer, whatever --timeout says. On a busy
     // machine a command may therefore end with "try again".

@@ -379,17 +379,17 @@ TEST_CASE("a client that gets no table says why") {
     return client.last_error().error;
   };
   auto given = following("a");
-  CHECK(complaint_of(given, "needs the placement slots") == lifering::errc::invalid_option);
+  CHECK(complaint_of(given, "requires the slots placement") == lifering::errc::invalid_option);
   given.cluster = "another &one";
   complaint_of(given, R"(not to \"another &one\")");
   given.token = "";
-  complaint_of(given, "token is missing");
+  complaint_of(given, "missing control token");
   CHECK(complaint_of(following("z"), "refused") == lifering::errc::unreachable);
   served_cluster apart;
   auto newcomer = apart.options('b');
   newcomer.phase = lifering::member_phase::joining;
   apart.start(newcomer);
-  CHECK(complaint_of(following("b"), "knows no owners") == lifering::errc::busy);
+  CHECK(complaint_of(following("b"), "its ring is empty") == lifering::errc::busy);
   const lifering::control::listening_socket silent(control_of('s'));
   CHECK(complaint_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
                      "failed to fetch the ring table from") == lifering::errc::timed_out);
@@ -783,7 +783,7 @@ TEST_CASE("no number of requests uses up the service rings of the application") 
     if (i <= 64 || table.status == 200) {
       CHECK(parse_table(table.body, {}).or_throw().members.size() == 1);
     } else {
-      CHECK_THAT(table.body, ContainsSubstring("clients follow 64 other service rings"));
+      CHECK_THAT(table.body, ContainsSubstring("the maximum of 64 service rings"));
     }
   }
   CHECK(handle({"GET", "/ring/table"}).status == 200);

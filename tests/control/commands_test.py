@@ -87,37 +87,37 @@ def status(*members, problems=(), **fields):
 class Changes(Case):
     def test_each_command_sends_its_request_and_says_what_it_has_achieved(self):
         default = "timeout_ms=10000"
-        pins_file = "The pin survives a restart of b only if that has a --pins-file."
+        pins_file = "The pin survives a restart of b only if that member uses --pins-file."
         for line, answer, request, *lines in [
             ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
             ("uncordon --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/uncordon?timeout_ms=600000&wait=1",
              "a is serving, and every member has the new ring."),
-            ("drain b", {}, "/phase?name=b&phase=draining", "b has been told to be draining."),
-            ("uncordon b", {}, "/phase?name=b&phase=serving", "b has been told to be serving."),
+            ("drain b", {}, "/phase?name=b&phase=draining", "Requested phase draining for b."),
+            ("uncordon b", {}, "/phase?name=b&phase=serving", "Requested phase serving for b."),
             ("pin k b --ring db", {"owner": "b"}, f"/pin?key=k&member=b&ring=db&{default}",
              "k is pinned to b; it now belongs to b.", pins_file),
-            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b; it now belongs to nobody.",
-             "A pin counts only while its member is serving and has a weight.", pins_file),
+            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b; it now belongs to no member.",
+             "A pin takes effect only while its member is serving and has a nonzero weight.", pins_file),
             ("unpin k", {"owner": "a", "was_pinned": True}, f"/unpin?key=k&ring=&{default}",
              "k is no longer pinned; it now belongs to a."),
             ("unpin k --ring db", {"owner": "a", "was_pinned": False}, f"/unpin?key=k&ring=db&{default}",
              "k was not pinned on this ring; it now belongs to a."),
-            ("dedicate b", {}, f"/dedicate?member=b&off=0&{default}", "b takes only the keys that are pinned to it."),
-            ("dedicate b --off", {}, f"/dedicate?member=b&off=1&{default}", "b takes its share of all keys."),
-            ("balancer pause", {"members": 2}, "/balancer/pause", "The balancer is paused on all 2 members that have one."),
-            ("balancer resume", {"members": 2}, "/balancer/resume", "The balancer has resumed on all 2 members that have one."),
+            ("dedicate b", {}, f"/dedicate?member=b&off=0&{default}", "b now owns only the keys that are pinned to it."),
+            ("dedicate b --off", {}, f"/dedicate?member=b&off=1&{default}", "b now owns its normal share of keys."),
+            ("balancer pause", {"members": 2}, "/balancer/pause", "The balancer is paused on all 2 members that run a balancer."),
+            ("balancer resume", {"members": 2}, "/balancer/resume", "The balancer has resumed on all 2 members that run a balancer."),
             ("leave", {"name": "a", "lagging": []}, "/leave?timeout_ms=25000", "a has left."),
             ("leave --timeout 0.0005", {"name": "a", "lagging": ["b", "c"]}, "/leave?timeout_ms=1",
              "a has left, but b, c did not confirm the new ring."),
             ("join x y:1", {"responded": 1, "members": 3}, f"/join?seed=x,y:1&{default}", "Joined a cluster of 3 members."),
-            ("join x", {"responded": 0}, f"/join?seed=x&{default}", "That seed is the member itself."),
-            ("force-leave -- '-b &%41'", {}, "/force-leave?name=-b &%41", "-b &%41 now counts as left."),
-            ("log debug", {}, "/log?level=debug", "The log level is debug."),
+            ("join x", {"responded": 0}, f"/join?seed=x&{default}", "No cluster was joined: the seed is the target member's own address."),
+            ("force-leave -- '-b &%41'", {}, "/force-leave?name=-b &%41", "-b &%41 is now marked as left."),
+            ("log debug", {}, "/log?level=debug", "Log level set to debug."),
             ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate",
-             "All 3 members now have only the key k2, in their key files too."),
+             "All 3 members now have only the encryption key k2, and have updated their key files."),
             ("keys rotate --force", {"members": 2, "key": "k2", "left": ["c"]}, "/keys/rotate?force=true",
-             "All 2 members now have only the key k2, in their key files too. "
-             "Members that are gone need a copy of the file to return: c."),
+             "All 2 members now have only the encryption key k2, and have updated their key files. "
+             "These absent members need a copy of the new key file to rejoin: c."),
         ]:
             self.check_output(line, [answer], ["POST " + request], lines)
             self.check_output("--json " + line, [answer], ["POST " + request], [json.dumps(answer, separators=",:")])
@@ -135,7 +135,7 @@ class Changes(Case):
                                  ("b is joining", status(drained), {"phase": "joining"}),
                                  ("not yet", status(drained), (503, {"error": "not yet"}))]:
             self.check_error("drain b --wait --timeout 0.001", [{}, *answers * 2], 75,
-                             "b has been told, but at the end of --timeout, " + reason)
+                             "timed out waiting for b to complete the request: " + reason)
 
 
 class Views(Case):
@@ -159,16 +159,16 @@ class Views(Case):
                           ["KEY  GROUP  STAGE   AGE   GUARDS", *(f"k    g      active  {text:4}  2" for text in ages.values())])
         groups = [{"name": "g", "total": 3, "keys": [{**keys[0], "stuck": True}]}, {"name": "h", "total": 1, "keys": []}]
         self.check_output("held", [{"groups": groups}], ["GET /held?limit=100"],
-                          ["KEY  GROUP  STAGE          AGE  GUARDS", "k    g      active, stuck  0s   2", "3 more; --all lists them."])
-        self.check_output("held", [{"groups": []}], ["GET /held?limit=100"], ["This member holds no key."])
+                          ["KEY  GROUP  STAGE          AGE  GUARDS", "k    g      active, stuck  0s   2", "3 more; use --all to list them."])
+        self.check_output("held", [{"groups": []}], ["GET /held?limit=100"], ["This member holds no keys."])
 
     def test_pins_are_listed_with_a_note_if_one_has_no_effect(self):
         pin = {"key": "k", "member": "a", "ring": "db", "segment": 7, "owner": "a"}
         table = ["KEY  MEMBER  RING  SEGMENT  OWNER", "k    a       db    7        a"]
-        self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No key is pinned.", "Dedicated: a, b"])
+        self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No keys are pinned.", "Dedicated: a, b"])
         self.check_output("pins --ring db", [{"pins": [pin], "dedicated": []}], ["GET /pins?ring=db"], table)
         self.check_output("pins", [{"pins": [pin, {**pin, "owner": None}], "dedicated": []}], ["GET /pins"], [
-            *table, "k    a       db    7        -", "Where OWNER is not MEMBER, that member takes no keys now, or another pin wins."])
+            *table, "k    a       db    7        -", "If OWNER differs from MEMBER, either that member cannot currently own keys or another pin takes precedence."])
 
     def test_questions_about_health_have_the_answer_in_their_exit_code(self):
         healthy = {"summary": "Healthy.", "suspect": None, "well": True, "services": []}
@@ -189,7 +189,7 @@ class Views(Case):
             self.check_output(line + " --json", [answer], ["GET " + request], [json.dumps(answer, separators=",:")], code)
         for line, request in {"members": "/members?all=0", "held": "/held?limit=100", "pins": "/pins"}.items():
             self.check_output(line + " --json", [{"any": 1}], ["GET " + request], ['{"any":1}'])
-        self.check_error("owner k", [{"owner": None}], 75, "no member owns keys at the moment")
+        self.check_error("owner k", [{"owner": None}], 75, "no member currently owns keys")
 
     def test_watch_prints_a_line_for_each_event_until_the_member_stops(self):
         b = {"name": "b", "address": "h:1", "weight": 2}
@@ -207,26 +207,26 @@ class Views(Case):
         self.assertEqual(self.server.requests, ["GET /events?last=0"])
         with open("/dev/full", "w") as full:
             for line, answer in {"watch": stream.encode(), "log off": {}}.items():
-                self.assertEqual(self.run_lifering(line, answer, stdout=full), (1, None, "stdout can't be written"))
+                self.assertEqual(self.run_lifering(line, answer, stdout=full), (1, None, "failed to write to stdout"))
 
 
 class Errors(Case):
     def test_wrong_use_is_explained_and_sends_nothing(self):
         for line, message in {
-            "": "a command is missing; lifering --help lists them",
-            "stop": '"stop" is no command; lifering --help lists them',
-            "--all ring": "ring must come before all options",
-            "pin k": "an argument is missing; write: lifering pin KEY MEMBER [--ring NAME]",
-            "status b": '"b" is one argument too many; write: lifering status',
-            "status --all": '"--all" is no option; write: lifering status',
-            "drain --ring db": '"--ring NAME" is no option; write: lifering drain [NAME] [--wait]',
-            "owner ''": "an empty key has no owner",
-            "keys secret": "keys takes list or rotate",
-            "balancer stop": 'balancer takes pause or resume, not "stop"',
-            "rolling b": "the command is missing; for example: lifering rolling -- ssh {host} systemctl restart lifering",
-            "status --control-token-file none": '--control-token-file takes a readable file with a bearer token, not "none"',
-            **{f"status --timeout {text}": f'--timeout takes seconds above 0 and up to 600, not "{text}"' for text in ("0", "600.1", "1m")},
-            **{f"status --at {text}": f'"{text}" is neither HOST:PORT nor the path of a socket' for text in ("h", "h:0", "h:x", ":1")},
+            "": "missing command; run 'lifering --help' for a list of commands",
+            "stop": "unknown command \"stop\"; run 'lifering --help' for a list of commands",
+            "--all ring": "the ring command must come before all options",
+            "pin k": "missing argument; usage: lifering pin KEY MEMBER [--ring NAME]",
+            "status b": 'unexpected argument "b"; usage: lifering status',
+            "status --all": 'unknown option "--all"; usage: lifering status',
+            "drain --ring db": 'unknown option "--ring NAME"; usage: lifering drain [NAME] [--wait]',
+            "owner ''": "the key must not be empty",
+            "keys secret": "invalid keys action: expected list or rotate",
+            "balancer stop": 'invalid balancer action "stop": expected pause or resume',
+            "rolling b": "missing restart command; for example: lifering rolling -- ssh {host} systemctl restart lifering",
+            "status --control-token-file none": 'invalid value "none" for --control-token-file: expected a readable file with a bearer token',
+            **{f"status --timeout {text}": f'invalid value "{text}" for --timeout: expected a number of seconds greater than 0 and at most 600' for text in ("0", "600.1", "1m")},
+            **{f"status --at {text}": f'invalid control address "{text}": expected HOST:PORT or a Unix socket path' for text in ("h", "h:0", "h:x", ":1")},
         }.items():
             self.check_error(line, [], 2, message)
             self.assertEqual(self.server.requests, [])
@@ -235,42 +235,42 @@ class Errors(Case):
         ours = self.run_lifering("--version")[1].split()[1]
         members = {"self": "b", "members": [{"name": "a", "version": "0.1.0"}, {"name": "b", "version": "0.9.0"}]}
         for line in ("status", "why a", "keys list", "owner k", "held", "pins", "members", "rolling a -- true"):
-            for answers, theirs in (([{}], "another"), ([members], "0.9.0")):
+            for answers, theirs in (([{}], "an unknown version"), ([members], "0.9.0")):
                 with self.subTest(line, theirs=theirs):
                     code, _, message = self.run_lifering(line, *answers)
                     self.assertEqual(code, 1)
                     self.assertNotIn("json.exception", message)
-                    self.assertIn(f"This command has version {ours}, and the member {theirs}, so use the command", message)
+                    self.assertIn(f"This command has version {ours}, but the member has {theirs}; use the lifering command", message)
 
     def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
         code, text, _ = self.run_lifering("--help")
-        for part in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the members.\n", "\n  ring owner|report|diff ..."]:
+        for part in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the cluster members.\n", "\n  ring owner|report|diff ..."]:
             self.assertIn(part, text)
         for line in ("-h", "help"):
             self.assertEqual(self.run_lifering(line), (0, text, ""))
         code, text, _ = self.run_lifering("--json force-leave --help")
-        self.assertRegex(text, r"(?s)^Usage: lifering force-leave NAME\n\n\w[^=]*\nExample: lifering force-leave [^=]*\nExit codes: 0 .* take.\n$")
+        self.assertRegex(text, r"(?s)^Usage: lifering force-leave NAME\n\n\w[^=]*\nExample: lifering force-leave [^=]*\nExit codes: 0 .* global options.\n$")
         self.assertIn("--from", self.run_lifering("ring --help")[1])
         self.assertEqual(self.run_lifering("log off", LIFERING_ALL="true", LIFERING_RING="db")[0], 0)
 
     def test_each_failure_of_a_request_has_its_exit_code_and_message(self):
         def nested(depth):
             return b'{"a":' + b"[" * depth + b"]" * depth + b"}"
-        give_it = "; give it by --control-token-file or LIFERING_CONTROL_TOKEN"
+        give_it = "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN"
         for answer, code, message in [
             ((400, {"error": "wrong\x1b"}), 2, "wrong\\x1b"),
             ((503, {"error": "later"}), 75, "later"),
             ((500, {}), 1, "status 500"),
             ((401, b""), 1, f"{self.at} requires a bearer token{give_it}"),
-            (b"<html>", 1, f"what answers at {self.at} is no control address of a member"),
-            (nested(17), 1, f"the answer from {self.at} is nested too deeply"),
-            (b"{}".ljust((64 << 20) + 1), 1, f"the answer from {self.at} is too long"),
-            (HANG_UP, 75, f"the process at {self.at} is silent or has hung up"),
+            (b"<html>", 1, f"unexpected response from {self.at}: expected a JSON object; check that this is a member's control address"),
+            (nested(17), 1, f"the response from {self.at} is nested too deeply"),
+            (b"{}".ljust((64 << 20) + 1), 1, f"the response from {self.at} is too large"),
+            (HANG_UP, 75, f"no response from {self.at}: the request timed out or the connection was closed"),
         ]:
             self.check_error("log off", [answer], code, message)
         self.assertEqual(self.run_lifering("log off", nested(16))[0], 0)
-        self.check_error("log off --at none.sock", [], 75, "nothing listens at none.sock; is the member running?")
-        self.check_error("log off", [(401, b"")], 1, f"{self.at} has another bearer token{give_it}", LIFERING_CONTROL_TOKEN="t")
+        self.check_error("log off --at none.sock", [], 75, "failed to connect to none.sock; is the member running?")
+        self.check_error("log off", [(401, b"")], 1, f"{self.at} rejected the bearer token{give_it}", LIFERING_CONTROL_TOKEN="t")
         self.check_error("log off", [(409, {"error": "ken, ken"})], 1, "[token], [token]", LIFERING_CONTROL_TOKEN="ken")
         self.assertEqual(self.run_lifering("log off --json", (503, {"lagging": ["b"], "error": "later"})),
                          (75, '{"lagging":["b"],"error":"later"}\n', "later"))
@@ -281,7 +281,7 @@ class Errors(Case):
         reader, writer = os.pipe()
         os.close(reader)
         self.addCleanup(os.close, writer)
-        self.assertEqual(self.run_lifering("log off", stdout=writer), (1, None, "stdout can't be written"))
+        self.assertEqual(self.run_lifering("log off", stdout=writer), (1, None, "failed to write to stdout"))
 
     @unittest.skipIf(os.path.exists("/run/lifering"), "real members may run here")
     def test_without_an_address_the_only_socket_that_is_in_use_is_taken(self):
@@ -289,15 +289,15 @@ class Errors(Case):
         variables = {"LIFERING_CONTROL": "", "XDG_RUNTIME_DIR": str(self.folder)}
         sockets.mkdir()
         (sockets / "file").touch()
-        self.check_error("log off", [], 75, f"no member has a socket in {', '.join(sorted(['/run/lifering', str(sockets)]))}; "
-                         "give its control address by --at or LIFERING_CONTROL", **variables)
+        self.check_error("log off", [], 75, f"no control socket found in {', '.join(sorted(['/run/lifering', str(sockets)]))}; "
+                         "specify the member's control address with --at or LIFERING_CONTROL", **variables)
         with socket.socket(socket.AF_UNIX) as crashed:
             crashed.bind(str(sockets / "crashed"))
-        self.check_error("log off", [], 75, f"nothing listens at {sockets}/crashed; is the member running?", **variables)
+        self.check_error("log off", [], 75, f"failed to connect to {sockets}/crashed; is the member running?", **variables)
         self.serve(socketserver.UnixStreamServer(str(sockets / "a"), Handler))
-        self.assertEqual(self.run_lifering("log off", **variables), (0, "The log level is off.\n", ""))
+        self.assertEqual(self.run_lifering("log off", **variables), (0, "Log level set to off.\n", ""))
         self.serve(socketserver.UnixStreamServer(str(sockets / "b"), Handler))
-        self.check_error("log off", [], 2, f"choose a member with --at: {sockets}/a, {sockets}/b", **variables)
+        self.check_error("log off", [], 2, f"found multiple control sockets; select one with --at: {sockets}/a, {sockets}/b", **variables)
 
     def test_the_address_and_the_bearer_token_come_from_a_flag_or_else_from_the_environment(self):
         (self.folder / "token").write_text("of-file\n")
@@ -318,7 +318,7 @@ class Silence(Case):
         with socket.socket(socket.AF_UNIX) as silent:
             silent.bind(str(self.folder / "silent.sock"))
             silent.listen()
-            self.check_error("status --at silent.sock --timeout 0.001", [], 75, "the process at silent.sock is silent or has hung up")
+            self.check_error("status --at silent.sock --timeout 0.001", [], 75, "no response from silent.sock: the request timed out or the connection was closed")
 
 
 A, B, OBSERVER = member("a"), member("b", address="[::2]:7946"), member("o", "draining", weight=0)
@@ -333,21 +333,21 @@ class Rolling(Case):
             "rolling -- sh -c 'echo {name}{name} {host} $LIFERING_MEMBER $LIFERING_MEMBER_HOST'",
             status(A, B, OBSERVER), {}, status(A, DRAINED_B, {**OBSERVER, "epoch": 2}), {"phase": "draining"}, status(A, NEW_B),
             {}, status({**A, "phase": "draining"}, NEW_B), {"phase": "draining"}, HANG_UP, status({**A, "epoch": 2}, NEW_B, member("c")))
-        self.assertEqual(ended, (0, "b: drained\nb: restarted\na: drained\na: restarted\nRestarted 2 of 3 members; all agree.\n",
+        self.assertEqual(ended, (0, "b: drained\nb: restarted\na: drained\na: restarted\nRestarted 2 of 3 members; the cluster is healthy.\n",
                                  "bb ::2 b ::2\naa 10.0.0.1 a 10.0.0.1"))
         steps = [[f"POST /phase?name={name}&phase=draining", "GET /status", f"GET /confirmed?name={name}&timeout_ms=10000", "GET /status"]
                  for name in "ba"]
         self.assertEqual(self.server.requests, ["GET /status", *steps[0], *steps[1], "GET /status"])
 
     def test_nothing_is_restarted_unless_the_whole_plan_can_work(self):
-        nothing = "nothing was restarted, since "
-        unsafe = '" is not safe in a command; let a script read $LIFERING_MEMBER instead'
+        nothing = "no members were restarted because "
+        unsafe = '" cannot be safely substituted into a command; use a script that reads $LIFERING_MEMBER instead'
         for names, first, code, message in [
             ("", status(A, B, problems=["x", "y"], changing=True, differing=["b"]), 75, nothing + "x; y"),
             ("", status(A, B, problems=["x"], differing=["b"]), 75, nothing + "x"),
             ("", status(A, B, problems=["x"], changing=True), 75, nothing + "x"),
-            ("", status(A, DRAINED_B), 75, nothing + "b is draining; uncordon it, or name the members to restart"),
-            ("a z", status(A, B), 1, 'no present member is called "z"'),
+            ("", status(A, DRAINED_B), 75, nothing + "b is draining; uncordon it, or specify the members to restart"),
+            ("a z", status(A, B), 1, 'no active member is named "z"'),
             ("a", status(A, DRAINED_B, member("o", weight=0)), 1, nothing + "only a owns keys"),
             ("", status(member("-x"), A), 1, '"-x' + unsafe),
             ("a 'b c'", status(A, member("b c")), 1, '"b c' + unsafe),
@@ -357,33 +357,33 @@ class Rolling(Case):
 
     def test_a_drain_that_does_not_finish_is_undone_if_the_member_is_still_the_same(self):
         for reason, later, ending in [
-            ("at the end of --timeout, x", status(A, DRAINED_B, problems=["x"]), "; it serves again"),
-            ("at the end of --timeout, b is serving", status(A, B), "; it serves again"),
-            ("at the end of --timeout, a is draining", status({**A, "phase": "draining"}, DRAINED_B), "; it serves again"),
-            ("at the end of --timeout, b has left and is not back", status(A), "; see lifering why b"),
-            ("at the end of --timeout, b is serving", status(A, NEW_B), "; see lifering why b"),
-            ("at the end of --timeout, later", (503, {"error": "later"}), "; see lifering status"),
-            ("a has restarted unexpectedly", status({**A, "epoch": 2}, B), "; it serves again"),
+            ("timed out: x", status(A, DRAINED_B, problems=["x"]), "; the member was uncordoned"),
+            ("timed out: b is serving", status(A, B), "; the member was uncordoned"),
+            ("timed out: a is draining", status({**A, "phase": "draining"}, DRAINED_B), "; the member was uncordoned"),
+            ("timed out: b has left and has not rejoined", status(A), "; see lifering why b"),
+            ("timed out: b is serving", status(A, NEW_B), "; see lifering why b"),
+            ("timed out: later", (503, {"error": "later"}), "; see lifering status"),
+            ("a has restarted unexpectedly", status({**A, "epoch": 2}, B), "; the member was uncordoned"),
         ]:
-            self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"stopped at b: {reason}{ending}. Still to do: b, a")
-            self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "serves" in ending else "GET /status")
+            self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"rolling restart stopped at b: {reason}{ending}. Remaining members: b, a")
+            self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "uncordoned" in ending else "GET /status")
 
     def test_an_answer_of_another_version_stops_the_restart_and_says_what_is_left(self):
-        for last, ending in ((status(A, DRAINED_B), "it serves again"), ({}, "it may still be drained")):
+        for last, ending in ((status(A, DRAINED_B), "the member was uncordoned"), ({}, "the member may still be drained")):
             code, _, message = self.run_lifering("rolling -- true", status(A, B), {}, {}, {}, last)
             self.assertEqual(code, 1)
-            self.assertRegex(message, f"^stopped at b: the member's answer can't be read .* the member another, .*; {ending}. Still to do: b, a$")
+            self.assertRegex(message, f"^rolling restart stopped at b: failed to parse the member's response .* the member has an unknown version; .*; {ending}. Remaining members: b, a$")
 
     def test_a_command_that_fails_stops_the_restart(self):
-        for command, reason in {"-- ./none": "./none can't be run: No such file or directory",
-                                "-- sh -c 'exit 3'": "sh exited with 3",
-                                "-- sh -c 'kill -PIPE $$'": "sh was ended by signal 13",
-                                "--timeout 0.001 -- sleep 600": "the command did not end within --timeout"}.items():
+        for command, reason in {"-- ./none": "failed to run ./none: No such file or directory",
+                                "-- sh -c 'exit 3'": "sh exited with status 3",
+                                "-- sh -c 'kill -PIPE $$'": "sh was terminated by signal 13",
+                                "--timeout 0.001 -- sleep 600": "the restart command did not exit within --timeout"}.items():
             self.assertEqual(self.run_lifering("rolling b " + command, *UNTIL_DRAINED, status(A, DRAINED_B)),
-                             (1, "b: drained\n", f"stopped at b: {reason}; it serves again. Still to do: b"))
+                             (1, "b: drained\n", f"rolling restart stopped at b: {reason}; the member was uncordoned. Remaining members: b"))
         was_drained = [status(A, DRAINED_B), *UNTIL_DRAINED[1:], status(A, DRAINED_B)]
         self.assertEqual(self.run_lifering("rolling b --json -- false", *was_drained)[1],
-                         '{"name":"b","step":"drained"}\n{"remaining":["b"],"error":"stopped at b: false exited with 1. Still to do: b"}\n')
+                         '{"name":"b","step":"drained"}\n{"remaining":["b"],"error":"rolling restart stopped at b: false exited with status 1. Remaining members: b"}\n')
 
     def test_a_restart_is_complete_when_the_new_epoch_serves_in_a_healthy_cluster(self):
         changing = status(A, NEW_B, problems=["views differ"], changing=True, differing=["a"])
@@ -394,7 +394,7 @@ class Rolling(Case):
 
     def test_a_named_observer_that_has_gone_meanwhile_stops_the_restart(self):
         answers = [status(A, B, OBSERVER), *UNTIL_DRAINED[1:], status(A, NEW_B)]
-        self.assertEqual(self.run_lifering("rolling b o -- true", *answers), (1, "b: drained\nb: restarted\n", "stopped at o: it is gone. Still to do: o"))
+        self.assertEqual(self.run_lifering("rolling b o -- true", *answers), (1, "b: drained\nb: restarted\n", "rolling restart stopped at o: the member is no longer in the cluster. Remaining members: o"))
 
 
 if __name__ == "__main__":

@@ -64,8 +64,9 @@ TEST_CASE("a wrong variable is thrown with its name and its value", "[environmen
   CHECK_THROWS_WITH(read_with({}, {}), ContainsSubstring("LIFERING_NAME is required"));
   CHECK_THROWS_WITH(read_with({{"NAME", "a"}}, {}), ContainsSubstring("LIFERING_CLUSTER is"));
   CHECK_THROWS_WITH(read_with({{"LOG_FORMAT", "xml"}}),
-                    R"(LIFERING_LOG_FORMAT takes text or json, not "xml")");
-  CHECK_THROWS_WITH(read_with({{"BIND", "nowhere"}}), ContainsSubstring(R"(on "nowhere")"));
+                    R"(invalid value "xml" for LIFERING_LOG_FORMAT: expected text or json)");
+  CHECK_THROWS_WITH(read_with({{"BIND", "nowhere"}}),
+                    ContainsSubstring(R"(bind address "nowhere")"));
   // Going on without encryption would be worse than not starting.
   CHECK_THROWS_WITH(read_with({{"KEY_FILE", "/no/such/file"}}),
                     ContainsSubstring(R"("/no/such/file" is missing or empty)"));
@@ -103,19 +104,19 @@ TEST_CASE("each variable sets its own option", "[environment]") {
 TEST_CASE("each variable refuses a wrong value, and says what would be right", "[environment]") {
   const lifering_test::scratch_file empty(""), two_words("two words");
   const std::pair<variables, const char*> rows[] = {
-      {{{"PROFILE", "x"}}, "takes lan, wan or local"},
-      {{{"LOG", "x"}}, "takes debug, info, warning, error or off"},
-      {{{"ENCRYPTION", "x"}}, "takes off, accept or require"},
+      {{{"PROFILE", "x"}}, "expected lan, wan or local"},
+      {{{"LOG", "x"}}, "expected debug, info, warning, error or off"},
+      {{{"ENCRYPTION", "x"}}, "expected off, accept or require"},
       {{{"ENCRYPTION", "require"}}, "--encryption require: "},
-      {{{"NAMED_SERVICE", "x"}}, "takes NAME=ADDRESS"},
-      {{{"NAMED_PIN", "x"}}, "takes NAME=KEY"},
+      {{{"NAMED_SERVICE", "x"}}, "expected NAME=ADDRESS"},
+      {{{"NAMED_PIN", "x"}}, "expected NAME=KEY"},
       {{{"NAMED_PIN", "db=k"}}, "add --named-service db=ADDRESS"},
-      {{{"PLACEMENT", "nginx"}}, "takes slots, mixed or classic"},
-      {{{"PLACEMENT", "slots:1"}}, "slots takes no options after a colon"},
-      {{{"WARM_UP", "86401"}}, "up to 86400"},
+      {{{"PLACEMENT", "nginx"}}, "expected slots, mixed or classic"},
+      {{{"PLACEMENT", "slots:1"}}, "slots does not accept options after a colon"},
+      {{{"WARM_UP", "86401"}}, "from 0 to 86400"},
       {{{"KEY_FILE", two_words.path()}}, two_words.folder.path.c_str()},
       {{{"CONTROL_TOKEN_FILE", empty.path()}}, "is missing or empty"},
-      {{{"CONTROL_TOKEN_FILE", two_words.path()}}, "must hold one word"}};
+      {{{"CONTROL_TOKEN_FILE", two_words.path()}}, "expected a single bearer token"}};
   for (const auto& row : rows)
     CHECK_THROWS_WITH(read_with(row.first), ContainsSubstring(row.second));
 }

@@ -71,12 +71,12 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't b
   while (!a.ring("ownership").owns("a", key))
     key += '!';
   REQUIRE(on_a.enter(key, patience).or_throw().guard);
-  const std::string named = "release fails for \"" + key + '"';
+  const std::string named = "release handler failed for \"" + key + '"';
 
   REQUIRE(becomes_well());
   const std::string restarted = folder / "restarted";
   const agent::words rolling{"rolling", "--timeout=1", "a", "--", "touch", restarted};
-  CHECK(fails_saying(named + "*; it serves again", rolling));
+  CHECK(fails_saying(named + "*; the member was uncordoned", rolling));
 
   CHECK(fails_saying(named, {"drain", "--wait", "--timeout=1"}, "a"));
   CHECK(fails_saying(named, {"drain", "a", "--wait", "--timeout=1"}));

@@ -55,64 +55,64 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
   local.start();
   REQUIRE(eventually([&] { return local.ring().size() == 1; }));
   const auto healthy = [&](int count) {
-    return "Healthy: all " + std::to_string(count) + " members answer, and agree on the ring " +
+    return "Healthy: all " + std::to_string(count) + " members respond and agree on the ring " +
            lifering::fingerprint_text(local.ring().fingerprint()) + '.';
   };
   const std::string unhealthy = "Unhealthy, with 5 present: ";
-  const std::string see_guide = R"( would suit them; see "Large clusters" in the guide.)";
-  const char* const unheard = "No fault is known of 4 of the 5 members.";
+  const std::string see_guide = R"( for this cluster size; see "Large clusters" in the guide.)";
+  const char* const unheard = "No faults found on 4 of 5 members.";
   // clang-format off
   const row rows[] = {
       {[](evidence&) {}, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.resize(2); }, "Both members agree.", healthy(2)},
-      {[](evidence& e) { e.answers = {}; }, "The members have yet to answer.", unhealthy + "the members have yet to answer."},
-      {[](evidence& e) { e.answers.conditions.erase("b"); }, unheard, unheard + std::string(R"( Not heard: "b".)")},
-      {[](evidence& e) { e.report("b", "-", ""), ++e.members[1].epoch; }, unheard, unheard + std::string(R"( Not heard: "b".)")},
+      {[](evidence& e) { e.answers = {}; }, "Waiting for the first health reports from members.", unhealthy + "waiting for the first health reports from members."},
+      {[](evidence& e) { e.answers.conditions.erase("b"); }, unheard, unheard + std::string(R"( No health report from: "b".)")},
+      {[](evidence& e) { e.report("b", "-", ""), ++e.members[1].epoch; }, unheard, unheard + std::string(R"( No health report from: "b".)")},
       {[](evidence& e) { e.report("b", "-", "x"), e.report("cd", "~", "y"); },
-       R"("b" has an application that reports a fault.)",
-       unhealthy + R"("b" has an application that reports a fault; "c" and "d" hang in a listener or callback.)",
+       R"("b" is reported unhealthy by its application.)",
+       unhealthy + R"("b" is reported unhealthy by its application; "c" and "d" are blocked in a listener or callback.)",
        "b unhealthy c stalled d stalled "},
       {[](evidence& e) { e.answers.with_other_key = {*lifering::endpoint::parse("10.0.0.9:1")}; },
-       "The cluster is split by its encryption key.",
-       unhealthy + "the cluster is split by its encryption key (we have none, and another answers at 10.0.0.9:1; give all members the same key file)."},
+       "The cluster is split by an encryption key mismatch.",
+       unhealthy + "the cluster is split by an encryption key mismatch (this member has no encryption key, but a different key is in use at 10.0.0.9:1; install the same key file on all members)."},
       {[](evidence& e) { e.resize(1), e.answers.join_problem = "x\n"; },
        "This member is alone.", R"(Unhealthy, with 1 present: this member is alone (x\x0a).)", "a alone "},
       {[](evidence& e) { e.answers.silent = {"b", "gone"}; },
-       R"("b" does not answer.)", unhealthy + R"("b" does not answer.)", "b unresponsive "},
+       R"("b" is not responding.)", unhealthy + R"("b" is not responding.)", "b unresponsive "},
       {[](evidence& e) { e.answers.silent = {"b", "c", "d"}; },
-       R"("b", "c" and "d" do not answer.)", unhealthy + R"("b", "c" and "d" do not answer.)", "b unresponsive c unresponsive d unresponsive "},
+       R"("b", "c" and "d" are not responding.)", unhealthy + R"("b", "c" and "d" are not responding.)", "b unresponsive c unresponsive d unresponsive "},
       {[](evidence& e) { e.answers.silent = {"b", "c", "d", "e"}; },
-       "4 members do not answer.", unhealthy + R"("b", "c", "d" and "e" do not answer.)", "b unresponsive c unresponsive d unresponsive e unresponsive "},
+       "4 members are not responding.", unhealthy + R"("b", "c", "d" and "e" are not responding.)", "b unresponsive c unresponsive d unresponsive e unresponsive "},
       {[](evidence& e) { e.answers.silent = {"b"}, e.answers.differing = {"b", "c", "d", "e", "gone"}; },
-       R"("b" does not answer.)", unhealthy + R"("b" does not answer; "b", "c", "d" and "e" have other views than this member.)",
+       R"("b" is not responding.)", unhealthy + R"("b" is not responding; "b", "c", "d" and "e" disagree with this member about the ring or member list.)",
        "b unresponsive c differing d differing e differing "},
       {[](evidence& e) { e.answers.differing = {"b"}, e.answers.is_changing = true; },
-       R"("b" has another view than this member.)",
-       unhealthy + R"("b" has another view than this member (while the cluster keeps changing).)", "b differing "},
+       R"("b" disagrees with this member about the ring or member list.)",
+       unhealthy + R"("b" disagrees with this member about the ring or member list (the cluster is still changing).)", "b differing "},
       {[](evidence& e) { e.answers.blocked = {"b", "c", "UDP"}; },
        R"(UDP is blocked between "b" and "c".)", unhealthy + R"(UDP is blocked between "b" and "c".)", "b blocked c blocked "},
       {[](evidence& e) { e.answers.blocked = {"b", "gone", "UDP"}; }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.report("a", "#?!", "outdated"); }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.report("b", "#", ""); },
-       R"("b" is out of file descriptors, so raise its limit or restart it.)",
-       unhealthy + R"("b" is out of file descriptors, so raise its limit or restart it.)", "b exhausted "},
+       R"("b" is out of file descriptors (increase the limit or restart it).)",
+       unhealthy + R"("b" is out of file descriptors (increase the limit or restart it).)", "b exhausted "},
       {[](evidence& e) { e.report("bc", "?!", "x"); },
        R"("b" and "c" have degraded components.)",
-       unhealthy + R"("b" and "c" have degraded components ("b" reports x); "b" and "c" are moving data or can't serve it.)",
+       unhealthy + R"("b" and "c" have degraded components ("b" reports x); "b" and "c" are migrating data or cannot serve it.)",
        "b degraded c degraded "},
       {[](evidence& e) { e.report("b", "!", "1"), e.report("c", "!", "2"), e.report("d", "!", "3"), e.report("e", "!", "4"); },
-       "4 members are moving data or can't serve it.",
-       unhealthy + R"("b", "c", "d" and "e" are moving data or can't serve it ("b" reports 1; "c" reports 2; "d" reports 3).)",
+       "4 members are migrating data or cannot serve it.",
+       unhealthy + R"("b", "c", "d" and "e" are migrating data or cannot serve it ("b" reports 1; "c" reports 2; "d" reports 3).)",
        "b rebalancing c rebalancing d rebalancing e rebalancing "},
       {[](evidence& e) { e.members[1].phase = lifering::member_phase::draining, e.answers.balancers = {"It is paused."}; },
        "All 5 members agree.", healthy(5) + R"( Not serving: "b" (draining). It is paused.)"},
       {[](evidence& e) { e.resize(11), e.members[10].weight = 0; }, "All 11 members agree.", healthy(11)},
       {[](evidence& e) { e.resize(11); }, "All 11 members agree.",
-       healthy(11) + " The ring has 1024 segments for 11 members, so their shares are uneven. placement.segments = 12" + see_guide},
+       healthy(11) + " The ring has 1024 segments for 11 members, so keys are distributed unevenly. Set placement.segments = 12" + see_guide},
       {[](evidence& e) { e.share_shards(1, 4); }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.share_shards(2, 0); }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.share_shards(2, 4); }, "All 5 members agree.",
-       healthy(5) + R"( The group "db" has 16 shards for 2 members, so their shares are uneven. shard_bits = 8)" + see_guide}};
+       healthy(5) + R"( The group "db" has 16 shards for 2 members, so keys are distributed unevenly. Set shard_bits = 8)" + see_guide}};
   // clang-format on
   for (const row& each : rows) {
     evidence given(5);

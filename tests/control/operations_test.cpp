@@ -185,25 +185,27 @@ TEST_CASE_METHOD(operated_trio, "a member takes a step of a rotation only if it 
   for (auto* each : {&a, &b, &c})
     each->keys->add(std::string(64, 'b'));
   const std::string other = c.keys->ids().back();
-  const std::string unreadable = "can't read the new key; all members need the same version";
+  const std::string unreadable =
+      "failed to parse the new encryption key; check that all members run the same version";
   const std::string wrapped(24 + 16 + lifering::key_text_size, 'x');
   struct row {
     std::string step;
     std::string problem;
     std::vector<std::string> ids;
   };
-  const row rows[] = {{"install", unreadable, {id, other}},
-                      {"install " + id + " x" + wrapped, unreadable, {id, other}},
-                      {"install " + id + ' ' + wrapped, "can't decrypt the new key", {id, other}},
-                      {"use " + other, "another rotation is under way", {id, other}},
-                      {"dance " + id, R"(does not know the step "dance")", {id, other}},
-                      {"confirm " + id, "", {id, other}},
-                      {"revert " + id, "", {other, id}},
-                      {"retire " + id, "does not encrypt with the new key", {other, id}},
-                      {"verify " + id, "", {other, id}},
-                      {"use " + id, "", {id, other}},
-                      {"retire " + id, "", {id}},
-                      {"revert " + id, "", {id}}};
+  const row rows[] = {
+      {"install", unreadable, {id, other}},
+      {"install " + id + " x" + wrapped, unreadable, {id, other}},
+      {"install " + id + ' ' + wrapped, "failed to decrypt the new encryption key", {id, other}},
+      {"use " + other, "another key rotation is in progress", {id, other}},
+      {"dance " + id, R"(unknown key rotation step "dance")", {id, other}},
+      {"confirm " + id, "", {id, other}},
+      {"revert " + id, "", {other, id}},
+      {"retire " + id, "the new encryption key is not the primary key", {other, id}},
+      {"verify " + id, "", {other, id}},
+      {"use " + id, "", {id, other}},
+      {"retire " + id, "", {id}},
+      {"revert " + id, "", {id}}};
   for (const row& each : rows) {
     INFO(each.step);
     const auto replies = messenger(a.member).query({"lifering.keys", each.step, {"c"}}, patience);
@@ -221,13 +223,13 @@ TEST_CASE_METHOD(operated_trio, "the list of keys says why a member's keys are u
     });
   };
   c.routes.reset();
-  CHECK(lists("no control address, without which keys are not managed"));
+  CHECK(lists("no control address is configured, which key management requires"));
   const auto garbled = messenger(c.member).on_query(
       "lifering.keys", [](const lifering::incoming_query& query) { query.respond("[]"); });
-  CHECK(lists("the answer is malformed"));
+  CHECK(lists("malformed response"));
   garbled.remove();
   const freezer frozen(c.member);
-  CHECK(lists("no answer"));
+  CHECK(lists("no response"));
 }
 
 TEST_CASE("each member's mode and keys are listed, and a full keyring stops a rotation") {
@@ -284,7 +286,7 @@ TEST_CASE_METHOD(operated_trio, "a degraded component stops a rotation, but movi
 
 TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
   before_step("use", [this] { c.scratch.set_mode(0400); });
-  CHECK_THAT(a.rotate().body, ContainsSubstring("go back to the old key"));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("reverting to the old encryption key"));
   CHECK(b.keys->ids().front() == first_key.front());
   c.keys->reload().or_throw();  // As a restart would.
   c.scratch.set_mode(0600);
@@ -339,7 +341,8 @@ TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a m
   network.heal();
   for (const char name : std::string("abcde")) {
     const std::string own_key = all.at(name).keys->ids().front();
-    CHECK(comes_to_say(name, "split by its encryption key (ours is " + own_key));
+    CHECK(
+        comes_to_say(name, "split by an encryption key mismatch (this member uses key " + own_key));
   }
 }
 
@@ -353,7 +356,7 @@ TEST_CASE_METHOD(partitioned_five, "a split is a fault only while the other side
   network.heal();
   CHECK(comes_to_say('c', R"(at 10.0.0.1:7946 for \"a\")"));
   CHECK(comes_to_say('c', "\nlifering_cluster_healthy 0", {"GET", "/metrics"}));
-  CHECK(comes_to_say('a', "split by its encryption key"));
+  CHECK(comes_to_say('a', "split by an encryption key mismatch"));
   overrule_and_rotate();  // The holder of a leaked key can't hold up the next rotation.
   all.erase('a');
   all.erase('b');

@@ -33,7 +33,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.call("Input.dispatchKeyEvent", type="keyDown", key="Tab", windowsVirtualKeyCode=9)
     browser.call("Input.insertText", text="a&b c")
     fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
-    browser.await_text("#answer", json.load(fetch(cluster.url + "owner?key=a%26b%20c"))["owner"] + " has it")
+    browser.await_text("#answer", json.load(fetch(cluster.url + "owner?key=a%26b%20c"))["owner"] + " owns this key")
 
     # A crash shows without a reload. The time is only printed, since a busy machine may stall any process.
     victim = cluster.start("victim")
@@ -57,7 +57,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     assert browser.evaluate("document.documentElement.scrollWidth") == 360
 
     first.kill()
-    browser.await_text("h1", "first does not answer")
+    browser.await_text("h1", "first is not responding")
     assert not browser.exceptions, browser.exceptions
 
 # A failed member is no alarm once it is no longer missing.
@@ -68,7 +68,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.open(cluster.url)
     browser.await_text("h1", "All 3 members agree")
     os.write(victim.stdin.fileno(), b"set-weight 2\n")
-    browser.await_text("#events", "victim changed to the weight 2")
+    browser.await_text("#events", "victim changed weight to 2")
     victim.kill()
     browser.await_text("h1", "Both members agree")
     browser.await_text("#events", "victim failed")
@@ -97,7 +97,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.evaluate("""const menu = document.getElementById('service');
         menu.value = 'history'; menu.dispatchEvent(new Event('change'))""")
     for selector, text in [("#members-title", "Members that offer history"), ("#ring", "old: 50"), ("#members", "10.0.0.2:2"),
-                           ("#answer", "new has it. Next in line: old."), ("#services", "acmenewhistory"),
+                           ("#answer", "new owns this key. Fallback members: old."), ("#services", "acmenewhistory"),
                            ("h1", "All 3 members agree")]:
         browser.await_text(selector, text)
     assert browser.evaluate("[...document.querySelectorAll('#members tbody th')].map(cell => cell.textContent)") == ["new", "old"]

@@ -299,7 +299,7 @@ TEST_CASE("a member under flap damping is a fault until it is called back or rep
   const auto status_says = [&](const char* part) {
     return handle({"GET", "/status"}).body.find(part) != std::string::npos;
   };
-  CHECK(eventually([&] { return status_says(R"(\"i\" is held down for)"); }));
+  CHECK(eventually([&] { return status_says(R"(\"i\" is suppressed by flap damping for)"); }));
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "i"}}}).body.find("flap_damped") != std::string::npos;
   }));
@@ -410,7 +410,7 @@ TEST_CASE("a member changes the phase of another, but not in a later epoch") {
   CHECK(eventually([&] {
     return all.of_a({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "200"}}})
         .body.starts_with(
-            R"({"name":"a","phase":"draining","lagging":["c"],"error":"the change is made, but )"
+            R"({"name":"a","phase":"draining","lagging":["c"],"error":"the change was applied, but )"
             R"(\"c\" did not confirm the new ring within 200 ms"})");
   }));
   all.b.drain();
@@ -549,7 +549,7 @@ TEST_CASE("a survey asks again while a view differs, and keeps what only the fir
     if (asked.payload == "full") all.c.update({.weight = ++weight});
     asked.respond(outdated);
   });
-  CHECK(all.comes_to_say({"GET", "/status"}, "(while the cluster keeps changing)"));
+  CHECK(all.comes_to_say({"GET", "/status"}, "(the cluster is still changing)"));
   all.c.stop();
 }
 
@@ -561,7 +561,7 @@ TEST_CASE("an application's fault is the cluster's, with or without routes, but 
     INFO(sick->name());
     monitor(*sick).set_health(false);
     CHECK(all.comes_to_say({"GET", "/status"}, R"("unhealthy":[")" + sick->name() + "\"]"));
-    CHECK(all.comes_to_say({"GET", "/overview"}, "has an application that reports a fault"));
+    CHECK(all.comes_to_say({"GET", "/overview"}, "is reported unhealthy by its application"));
     CHECK(all.comes_to_say({"GET", "/metrics"}, "\nlifering_cluster_healthy 0"));
     CHECK(all.comes_to_say({"GET", "/metrics"}, std::string("\nlifering_member_healthy ") +
                                                     (sick == &all.a ? '0' : '1')));
@@ -631,18 +631,19 @@ TEST_CASE("the operator learns which member has restarted, lacks a key or does n
   trio all;
   answer_always(all.c, "lifering.phase", "restarted");
   CHECK(all.comes_to_say({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}},
-                         R"(\"c\" has just restarted)"));
+                         R"(\"c\" restarted before it received the command)"));
   for (const std::string mode : {"off", "accept"}) {
     const auto keys = answer_always(all.c, "lifering.keys",
                                     R"({"ids":["k","l"],"problem":"","mode":")" + mode + "\"}");
     CHECK(all.comes_to_say({"GET", "/keys"},
                            R"({"name":"b","encryption":"off","keys":[],"problem":")" +
-                               std::string(mode == "off" ? "" : "lacks the key k") + "\"}"));
+                               std::string(mode == "off" ? "" : "missing encryption key k") +
+                               "\"}"));
     keys.remove();
   }
   const freezer frozen(all.c);
   CHECK(all.comes_to_say({"GET", "/confirmed", {{"name", "c"}, {"timeout_ms", "1"}}},
-                         R"(the last change of \"c\" is incomplete: \"c\" does not answer)"));
+                         R"(the last change of \"c\" is incomplete: \"c\" is not responding)"));
 }
 
 TEST_CASE("a member logs the steps of a rotation that change its keys, and no others") {
@@ -673,7 +674,8 @@ TEST_CASE(
     const char* fault;
   };
   const row rows[] = {
-      {"b", "cb db eb", R"(from \"c\" and \"d\" to \"b\" at 10.0.0.2:7946, and other members get)",
+      {"b", "cb db eb",
+       R"(from \"c\" and \"d\" to \"b\" at 10.0.0.2:7946, and other members cannot)",
        R"(TCP is blocked between \"c\" and \"b\")"},
       {"c", "ca", R"(TCP is blocked from \"c\" at 10.0.0.3:7946 to here: allow)",
        R"(TCP is blocked between \"c\" and \"a\")"}};
@@ -756,10 +758,10 @@ TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[lon
       {{"GET", "/status"}, "All 4 members agree."},
       {{"GET", "/members"}, R"("state":"failed")"},
       {{"GET", "/keys"}, R"({"name":"g","encryption":"","keys":[],"problem":"failed"})"},
-      {{"GET", "/why", {{"target", "e"}}}, "since 2 other members have failed too"},
+      {{"GET", "/why", {{"target", "e"}}}, "since 2 other members have also failed"},
       {{"POST", "/keys/rotate"},
        R"(absent: \"e\" (failed), \"f\" (failed), \"g\" (failed); nothing was changed)"},
-      {{"POST", "/keys/rotate"}, "rotate with --force"}};
+      {{"POST", "/keys/rotate"}, "retry with --force"}};
   for (const auto& row : rows) {
     std::string body;
     eventually([&] { return (body = routes(row.first).body).find(row.second) != body.npos; });
@@ -801,11 +803,14 @@ TEST_CASE(
   const auto says = [&](const char* target, const std::string& start) {
     return eventually([&] { return column(why(target), "explanation").back().starts_with(start); });
   };
-  CHECK(says("x", R"("x" at 224.0.0.6 exceeds the limit of members ("c" rejected it 7 s ago): )"));
-  CHECK(says("b:no-port",
-             R"(The process at 224.0.0.1 has another encryption key or mode ("c" rejected it 1 s )"
-             R"(ago): give it a member's key file and encryption mode, and restart it. Its name )"
-             R"(can't be read; it may be "b:no-port".)"));
+  CHECK(says(
+      "x",
+      R"("x" at 224.0.0.6 cannot join because the cluster has reached its member limit ("c" rejected it 7 s ago): )"));
+  CHECK(says(
+      "b:no-port",
+      R"(The process at 224.0.0.1 uses a different encryption key or mode ("c" rejected it 1 s )"
+      R"(ago): restart it with the key file and encryption mode of an existing member. Its name )"
+      R"(could not be decoded; it may be "b:no-port".)"));
 }
 
 TEST_CASE("status and overview have the fields that `lifering` and the status page read") {
@@ -868,7 +873,7 @@ TEST_CASE("every route that changes something or asks other members refuses unkn
         "POST /phase", "POST /pin", "POST /dedicate", "POST /balancer/resume"}) {
     const auto space = route.find(' ');
     CHECK_THAT(all.of_a({route.substr(0, space), route.substr(space + 1), {{"x", ""}}}).body,
-               ContainsSubstring(route.substr(space + 1) + R"( has no parameter \"x\")"));
+               ContainsSubstring(R"(unknown parameter \"x\" for )" + route.substr(space + 1)));
   }
 }
 
@@ -905,7 +910,8 @@ TEST_CASE("a drain with `wait` ends when the components have moved their data") 
   };
   std::future<lifering::control::response> patient;
   all.of_a(drain("600000"), into(patient));
-  CHECK(all.comes_to_say(drain("300"), "this member's data has not all moved yet (jobs: 2 keys)"));
+  CHECK(all.comes_to_say(drain("300"),
+                         "this member's data migration has not finished (jobs: 2 keys)"));
   CHECK(patient.wait_for(0s) == std::future_status::timeout);
   const bool stops = GENERATE(false, true);
   stops ? all.a.stop() : host.report(jobs, {{.settled_in = member_phase::draining}});
@@ -943,33 +949,35 @@ TEST_CASE("a leave that has lost keys is no success") {
 TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing") {
   trio all;
   const std::tuple<lifering::control::request, int, const char*> rows[] = {
-      {{"GET", "/nothing"}, 404, "there are GET /, GET /members"},
-      {{"GET", "/drain"}, 405, "takes POST"},
-      {{"GET", "/owner"}, 400, "write /owner?key="},
-      {{"GET", "/owner", {{"key", "k"}, {"n", "1025"}}}, 400, "up to 1024"},
+      {{"GET", "/nothing"}, 404, "available routes: GET /, GET /members"},
+      {{"GET", "/drain"}, 405, "expected POST"},
+      {{"GET", "/owner"}, 400, "expected /owner?key="},
+      {{"GET", "/owner", {{"key", "k"}, {"n", "1025"}}}, 400, "from 0 to 1024"},
       {{"GET", "/ring", {{"ring", "web"}}}, 404, R"(the service rings are \"db\")"},
       {{"POST", "/drain", {{"wait", "yes"}}}, 400, "true or false"},
-      {{"POST", "/drain", {{"name", "b"}}}, 400, "has no parameter"},
-      {{"POST", "/drain", {}, R"({"name":"b"})"}, 400, "takes no body"},
-      {{"POST", "/leave", {{"timeout_ms", "600001"}}}, 400, "up to 600000"},
+      {{"POST", "/drain", {{"name", "b"}}}, 400, "unknown parameter"},
+      {{"POST", "/drain", {}, R"({"name":"b"})"}, 400, "does not accept a request body"},
+      {{"POST", "/leave", {{"timeout_ms", "600001"}}}, 400, "from 0 to 600000"},
       {{"POST", "/log", {{"level", "loud"}}}, 400, "debug, info"},
-      {{"GET", "/ring/table", {{"timeout_ms", "30001"}}}, 400, "up to 30000"},
-      {{"GET", "/events", {{"last", "1025"}}}, 400, "up to 1024"},
-      {{"GET", "/why", {{"target", ""}}}, 400, "a member's name"},
-      {{"GET", "/why", {{"target", std::string(256, 'n')}}}, 400, "a member's name"},
+      {{"GET", "/ring/table", {{"timeout_ms", "30001"}}}, 400, "from 0 to 30000"},
+      {{"GET", "/events", {{"last", "1025"}}}, 400, "from 0 to 1024"},
+      {{"GET", "/why", {{"target", ""}}}, 400, "expected a member name"},
+      {{"GET", "/why", {{"target", std::string(256, 'n')}}}, 400, "expected a member name"},
       {{"GET", "/ring/table", {{"after", "123456789abcdefg"}}}, 400, "16 hexadecimal digits"},
-      {{"POST", "/drain", {}, "x"}, 400, "no body; its query may have wait, timeout_ms"},
-      {{"POST", "/join", {{"seed", "a b"}}}, 400, "is no seed"},
+      {{"POST", "/drain", {}, "x"},
+       400,
+       "request body; supported query parameters: wait, timeout_ms"},
+      {{"POST", "/join", {{"seed", "a b"}}}, 400, "invalid seed"},
       {{"POST", "/keys/rotate"}, 409, "mode is off"},
-      {{"POST", "/unpin", {{"key", "k"}, {"member", "a"}}}, 400, "has no parameter"},
+      {{"POST", "/unpin", {{"key", "k"}, {"member", "a"}}}, 400, "unknown parameter"},
       {{"POST", "/pin", {{"key", std::string(256, 'k')}, {"member", "a"}}}, 400, "256"},
       {{"POST", "/pin", {{"key", ""}, {"member", "a"}}}, 400, "empty"},
       {{"POST", "/pin", {{"key", "k"}, {"member", "z"}}}, 404, "z"},
       {{"POST", "/force-leave", {{"name", "b"}}}, 404, "members --all"},
       {{"POST", "/phase", {{"name", "b"}, {"phase", "joining"}}}, 400, "draining or serving"},
-      {{"POST", "/phase", {{"name", "z"}, {"phase", "draining"}}}, 404, "no present member"},
+      {{"POST", "/phase", {{"name", "z"}, {"phase", "draining"}}}, 404, "no active member"},
       {{"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}}, 409, "no control address"},
-      {{"POST", "/balancer/pause"}, 409, "no member has"}};
+      {{"POST", "/balancer/pause"}, 409, "no member is running"}};
   for (const auto& row : rows) {
     lifering::control::response got;
     eventually([&] { return (got = all.of_a(std::get<0>(row))).status != 503; });

@@ -113,7 +113,7 @@ TEST_CASE("one connection serves every kind of request, one after the other") {
   const std::pair<const char*, const char*> rows[] = {
       {"GET /metrics", "Content-Type: text/plain"},
       {"GET /ring/table", "LRT1"},
-      {"GET /ring/table?format=2", "has format 1"},
+      {"GET /ring/table?format=2", "unsupported ring table format"},
       {"HEAD /events", "Content-Type: text/event-stream"},
       {"GET /ready", R"({"ready":true})"},
       {"GET /owner?key=k", R"("owner":"a")"},
@@ -187,7 +187,7 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
   // The server has read those requests when it has answered a later one and finished that iteration
   // of its loop.
   CHECK(status_for(http("GET /members")) == 200);
-  CHECK(http_client(http(route)).receives("128 clients follow"));
+  CHECK(http_client(http(route)).receives("watching the ring table (limit 128)"));
   // The place of a follower that has hung up is free long before its 30 seconds have passed, when
   // all others would be told "no change" too.
   followers.pop_front();
@@ -347,7 +347,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   const auto drain = [&] {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
-  CHECK_THAT(drain().body, ContainsSubstring("has not all moved"));
+  CHECK_THAT(drain().body, ContainsSubstring("data migration has not finished"));
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("rebalancing":["a"])"));
   lifering::extension(member).report(
       store, lifering::component_report{true, lifering::member_phase::draining});

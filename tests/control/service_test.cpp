@@ -68,7 +68,7 @@ TEST_CASE("SIGHUP replaces the keys by those of the file, unless that is broken"
   const auto before = primary_key();
   std::ofstream(file.path()) << "half a k";
   member.own().signal(SIGHUP);
-  CHECK(eventually_logs(member, "the keys stay as they were"));
+  CHECK(eventually_logs(member, "Failed to reload the encryption keys"));
   CHECK(primary_key() == before);
   std::ofstream(file.path()) << new_key();
   member.own().signal(SIGHUP);
@@ -128,7 +128,7 @@ TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the lo
   CHECK(eventually_logs(first, second.address() + ": draining."));
   second.own().signal(SIGSTOP);
   agent successor("b", {first.address()});
-  CHECK(eventually_logs(first, "restarted, and replaces the process at " + second.address()));
+  CHECK(eventually_logs(first, "restarted, replacing the process at " + second.address()));
   successor.kill();
   CHECK(eventually_logs(first, successor.address() + ": failed."));
   const auto& log = first.own().errors();
@@ -194,5 +194,6 @@ TEST_CASE("a bearer token that is short, or that others can read, is refused") {
   };
   CHECK_THAT(start_with("short-secret", 0600), ContainsSubstring("16 to 255"));
   CHECK_THAT(start_with(new_key(), 0644), ContainsSubstring("mode 0644"));
-  CHECK_THAT(start_with("two words, which are long enough", 0600), ContainsSubstring("one word"));
+  CHECK_THAT(start_with("two words, which are long enough", 0600),
+             ContainsSubstring("a single bearer token"));
 }

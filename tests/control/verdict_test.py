@@ -122,7 +122,7 @@ class Verdicts(Case):
         self.check_verdict(a)
         c.post("/leave")
         self.check_verdict(a, "only 2 of the 3 members")
-        eventually(lambda: "But the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
+        eventually(lambda: "However, the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
 
     @unittest.skipIf(b"__ubsan" in pathlib.Path(AGENT).read_bytes(), "that sanitizer needs descriptors to check a type")
     def test_a_fault_that_only_a_peer_knows_of(self):
@@ -148,7 +148,7 @@ class Verdicts(Case):
         a, b, c = self.trio(own=lambda name: ("--weight", "0") if name == "c" else ())
         freeze(c.process, True)
         self.addCleanup(freeze, c.process, False)
-        eventually(lambda: b.get("/status")["problems"] == ['"c" does not answer'], lambda: b.get("/status"))
+        eventually(lambda: b.get("/status")["problems"] == ['"c" is not responding'], lambda: b.get("/status"))
 
     def test_no_member_owns_keys(self):
         agents = self.trio()
@@ -168,7 +168,7 @@ class Verdicts(Case):
     def test_a_member_with_another_key_is_not_ready_and_its_seed_stays_ready(self):
         a = Agent(self, "a", *self.key_file("a", "a"))
         late = Agent(self, "late", *self.key_file("late", "b"), seed=a)
-        self.check_verdict(late, "turned away by its seeds: the peer holds no key of ours", ["late"])
+        self.check_verdict(late, "rejected by its seeds: no encryption key in common with the peer", ["late"])
         self.assertEqual(late.ask("GET", "/ready")[0], 503)
         self.assertEqual(a.why(late.address)["findings"][0]["cause"], "wrong_key")
         self.assertEqual(a.why("nobody")["well"], False)
@@ -197,7 +197,7 @@ class Why(Case):
         a, b, c = self.trio()
         placed = self.misplaced("placed", a, seed=b)
         for target in ("placed", placed.address):
-            start = f'"placed" at {placed.address} has another placement'
+            start = f'"placed" at {placed.address} uses different placement options'
             eventually(lambda: self.check_causes(a, target, "wrong_placement").startswith(start), lambda: a.why(target))
         foreign = Agent(self, "foreign", "--cluster", "other")
         self.check_causes(a, foreign.address, "wrong_cluster")
@@ -214,7 +214,7 @@ class Why(Case):
         c.end()
         self.check_causes(a, "c", "left")
         Agent(self, "d", "--bind", c.address, seed=a)
-        self.assertIn('is not running, and "d" answers there', self.check_causes(a, "c", "process_gone"))
+        self.assertIn('is not running, and "d" now uses that address', self.check_causes(a, "c", "process_gone"))
         self.assertIn('"d" at', self.check_causes(a, c.address, "none"))
 
     def test_a_member_that_is_refused_after_a_restart_elsewhere_is_found_there(self):
@@ -260,7 +260,7 @@ class Keys(Case):
         for each in (a, b):
             each.post("/drain?wait")
         c.post("/leave")
-        eventually(lambda: "bootstrap_expect names are present; nothing was changed" in a.ask("POST", "/keys/rotate")[1])
+        eventually(lambda: "required by bootstrap_expect are present; nothing was changed" in a.ask("POST", "/keys/rotate")[1])
         self.assertEqual(a.post("/keys/rotate?force")["left"], ["c"])
 
 
@@ -398,9 +398,9 @@ class Commands(Case):
                          a.get("/status")["summary"] + "\n")
         freeze(c.process, True)
         self.addCleanup(freeze, c.process, False)
-        self.check_verdict(a, '"c" does not answer', ["c"])
+        self.check_verdict(a, '"c" is not responding', ["c"])
         eventually(lambda: self.run_lifering("--at", a.socket, "status") ==
-                   (75, 'Unhealthy, with 3 present: "c" does not answer. Try: lifering why c\n'))
+                   (75, 'Unhealthy, with 3 present: "c" is not responding. Try: lifering why c\n'))
 
 
 # Just enough of lib/wire. A message is a dict of fields: an int is a varint, and a Fixed has 8 bytes.

@@ -238,16 +238,17 @@ TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]"
     await_agreement(at.all, 3);
     CHECK(at.all[0]->stat("ring_nodes") == 3);
   };
-  check_stops({"--", "test", "{name}@{host}", "!=", "n1@" + at.net.ip(1)}, 1, "exited with 1");
-  check_stops({"--timeout", "3", "n2", "--", "true"}, 1, "stopped at n2: at the end of --timeout");
+  check_stops({"--", "test", "{name}@{host}", "!=", "n1@" + at.net.ip(1)}, 1,
+              "exited with status 1");
+  check_stops({"--timeout", "3", "n2", "--", "true"}, 1, "stopped at n2: timed out");
   check_stops({"--timeout", "3", "--", "sleep", "100"}, 1, "--timeout");
   at.all.push_back(at.start(3, {"--name", "x;reboot"}));
   await_agreement(at.all, 4);
   CHECK_THAT(at.ask({"rolling", "--", "echo", "{name}"}, 1)["error"].text(),
-             Catch::Matchers::ContainsSubstring("not safe"));
+             Catch::Matchers::ContainsSubstring("cannot be safely substituted"));
   at.all.pop_back();
   await_agreement(at.all, 3);
-  check_stops({"--", "true"}, 75, "nothing was restarted");
+  check_stops({"--", "true"}, 75, "no members were restarted");
 }
 
 TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
@@ -269,7 +270,7 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
 
   check_alert(at, 3, "LiferingReceiveErrors", [&] {
     const auto outsider = at.start(3, {"--cluster", "other"});
-    check_logged(*outsider, {"another cluster"});
+    check_logged(*outsider, {"cluster id mismatch"});
   });
 
   check_alert(at, 3, "LiferingProtocolBlocked", [&] {

@@ -91,30 +91,30 @@ class Case(unittest.TestCase):
 class Commands(Case):
     def test_each_mistake_has_its_own_message(self):
         agent = Agent(self, "a")
-        owners = "owners takes a key and a number, as in: owners some key 2; not "
-        unknown = " is no command; lifering-agent --help lists them all"
+        owners = "owners: expected a key and a count (for example: owners some key 2), got "
+        unknown = "; run 'lifering-agent --help' for a list of commands"
         for command, message in {
-            "x" * 24: f'"{"x" * 24}"' + unknown,
-            "x" * 25: "a text of 25 bytes" + unknown,
-            "": "an empty line" + unknown,
-            "connectivity now": "connectivity takes nothing after it",
-            "await-agreement": 'await-agreement takes a timeout in milliseconds, not ""',
-            "await-agreement 1s": 'await-agreement takes a timeout in milliseconds, not "1s"',
+            "x" * 24: f'unknown command: "{"x" * 24}"' + unknown,
+            "x" * 25: "unknown command: a string of 25 bytes" + unknown,
+            "": "missing command" + unknown,
+            "connectivity now": "connectivity does not accept arguments",
+            "await-agreement": 'await-agreement: expected a timeout in milliseconds, got ""',
+            "await-agreement 1s": 'await-agreement: expected a timeout in milliseconds, got "1s"',
             "owners 2": owners + '"2"',
             "owners k 2x": owners + '"k 2x"',
-            "set-weight x": 'set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not "x"',
-            "health x": 'health takes good or bad, not "x"',
-            "key": "key takes add, use or remove",
-            "key " + "x" * 16: f'key takes add, use or remove, not "{"x" * 16}"',
-            "key " + "x" * 17: "key takes add, use or remove",
-            "key add": "key add takes a key or the path of a key file",
-            "key add x": "this is neither a key, which is 64 hexadecimal digits or 44 characters of base64, nor an existing file",
-            "key use " + "0" * 17: "a key's id has 16 digits; see keys",
-            "x" * (2 << 20): "the line is too long",
+            "set-weight x": 'set-weight: expected 0, or 0.01 to 1000000 with at most three decimals, got "x"',
+            "health x": 'health: expected good or bad, got "x"',
+            "key": "key: expected add, use or remove",
+            "key " + "x" * 16: f'key: expected add, use or remove, got "{"x" * 16}"',
+            "key " + "x" * 17: "key: expected add, use or remove",
+            "key add": "key add: expected an encryption key or the path of a key file",
+            "key add x": "invalid encryption key: expected 64 hexadecimal digits, 44 base64 characters, or the path of an existing file",
+            "key use " + "0" * 17: "invalid key ID: expected 16 hexadecimal digits; use the keys command to list IDs",
+            "x" * (2 << 20): "the command line is too long",
         }.items():
             self.assertEqual(agent.ask(command), {"error": message})
         self.assertEqual(agent.ask("key add " + "0" * 64), {"ok": True})
-        self.assertNotIn("neither", agent.ask("key add " + "0" * 64)["error"])
+        self.assertNotIn("existing file", agent.ask("key add " + "0" * 64)["error"])
         self.assertIn("nobody", agent.ask("suspect nobody")["error"])
 
     def test_answers_and_events_have_all_their_fields(self):
@@ -199,13 +199,13 @@ class Service(Case):
         before = agent.ask("keys")["keys"]
         self.new_key_file()
         agent.process.send_signal(signal.SIGHUP)
-        eventually(lambda: "read the keys again" in agent.stderr.read_text())
+        eventually(lambda: "Reloaded the encryption keys" in agent.stderr.read_text())
         after = agent.ask("keys")["keys"]
         self.assertNotEqual(after, before)
-        self.assertIn(f'read the keys again: ["{after[0]}"]', agent.stderr.read_text())
+        self.assertIn(f'Reloaded the encryption keys: ["{after[0]}"]', agent.stderr.read_text())
         key_file.write_text("broken")
         agent.process.send_signal(signal.SIGHUP)
-        eventually(lambda: "the keys stay as they were" in agent.stderr.read_text())
+        eventually(lambda: "Failed to reload the encryption keys" in agent.stderr.read_text())
         self.assertEqual(agent.ask("keys")["keys"], after)
 
         agent.process.terminate()
@@ -239,7 +239,7 @@ class Service(Case):
         os.close(reader)
         ended = subprocess.run([AGENT, *OPTIONS], input="members\nquit\n", stdout=writer, stderr=subprocess.PIPE, text=True, timeout=PATIENCE)
         os.close(writer)
-        self.assertEqual((ended.returncode, ended.stderr.count("lines are lost")), (0, 1))
+        self.assertEqual((ended.returncode, ended.stderr.count("dropping output lines")), (0, 1))
 
     def test_a_reader_of_stdout_that_has_stalled_does_not_delay_the_leave(self):
         reader, writer = os.pipe()
@@ -262,7 +262,7 @@ class Flags(Case):
         flags = text[text.index("\n  --") + 1:text.index("  --help, --version")]
         for line in flags.splitlines():
             self.assertRegex(line, r"^(  --[a-z-]+( \S+)?|(  --.{17}| {21}) \S.{0,77})$")
-        self.assertIn("\n  --quit-on-eof       quit when stdin ends\n", flags)
+        self.assertIn("\n  --quit-on-eof       exit when stdin is closed\n", flags)
         helps = dict(re.findall(r"--([a-z-]+)(.*?)(?=\n  --)", "\n" + flags, re.S))
         self.assertEqual([" ".join(helps[name].split()).endswith("; may be repeated") for name in ("join", "zone")], [True, False])
         self.assertNotRegex(flags, r"(?m)^  --\S+( \S+)?\n  --", "a flag without a help text is listed")
@@ -273,13 +273,13 @@ class Flags(Case):
         self.assertEqual((first.returncode, first.stdout == second.stdout), (0, False))
 
     def test_wrong_words_are_refused_and_shown_without_control_characters(self):
-        unknown = " is no option; lifering-agent --help lists them all"
+        unknown = "; run 'lifering-agent --help' for usage"
         for words, message in (
-            (["keygen", "x"], "keygen takes no option"),
-            ([*OPTIONS, "-h"], '"-h"' + unknown),
-            ([*OPTIONS, "--", "--help"], '"--help"' + unknown),
-            ([*OPTIONS, "--nonsense=secret"], '"--nonsense"' + unknown),
-            ([*OPTIONS, "\x1f \x7f~\x80\x9f\xa0\u20ac\\"], '"\\x1f \\x7f~\\x80\\x9f\xa0\u20ac\\"' + unknown),
+            (["keygen", "x"], "keygen does not accept arguments"),
+            ([*OPTIONS, "-h"], 'unknown option "-h"' + unknown),
+            ([*OPTIONS, "--", "--help"], 'unknown option "--help"' + unknown),
+            ([*OPTIONS, "--nonsense=secret"], 'unknown option "--nonsense"' + unknown),
+            ([*OPTIONS, "\x1f \x7f~\x80\x9f\xa0\u20ac\\"], 'unknown option "\\x1f \\x7f~\\x80\\x9f\xa0\u20ac\\"' + unknown),
         ):
             ended = run(*words, encoding="utf-8")
             self.assertEqual((ended.returncode, ended.stderr), (2, f"lifering-agent: {message}\n"))

@@ -145,7 +145,7 @@ TEST_CASE("messages of each kind are events at their receivers", "[agent]") {
   CHECK(heard(0, large)["kind"].text() == "reliable");
   for (const auto* words : {"send", "send-reliably", "send  text"}) {
     const std::string error = all[0]->ask(words)["error"].text();
-    CHECK(error == "a message needs the name of a member and a text");
+    CHECK(error == "missing recipient: expected a member name followed by the message text");
   }
   CHECK(all[0]->ask("broadcast to all of you")["ok"].boolean());
   for (const std::size_t each : {std::size_t{1}, std::size_t{2}}) {
@@ -269,12 +269,13 @@ std::vector<name_collision> name_collisions() {
   std::vector<name_collision> all{{{"--placement=classic", "--label={node}{i}"},
                                    "a",
                                    "a1",
-                                   "\"a1\" and \"a\" have labels in common"}};
+                                   "\"a1\" and \"a\" can have identical virtual node labels"}};
 #if defined(LIFERING_COMPAT)
-  all.push_back({{"--placement=haproxy:key=addr"},
-                 "10.0.0.1:1",
-                 "10.0.0.1:2",
-                 "\"10.0.0.1:1\" and \"10.0.0.1:2\" are both \"10.0.0.1:0\" there"});
+  all.push_back(
+      {{"--placement=haproxy:key=addr"},
+       "10.0.0.1:1",
+       "10.0.0.1:2",
+       "\"10.0.0.1:1\" and \"10.0.0.1:2\" both map to server identity \"10.0.0.1:0\", so"});
 #endif
   return all;
 }

@@ -92,21 +92,21 @@ TEST_CASE("a wrong command line is one message that names the value, and exit co
       {with({"--profile", "moon"}), "\"moon\""},
       {with({"--log", "loud"}), "\"loud\""},
       {with({"--no-such-flag", "x"}), "\"--no-such-flag\""},
-      {with({"--no-such-flag"}), "\"--no-such-flag\" is no option"},
+      {with({"--no-such-flag"}), "unknown option \"--no-such-flag\""},
       {with({"word"}), "\"word\""},
-      {with({"--weight"}), "--weight needs a value"},
-      {with({"--zone", "--quit-on-eof"}), "--zone needs a value"},
+      {with({"--weight"}), "--weight requires a value"},
+      {with({"--zone", "--quit-on-eof"}), "--zone requires a value"},
       {with({"--zone", "--weight=1"}), "--zone=--weight=1"},
       {with({"--weight", "1\n2"}), "\"1\\x0a2\""},
       {with({"--vnodes", "4294967296"}), "up to 4294967295"},
-      {with({"--vnodes", "5"}), "vnodes is 5, of no use to slots"},
+      {with({"--vnodes", "5"}), "vnodes is 5, but this option is not supported by placement slots"},
       {with({"--placement", "classic", "--segments", "12"}),
-       "segments is 12, of no use to classic"},
+       "segments is 12, but this option is not supported by placement classic"},
       {with({"--bind", "255.255.255.255:0"}), "\"255.255.255.255:0\""},
       {with({"--bind", "::1:7000"}), "\"::1:7000\""},
       {with({"--join", "a..b"}), "\"a..b\""},
       {with({"--named-pin", "hist=k"}), "add --named-service hist="},
-      {with({"--quit-on-eof=yes"}), "takes no value"},
+      {with({"--quit-on-eof=yes"}), "does not accept a value"},
   };
   for (const auto& [words, named] : rows) {
     INFO(named);
@@ -163,8 +163,8 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("health").has("error"));
   CHECK(one.ask("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
   CHECK(one.ask("encryption on")["error"].text() ==
-        "encryption takes off, accept or require, not \"on\"");
-  CHECK(one.ask("key drop x")["error"].text().ends_with(", not \"drop\""));
+        "encryption: expected off, accept or require, got \"on\"");
+  CHECK(one.ask("key drop x")["error"].text().ends_with(", got \"drop\""));
   CHECK(one.ask("send").has("error"));
   CHECK(one.ask("send nobody text")["error"].text().find("\"nobody\"") != std::string::npos);
   CHECK(one.ask("send a text").has("error"));
@@ -176,11 +176,12 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("agreement")["agreement"]["agreeing"].number() == 0);
   CHECK(one.ask(std::string("mem\0bers", 8)).has("error"));
   CHECK(one.ask("owner " + std::string(100'000, 'k'))["owner"].text() == "a");
-  CHECK(one.ask("owner " + std::string(3 << 20, 'k'))["error"].text() == "the line is too long");
+  CHECK(one.ask("owner " + std::string(3 << 20, 'k'))["error"].text() ==
+        "the command line is too long");
   CHECK(one.ask("members\r")["members"].size() == 1);
   CHECK(one.ask("  members  ")["members"].size() == 1);
   CHECK(one.ask(" owner  key ")["key"].text() == " key ");
-  CHECK(one.ask("")["error"].text().starts_with("an empty line is no command"));
+  CHECK(one.ask("")["error"].text().starts_with("missing command"));
   CHECK(one.ask("set-weight " + std::string(1000, '9'))["error"].text().size() < 150);
   CHECK(one.ask("force-leave a")["error"].text().find("\"a\"") != std::string::npos);
 }
@@ -191,7 +192,7 @@ TEST_CASE("a command that stands alone isn't obeyed with something after it", "[
                               "agreement", "uncordon", "drain", "keys"}) {
     INFO(command);
     CHECK(one.ask(command + std::string(" shop-2"))["error"].text() ==
-          command + std::string(" takes nothing after it"));
+          command + std::string(" does not accept arguments"));
   }
   CHECK(one.ask("members")["members"][0]["phase"].text() == "serving");
 }
@@ -228,7 +229,7 @@ TEST_CASE("a key that can't be written is no success", "[conversation]") {
   for (const std::string closed : {">/dev/full", ">&-"}) {
     process made({"/bin/sh", "-c", "exec \"$0\" keygen " + closed, LIFERING_AGENT});
     CHECK(made.wait(agent_patience) == 1);
-    CHECK(made.errors().find("stdout can't be written") != std::string::npos);
+    CHECK(made.errors().find("failed to write to stdout") != std::string::npos);
   }
 }
 
@@ -269,7 +270,7 @@ TEST_CASE("on a full disk lines are lost, which is reported once, and those afte
   made.write("quit\n");
   CHECK(made.wait(agent_patience) == 0);
   const auto& said = made.errors();
-  CHECK(said.find("can't be written") == said.rfind("can't be written"));
+  CHECK(said.find("failed to write") == said.rfind("failed to write"));
 }
 
 TEST_CASE("a name with a space stands in quotes", "[conversation]") {

@@ -90,23 +90,26 @@ TEST_CASE("variables that belong to no flag are ignored", "[flags]") {
 
 TEST_CASE("a wrong value is refused with the place where it was given", "[flags]") {
   using Catch::Matchers::ContainsSubstring;
-  CHECK_THAT(refusal({"LIFERING_WEIGHT=heavy"}, {}),
-             ContainsSubstring("LIFERING_WEIGHT takes 0, or") && ContainsSubstring("\"heavy\""));
+  CHECK_THAT(
+      refusal({"LIFERING_WEIGHT=heavy"}, {}),
+      ContainsSubstring("LIFERING_WEIGHT: expected 0, or") && ContainsSubstring("\"heavy\""));
   CHECK_THAT(refusal({"LIFERING_JOIN=a:1,b:x"}, {}),
              ContainsSubstring("LIFERING_JOIN: ") && ContainsSubstring("\"b:x\""));
-  CHECK_THAT(refusal({"LIFERING_NOT_READY=maybe"}, {}),
-             ContainsSubstring("true or false, not \"maybe\""));
+  CHECK_THAT(
+      refusal({"LIFERING_NOT_READY=maybe"}, {}),
+      ContainsSubstring("invalid value \"maybe\"") && ContainsSubstring("expected true or false"));
   CHECK_THAT(refusal({}, {"--config", "/no/such/file"}), ContainsSubstring("\"/no/such/file\""));
-  CHECK_THAT(refusal({}, {"--config", "/"}), ContainsSubstring("--config takes a file"));
+  CHECK_THAT(refusal({}, {"--config", "/"}),
+             ContainsSubstring("for --config: expected a readable file"));
 
   const std::vector<std::pair<std::string, std::string>> rows{
       {"wieght = 2", "\"wieght\" in "},
       {"[member]\nzone = a", "\"member.zone\" in "},
       {"config = other", "\"config\" in "},
       {"vnodes = many", "vnodes in "},
-      {"zone = [a, b]", "takes one value"},
-      {"zone = a\nmeta = b\nzone = c", "takes one value"},
-      {"advertise = [::1]:7946\nzone = a", "needs quotes"},
+      {"zone = [a, b]", "accepts only one value"},
+      {"zone = a\nmeta = b\nzone = c", "accepts only one value"},
+      {"advertise = [::1]:7946\nzone = a", "must be quoted"},
   };
   for (const auto& [text, named] : rows) {
     const scratch_file file(text);

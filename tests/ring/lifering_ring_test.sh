@@ -89,58 +89,58 @@ done <configs
 [[ $rows -gt 800 ]] || fail "only $rows rows were compared"
 
 # Errors of a person.
-refuses "a command is missing: owner, slot, report or diff (--help)"
-refuses 'command "own" is unknown; use owner, slot, report or diff (--help)' own
-refuses "no nodes are given; use --nodes a,b,c or --nodes-file FILE" owner key
-refuses "no keys are given; name some, or use --keys-file FILE" owner --nodes a
+refuses "missing command: expected owner, slot, report or diff (see --help)"
+refuses 'unknown command "own": expected owner, slot, report or diff (see --help)' own
+refuses "no nodes specified; use --nodes a,b,c or --nodes-file FILE" owner key
+refuses "no keys specified; pass keys as arguments or use --keys-file FILE" owner --nodes a
 refuses 'node "a" is specified more than once; node names must be unique' owner --nodes a,b,a key
 refuses "node name is empty: expected 1 to 255 bytes" owner --nodes a,,b key
-refuses '--nodes: "\x20b" holds a byte that must be written \x20' owner --nodes 'a, b' key
-refuses '"--node" is no option; lifering ring --help lists them all' owner --node a key
-refuses '--vnodes takes a whole number up to 4294967295, not "x"' owner --nodes a --vnodes x key
-refuses '--vnodes takes a whole number up to 4294967295, not "-1"' owner --nodes a --vnodes -1 key
-refuses '--vnodes takes a whole number up to 4294967295, not "4294967296"' owner --nodes a --vnodes 4294967296 key
-refuses '--vnodes needs a value, and "--label" is an option; if it is meant, write --vnodes=--label' owner --nodes a --vnodes --label x key
-refuses '--vnodes needs a value' owner --nodes a key --vnodes
+refuses '--nodes: "\x20b" contains a byte that must be escaped as \x20' owner --nodes 'a, b' key
+refuses "unknown option \"--node\"; run 'lifering ring --help' for usage" owner --node a key
+refuses 'invalid value "x" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes x key
+refuses 'invalid value "-1" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes -1 key
+refuses 'invalid value "4294967296" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes 4294967296 key
+refuses '--vnodes requires a value, but "--label" is an option; to use it as the value, write --vnodes=--label' owner --nodes a --vnodes --label x key
+refuses '--vnodes requires a value' owner --nodes a key --vnodes
 refuses 'invalid vnodes value 70000: expected 1 to 65536, or 0 for the default of 150' owner --placement classic --nodes a --vnodes 70000 key
-refuses '--placement takes slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka, not "rendezvous"' \
+refuses 'invalid value "rendezvous" for --placement: expected slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka' \
   owner --nodes a --placement rendezvous key
 for own in classic mixed slots; do
   for text in "$own:vnodes=3" "$own:"; do
-    refuses "--placement: $own takes no options after a colon; use --vnodes, --label or --segments" \
+    refuses "--placement: $own does not accept options after a colon; use --vnodes, --label or --segments" \
       owner --nodes a --placement "$text" key
   done
 done
 refuses 'invalid label "x": expected exactly one {node} and one {i}' owner --nodes a --placement classic --label x key
 refuses 'invalid segments value 30: expected 1 to 22 (the base-2 logarithm of the segment count)' owner --nodes a --placement slots --segments 30 k
-refuses '--replicas takes a whole number from 1 to 4294967295, not "0"' owner --nodes a --replicas 0 key
-refuses 'key "zz" isn'"'"'t pairs of hexadecimal digits' owner --nodes a --hex zz
-refuses 'file "absent" can'"'"'t be read; give one that exists and is readable' owner --nodes-file absent key
-refuses 'file "absent" can'"'"'t be read; give one that exists and is readable' owner --nodes a --keys-file absent
+refuses 'invalid value "0" for --replicas: expected an integer from 1 to 4294967295' owner --nodes a --replicas 0 key
+refuses 'invalid key "zz": expected pairs of hexadecimal digits' owner --nodes a --hex zz
+refuses 'failed to read file "absent"; check that it exists and is readable' owner --nodes-file absent key
+refuses 'failed to read file "absent"; check that it exists and is readable' owner --nodes a --keys-file absent
 printf 'a\nb\theavy\n' >nodes
-refuses 'nodes, line 2: weight is "heavy"; use 0, or 0.01 to 1000000 with at most three places' owner --nodes-file nodes k
+refuses 'nodes, line 2: invalid weight "heavy": expected 0, or 0.01 to 1000000 with at most three decimals' owner --nodes-file nodes k
 printf 'a\tno\r\n' >nodes
-refuses 'nodes, line 1: weight is "no"; use 0, or 0.01 to 1000000 with at most three places' owner --nodes-file nodes k
+refuses 'nodes, line 1: invalid weight "no": expected 0, or 0.01 to 1000000 with at most three decimals' owner --nodes-file nodes k
 printf 'a\n\n' >nodes
 refuses 'nodes, line 2: node name is empty: expected 1 to 255 bytes' owner --nodes-file nodes k
 refuses 'ring is too large: with vnodes=65536, the weights require 67174400 points, but the limit is 67108864; reduce vnodes or the weights' \
   report --placement classic --nodes 1025 --vnodes 65536
 printf 'a\\y\n' >nodes
-refuses 'nodes, line 1: "a\y" has a backslash that doesn'"'"'t begin \xHH' owner --nodes-file nodes k
+refuses 'nodes, line 1: "a\y" contains an invalid escape sequence: expected \xHH' owner --nodes-file nodes k
 printf 'a\n\nb\n' >nodes
 refuses "nodes, line 2: node name is empty: expected 1 to 255 bytes" owner --nodes-file nodes k
 printf 'a\nb 2 z1\n' >nodes
-refuses 'nodes, line 2: "b\x202\x20z1" holds a byte that must be written \x20' owner --nodes-file nodes k
+refuses 'nodes, line 2: "b\x202\x20z1" contains a byte that must be escaped as \x20' owner --nodes-file nodes k
 printf 'a\t1\tz\tid\tmore\n' >nodes
-refuses 'nodes, line 1: 5 fields; write name, weight, zone and id, or fewer, with tabs between' owner --nodes-file nodes k
-refuses 'the number of nodes is missing; use --nodes N, 1 to 100000' report
-refuses 'the number of nodes is missing; use --nodes N, 1 to 100000' report --names pod
-refuses '--nodes takes a whole number from 1 to 100000, not "0"' report --nodes 0
-refuses '--nodes takes a whole number from 1 to 100000, not "100001"' report --nodes 100001
-refuses '--names takes ip, pod, padded or uuid, not "cats"' report --nodes 5 --names cats
-refuses 'file "no/such/folder.svg" can'"'"'t be written; give one in a folder that exists, and no symbolic link' report --nodes 5 --plot no/such/folder.svg
+refuses 'nodes, line 1: 5 fields, but expected at most 4 tab-separated fields (name, weight, zone, id)' owner --nodes-file nodes k
+refuses 'missing node count; specify --nodes N (1 to 100000)' report
+refuses 'missing node count; specify --nodes N (1 to 100000)' report --names pod
+refuses 'invalid value "0" for --nodes: expected an integer from 1 to 100000' report --nodes 0
+refuses 'invalid value "100001" for --nodes: expected an integer from 1 to 100000' report --nodes 100001
+refuses 'invalid value "cats" for --names: expected ip, pod, padded or uuid' report --nodes 5 --names cats
+refuses 'failed to write file "no/such/folder.svg"; check that the directory exists and is writable, and that the path is not a symbolic link' report --nodes 5 --plot no/such/folder.svg
 ln -sf victim.svg planted.svg
-refuses 'file "planted.svg" can'"'"'t be written; give one in a folder that exists, and no symbolic link' report --nodes 5 --plot planted.svg
+refuses 'failed to write file "planted.svg"; check that the directory exists and is writable, and that the path is not a symbolic link' report --nodes 5 --plot planted.svg
 
 # What the placement doesn't use, whichever flag comes first.
 for other in classic mixed; do
@@ -151,13 +151,13 @@ refuses 'vnodes is 5, but this option is not supported by placement slots; set s
 refuses 'label is "{i}{node}", but this option is not supported by placement slots; set segments instead, or use placement classic or mixed' owner --nodes a --label '{i}{node}' --placement slots k
 
 # One line, whatever bytes are in it; nothing before an error; and an error when nobody takes the answers.
-refuses '"--no\x0ade" is no option; lifering ring --help lists them all' owner $'--no\nde' a key
+refuses 'unknown option "--no\x0ade"'"; run 'lifering ring --help' for usage" owner $'--no\nde' a key
 printf '61\n6\n' >keys
-refuses 'key "6" isn'"'"'t pairs of hexadecimal digits' owner --nodes a --hex --keys-file keys
-refuses '--hex takes no value' owner --nodes a --hex=61 62
+refuses 'invalid key "6": expected pairs of hexadecimal digits' owner --nodes a --hex --keys-file keys
+refuses '--hex does not accept a value' owner --nodes a --hex=61 62
 if [[ -w /dev/full ]]; then
   "$program" ring owner --nodes a k 2>err >/dev/full
-  [[ $? == 1 && $(cat err) == "lifering ring: what was asked for can't be written to stdout" ]] || fail "full device: $(cat err)"
+  [[ $? == 1 && $(cat err) == "lifering ring: failed to write to stdout" ]] || fail "full device: $(cat err)"
 fi
 
 # Reports.
@@ -195,12 +195,12 @@ printf 'a\n' >from
 printf 'a\t0\n' >to
 says "1.000000${tab}a${tab}"$'\n'"1.000000${tab}total" diff --from-file from --to-file to
 says "0.000000${tab}total" diff --from a,b --to b,a
-refuses 'diff compares two sets of nodes; use --from a,b --to a,b,c' diff --from a
+refuses 'diff requires two sets of nodes; use --from a,b --to a,b,c' diff --from a
 
 # The limits of a nodes file.
-refuses 'nodes are given twice; use one --nodes or one --nodes-file' owner --nodes a --nodes-file from k
+refuses 'nodes specified more than once; use one --nodes or one --nodes-file' owner --nodes a --nodes-file from k
 says "k${tab}!~\\x5cx" owner --nodes '!~\x5cx' k
-refuses '--nodes: "a\x4" has a backslash that doesn'"'"'t begin \xHH' owner --nodes 'a\x4' k
+refuses '--nodes: "a\x4" contains an invalid escape sequence: expected \xHH' owner --nodes 'a\x4' k
 printf 'a\t1\tx\nb\t1\tx\nc\t1\tx\nd\t0.01\ty\n' >nodes
 [[ $("$program" ring owner --nodes-file nodes --replicas 2 k) == *d* ]] || fail "the zones of a nodes file are ignored"
 : >keys
@@ -230,7 +230,7 @@ says "key-16${tab}9" slot --placement kafka:partitions=12,hash=consistent key-16
 says "key-16${tab}9" owner --placement kafka:partitions=12,hash=consistent key-16
 says "key-16${tab}b" owner --nodes a,b --placement kafka:partitions=12,hash=consistent key-16
 refuses 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or maglev' slot --placement haproxy k
-refuses 'no keys are given; name some, or use --keys-file FILE' slot
+refuses 'no keys specified; pass keys as arguments or use --keys-file FILE' slot
 refuses '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
 refuses '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
 refuses 'vnodes, label, segments and hash are not supported by placement nginx; leave them at their defaults' \

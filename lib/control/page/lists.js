@@ -8,7 +8,7 @@ const isRecentlyFailed = member => member.state === 'failed' && member.fault;
 
 function conditionOf({ state, phase, fault }) {
   if (state === 'alive') return fault ? fault.replaceAll('_', ' ') : phase;
-  return state === 'suspect' ? 'no answer' : state;
+  return state === 'suspect' ? 'unresponsive' : state;
 }
 
 // A column without any value is left out. If a column is marked `common` and has the same value in all rows, that value
@@ -34,9 +34,9 @@ function showMembers({ listed, members, matches, now, ring, fingerprint }, searc
   const equal = filled.filter(({ value, common }) => common && rows.length > 1 && rows.every(m => value(m) === value(rows[0])));
   const shown = filled.filter(column => !equal.includes(column));
   show('common', searchText && `${formatCount(matches)} of ${formatCount(members.length)} match. `,
-    equal.length > 0 && richText`All ${rows.length < members.length && 'that are listed '}have ${
+    equal.length > 0 && richText`All ${rows.length < members.length && 'listed '}members have ${
       joinWithAnd(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
-    richText`The ring ${ring && ['of ', nameElement(ring), ' ']}is ${fingerprint}.`);
+    richText`The checksum of the ring ${ring && ['of ', nameElement(ring), ' ']}is ${fingerprint}.`);
   show('members',
     html('thead', {}, html('tr', {},
       [{ title: 'Member' }, ...shown].map(({ title, style = '' }) => html('th', { scope: 'col', class: style }, title)))),
@@ -75,12 +75,12 @@ function showServices(metrics) {
 
 function describeEvent({ event, member, restarted, changed = [] }) {
   if (restarted) return 'restarted';
-  const changes = { phase: `began ${member.phase}`, weight: `changed to the weight ${member.weight}`,
+  const changes = { phase: `started ${member.phase}`, weight: `changed weight to ${member.weight}`,
     service: 'changed the service address', services: 'changed the named services', meta: 'changed the metadata',
     claims: 'changed the pins or assignments' };
   return { updated: changed.map(field => changes[field]).join(' and ') || `is at ${member.address}`,
-    suspected: 'did not answer', recovered: 'answered again', isolated: 'was cut off',
-    evicted: 'was declared failed by the others', superseded: 'was replaced by another process' }[event] ?? event;
+    suspected: 'stopped responding', recovered: 'recovered', isolated: 'became isolated',
+    evicted: 'was declared failed by its peers', superseded: 'was replaced by another process' }[event] ?? event;
 }
 
 // Events of one kind that happen within three seconds are shown as one line. The line also shows the share of the keys
@@ -110,5 +110,5 @@ function showEvents(events, { failed }) {
     return html('li', {}, html('time', { class: 'quiet' }, formatTime(time)), html('span', {},
       styled(isStillFailed ? 'alarm' : '', formatNames([...names].map(name => ({ name }))), ` ${verb}`), styled('quiet', moved)));
   });
-  show('events', items.length ? items : html('li', { class: 'quiet' }, 'Nothing yet.'));
+  show('events', items.length ? items : html('li', { class: 'quiet' }, 'No events yet.'));
 }

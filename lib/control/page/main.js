@@ -28,11 +28,11 @@ function makeView(overview, service) {
 }
 
 function describeLookup(lookup) {
-  if (!lookup) return 'Type one to see its owner and who is next in line.';
+  if (!lookup) return 'Enter a key to see its owner and fallback members.';
   const [owner, ...next] = lookup.owners.map(nameElement);
-  return [owner ? richText`${html('b', {}, owner)} has it.` : 'Nobody has it.',
-    next.length > 0 && richText` Next in line: ${joinWithAnd(next)}.`,
-    lookup.previous && richText` ${nameElement(lookup.previous.name)} had it until ${formatTime(lookup.previous.until)}.`];
+  return [owner ? richText`${html('b', {}, owner)} owns this key.` : 'No member owns this key.',
+    next.length > 0 && richText` Fallback members: ${joinWithAnd(next)}.`,
+    lookup.previous && richText` ${nameElement(lookup.previous.name)} owned it until ${formatTime(lookup.previous.until)}.`];
 }
 
 // Fills the menu that selects the ring for the picture, the table of members and the lookup. The options are replaced
@@ -57,16 +57,16 @@ function render() {
   const { view, stale, lookup } = state;
   document.body.classList.toggle('stale', stale);
   if (stale) {
-    show('connection', styled('alarm', 'no answer'));
-    showVerdict({ well: false, headline: richText`${view ? nameElement(view.self.name) : 'This member'} does not answer this page.`,
-      summary: view && `What you see is ${formatDuration((Date.now() - state.answeredAt) / 1000)} old. Ask another member.` });
+    show('connection', styled('alarm', 'disconnected'));
+    showVerdict({ well: false, headline: richText`${view ? nameElement(view.self.name) : 'This member'} is not responding.`,
+      summary: view && `The data shown is ${formatDuration((Date.now() - state.answeredAt) / 1000)} old. Open the status page of another member.` });
   }
   if (!view) return;
   if (!stale) {
     show('connection', 'live');
     showVerdict(view);
   }
-  show('viewpoint', richText`${html('b', {}, nameElement(view.cluster))} as ${nameElement(view.self.name)} sees it`);
+  show('viewpoint', richText`${html('b', {}, nameElement(view.cluster))} as seen by ${nameElement(view.self.name)}`);
   const chosen = state.serviceView ?? view;
   show('caption', captionOf(chosen));
   show('members-title', chosen.service ? richText`Members that offer ${nameElement(chosen.service)}` : 'Members');

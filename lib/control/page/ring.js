@@ -131,7 +131,7 @@ function showRing(members, owners) {
 
 function captionOf({ members, suspects }) {
   const empty = members.filter(m => m.fullShare && !m.share);
-  if (empty.length && members.some(m => m.share)) return richText`The keys of ${formatNames(empty)} are the rim on the others.`;
-  if (suspects.length) return 'Hatched members do not answer. They keep their keys for now.';
-  return `Each arc is a member, and its length is its share of the keys.${members.some(m => m.zone) ? ' Shades are zones.' : ''}`;
+  if (empty.length && members.some(m => m.share)) return richText`The outer rim shows the keys taken over from ${formatNames(empty)}.`;
+  if (suspects.length) return 'Hatched members are not responding. They keep their keys until they are declared failed.';
+  return `Each arc represents a member. Its length shows the member's share of the keys.${members.some(m => m.zone) ? ' Shades indicate zones.' : ''}`;
 }

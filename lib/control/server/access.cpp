@@ -62,12 +62,13 @@ access_control::decision access_control::decide(const request& asked, const call
   // balancer probes is rarely known in advance.
   if (is_read(asked) && asked.path == "/ready") return {};
   if (client.address && !allowed_.allows(*client.address)) {
-    return {error_reply(403, client.address->to_string() +
-                                 " lies outside of the networks that this member allows")};
+    return {error_reply(403,
+                        client.address->to_string() +
+                            " is outside this member's allowed networks (options.allow, --allow)")};
   }
   if (is_probe(asked)) return {};
   if (is_cross_site(asked, client))
-    return {error_reply(403, "requests on behalf of other web pages are refused")};
+    return {error_reply(403, "cross-site requests are not allowed")};
 
   // Sidecars and port forwarders connect from loopback on behalf of remote clients. So if a bearer
   // token is configured, loopback clients need it too. Only clients of the Unix socket, which has
@@ -79,18 +80,19 @@ access_control::decision access_control::decide(const request& asked, const call
   if (is_local && is_safe_from_rebinding(client)) return {};
   if (is_protected) return authenticate(asked, client, now);
   if (is_local) {
-    return {error_reply(403, "the host name " + base::quoted(client.host) +
-                                 " is refused; use localhost or an IP address")};
+    return {error_reply(403, "Host header " + base::quoted(client.host) +
+                                 " is not allowed; use localhost or an IP address")};
   }
   return {error_reply(
-      403, "other hosts get only /ready and /metrics, unless the member has a control token")};
+      403,
+      "remote clients can access only /ready and /metrics unless a control token is configured")};
 }
 
 access_control::decision access_control::authenticate(const request& asked, const caller& client,
                                                       base::time_point now) {
   if (client.bearer_token.empty()) {
     return {error_reply(
-        401, "the control token is missing; send it as a bearer token, or as a password")};
+        401, "missing control token; send it as a bearer token or as the HTTP Basic password")};
   }
   const auto ip = client.address.value_or(endpoint{}).bytes;
   const auto hash = std::hash<std::string>()({ip.begin(), ip.end()});
@@ -100,16 +102,19 @@ access_control::decision access_control::authenticate(const request& asked, cons
     return {std::nullopt, not_before};
   if (matches_secret(client.bearer_token, settings_.control_read_token)) {
     if (is_read(asked)) return {std::nullopt, not_before};
-    return {error_reply(403, "the read token may only read; changes need the control token"),
+    return {error_reply(403,
+                        "permission denied: the token is read-only, and this request requires the "
+                        "control token"),
             not_before};
   }
   ++wrong_bearer_tokens_;
-  log_(log_line_kind::wrong_bearer_token, log_level::warning, now,
-       [&] { return "A wrong control token came from " + asked.caller + '.'; });
+  log_(log_line_kind::wrong_bearer_token, log_level::warning, now, [&] {
+    return "Rejected a request with an invalid control token from " + asked.caller + '.';
+  });
   penalized_until = now + penalty_time;
   last_refusal_at_ =
       std::clamp(last_refusal_at_ + refusal_interval, now + penalty_delay, now + refusal_delay_max);
-  return {error_reply(401, "the control token is wrong"), last_refusal_at_};
+  return {error_reply(401, "invalid control token"), last_refusal_at_};
 }
 
 result<std::string> read_token_file(const std::string& path) {
@@ -119,8 +124,8 @@ result<std::string> read_token_file(const std::string& path) {
     return {{found->code, found->text}};
   std::istringstream words{std::string(content.view())};
   if (std::string token, more; words >> token && !(words >> more)) return {{}, token};
-  return {{errc::invalid_option, "the file " + base::quoted_path(path) +
-                                     " must hold one word, which is the bearer token"}};
+  return {{errc::invalid_option, "invalid token file " + base::quoted_path(path) +
+                                     ": expected a single bearer token without spaces"}};
 }
 
 }  // namespace lifering::control

@@ -21,7 +21,8 @@ int open_tcp(const std::string& address) {
   const auto parsed = endpoint::parse(address);
   if (!parsed || parsed->port == 0) {
     throw std::runtime_error(
-        "write IP:PORT or a socket's path, such as 127.0.0.1:7947 or /run/lifering/shop.sock");
+        "expected IP:PORT or a Unix socket path, such as 127.0.0.1:7947 or "
+        "/run/lifering/shop.sock");
   }
   return base::open_port({*parsed, socket_type, "options.control (--control)", SOMAXCONN})
       .or_throw()
@@ -32,7 +33,8 @@ int open_tcp(const std::string& address) {
 void remove_if_stale(const std::string& path) {
   struct stat file = {};
   if (::lstat(path.c_str(), &file) != 0) return;
-  if (!S_ISSOCK(file.st_mode)) throw std::runtime_error("a file that is no socket has that path");
+  if (!S_ISSOCK(file.st_mode))
+    throw std::runtime_error("the path already exists and is not a socket");
   const base::descriptor probe(base::open_socket(AF_UNIX, socket_type));
   const base::socket_address address(path);
   if (::connect(probe.get(), address.get(), address.size()) != 0 && errno == ECONNREFUSED)
@@ -41,7 +43,7 @@ void remove_if_stale(const std::string& path) {
 
 void bind_unix(int socket, const std::string& path) {
   if (path.size() > base::socket_address::path_max)
-    throw std::runtime_error("a socket's path may have at most 107 bytes");
+    throw std::runtime_error("the socket path exceeds the limit of 107 bytes");
   // /run is empty after a boot, so the folder of the socket may not exist yet. An error is ignored
   // here, since bind() then reports it.
   if (const auto slash = path.rfind('/'); slash != path.npos)

@@ -225,7 +225,7 @@ server::server(cluster& member)
       tables_(member),
       wake_on_event_(member, [this](const event&) { wake(); }),
       daemon_(start_daemon(), MHD_stop_daemon) {
-  if (!daemon_) throw std::runtime_error("libmicrohttpd did not start");
+  if (!daemon_) throw std::runtime_error("failed to start the HTTP server (libmicrohttpd)");
   thread_ = base::start_thread("lifering-http", [this] { run(); });
 }
 
@@ -447,21 +447,23 @@ MHD_Result server::on_request(connection& client) {
   client.state = stage::sending;
 
   if (client.asked.body.size() > body_bytes_max)
-    return client.refuse(413,
-                         "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
+    return client.refuse(
+        413, "request body exceeds the limit of " + std::to_string(body_bytes_max) + " bytes");
   if (is_probe(client.asked) && client.asked.path != "/metrics")
     return send_response(client.handle, handler_(client.asked));
   if (stopping_) return client.refuse(503, "this member is stopping");
   if (is_probe(client.asked)) return await_metrics(client);
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return begin_long_poll(client);
   if (count_in(stage::awaiting_worker) >= workers_max)
-    return client.refuse(503, std::to_string(workers_max) + " requests are under way; try again");
+    return client.refuse(503, "too many concurrent requests (limit " + std::to_string(workers_max) +
+                                  "); try again later");
   const auto is_reader = [](const connection& each) {
     return each.state == stage::awaiting_worker && is_read(each.asked);
   };
   if (is_read(client.asked) &&
       std::cmp_greater_equal(std::ranges::count_if(connections_, is_reader), readers_max))
-    return client.refuse(503, std::to_string(readers_max) + " reads are under way; try again");
+    return client.refuse(503, "too many concurrent read requests (limit " +
+                                  std::to_string(readers_max) + "); try again later");
   client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
   return client.wait_in(stage::awaiting_worker);
 }
@@ -483,7 +485,11 @@ MHD_Result server::await_metrics(connection& client) {
   if (!metrics_job_) {
     const auto count = static_cast<double>(access_.wrong_bearer_tokens());
     const metric wrong_bearer_tokens{
-        "control_wrong_tokens", "Control requests with a wrong bearer token.", {}, true, count};
+        "control_wrong_tokens",
+        "Total number of control requests rejected because of an invalid bearer token.",
+        {},
+        true,
+        count};
     metrics_job_ = start_job([this, wrong_bearer_tokens] {
       response answer = handler_({"GET", "/metrics", {{"wait", ""}}});
       if (answer.status == 200) answer.body += to_prometheus({&wrong_bearer_tokens, 1});
@@ -506,7 +512,8 @@ MHD_Result server::send_worker_answer(connection& client) {
   client.answer = std::move(std::exchange(client.worker_job, nullptr)->answer);
   client.last_active = std::chrono::steady_clock::now();
   if (client.answer.more && count_in(stage::streaming) >= streams_max)
-    client.answer = error_reply(503, std::to_string(streams_max) + " streams are open; try again");
+    client.answer = error_reply(503, "too many open event streams (limit " +
+                                         std::to_string(streams_max) + "); try again later");
   if (!client.answer.more || client.asked.method == "HEAD") {
     client.state = stage::sending;
     return send_response(client.handle, std::exchange(client.answer, {}));
@@ -522,8 +529,8 @@ MHD_Result server::begin_long_poll(connection& client) try {
   client.table_query = tables_.parse_request(client.asked);
   if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= table_clients_max_) {
     expire_abandoned_long_polls();
-    throw http_error(503, std::to_string(table_clients_max_) +
-                              " clients follow this member's table; ask another member");
+    throw http_error(503, "too many clients are watching the ring table (limit " +
+                              std::to_string(table_clients_max_) + "); try another member");
   }
   waiting_long_polls_.push_back(&client);
   return client.wait_in(stage::awaiting_table);
@@ -559,9 +566,9 @@ MHD_Result server::send_table(connection& client) {
 /// reason if that fails.
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
   const auto failed = [&](errc code, const std::string& explanation) {
-    return problem{code, "the control address " +
-                             base::quoted(monitor(member).settings().control.text()) +
-                             " can't be opened: " + explanation};
+    return problem{code, "failed to listen on control address " +
+                             base::quoted(monitor(member).settings().control.text()) + ": " +
+                             explanation};
   };
   try {
     opened = std::make_shared<server>(member);
@@ -570,8 +577,9 @@ std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opene
     if (error.code() == errc::address_in_use) return failed(errc::address_in_use, error.what());
     if (error.code() != std::errc::address_in_use)
       return failed(errc::invalid_address, error.what());
-    return failed(errc::address_in_use,
-                  std::string(error.what()) + "; choose another with options.control (--control)");
+    return failed(
+        errc::address_in_use,
+        std::string(error.what()) + "; set a different address with options.control (--control)");
   } catch (const std::runtime_error& error) {
     return failed(errc::invalid_option, error.what());
   }

@@ -41,7 +41,7 @@ void read_control(const flag_value& given, [[maybe_unused]] member_settings& set
   settings.options.control = given.text;
 #else
   throw usage_error(given.source +
-                    " needs lifering::control, without which this program was built");
+                    " is not supported: this program was built without lifering::control");
 #endif
 }
 
@@ -52,7 +52,7 @@ bool note_if_missing(const std::string& path, member_settings& settings) {
   const auto size = std::filesystem::file_size(path, error);
   if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
   settings.missing_secret =
-      "the file \"" + without_keys(path) + "\" is missing or empty; try again when it is there";
+      "file \"" + without_keys(path) + "\" is missing or empty; create it and try again";
   return true;
 }
 
@@ -132,8 +132,9 @@ void read_placement(const flag_value& given, placement_options& placement,
   }
   const std::string name = given.text.substr(0, given.text.find(':'));
   if (parse_placement(name)) {
-    throw usage_error(given.source + ": " + name +
-                      " takes no options after a colon; use --vnodes, --label or --segments");
+    throw usage_error(
+        given.source + ": " + name +
+        " does not accept options after a colon; use --vnodes, --label or --segments");
   }
   if (foreign == nullptr) given.reject("slots, mixed or classic");
   placement.foreign = foreign(given);
@@ -176,14 +177,17 @@ constexpr std::array bearer_token_variables{
 std::vector<flag> placement_flags(placement_options& placement, foreign_placement_reader foreign) {
   return {
       {"placement", "P",
-       "slots (default), mixed, classic, or another system's: nginx, haproxy:key=addr-port, "
-       "kafka:partitions=12, ... (see lifering ring --help)",
+       "placement algorithm: slots (default), mixed, classic, or one compatible with another "
+       "system: nginx, haproxy:key=addr-port, kafka:partitions=12, ... (see lifering ring --help)",
        [&, foreign](const flag_value& given) { read_placement(given, placement, foreign); }},
-      {"vnodes", "N", "classic, mixed: points of a node of weight 1, 1 to 65536 (default 150)",
+      {"vnodes", "N",
+       "virtual nodes per unit of weight (classic and mixed placements), 1 to 65536 (default 150)",
        [&placement](const flag_value& given) { placement.vnodes = given.number(); }},
-      {"label", "L", "classic, mixed: what is hashed for a point (default {node}#{i})",
+      {"label", "L",
+       "template that is hashed for each virtual node (classic and mixed placements; default "
+       "{node}#{i})",
        store(placement.label)},
-      {"segments", "K", "slots: 2^K segments, 1 to 22 (default 18)",
+      {"segments", "K", "divide the ring into 2^K segments (slots placement), 1 to 22 (default 18)",
        [&placement](const flag_value& given) { placement.segments = given.number(); }},
   };
 }
@@ -196,74 +200,88 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
   lifering::options& options = settings.options;
   std::vector<flag> flags{
       // This flag is applied first, because later flags override single values of the profile.
-      {"profile", "P", "lan (default), wan or local: the protocol's timing", with(read_profile)},
-      {"name", "NAME", "this member's name; unique in the cluster, kept over restarts",
+      {"profile", "P", "protocol timing preset: lan (default), wan or local", with(read_profile)},
+      {"name", "NAME", "member name; must be unique in the cluster and stable across restarts",
        store(options.name)},
-      {"cluster", "ID", "the id that all members share", store(options.cluster)},
+      {"cluster", "ID", "cluster ID; must be the same on all members", store(options.cluster)},
       {"bind", "IP:PORT",
-       "where to listen for gossip, UDP and TCP (default [::]:7946, all IPv4 and IPv6 addresses; "
-       "port 0: any free one)",
+       "UDP and TCP address to listen on for gossip (default [::]:7946, all IPv4 and IPv6 "
+       "addresses); port 0 selects a free port",
        store(options.bind)},
       {"join", "HOST:PORT",
-       "a seed to join through; also HOST, [IPV6]:PORT, or a service: srv:_lifering._udp.DOMAIN",
+       "seed address to join; also accepts HOST, [IPV6]:PORT, or a DNS SRV name such as "
+       "srv:_lifering._udp.DOMAIN",
        with(read_seed), is_list},
-      {"advertise", "A", "where others reach us, if not at --bind: IP[:PORT] or HOST[:PORT]",
+      {"advertise", "A",
+       "address to advertise to peers, if different from --bind: IP[:PORT] or HOST[:PORT]",
        store(options.advertise)},
-      {"peers-file", "F", "keep addresses of peers there, to try beside the seeds after a restart",
+      {"peers-file", "F",
+       "file in which to store peer addresses, which are tried in addition to the seeds after a "
+       "restart",
        store(options.peers_file)},
-      {"allow", "NETWORK", "accept only this network, as 10.0.0.0/8", store(options.allow),
-       is_list},
-      {"name-server", "IP", "ask this name server for names instead of the system's",
+      {"allow", "NETWORK", "accept traffic only from this network, for example 10.0.0.0/8",
+       store(options.allow), is_list},
+      {"name-server", "IP", "DNS server to use instead of the system resolver",
        store(options.name_server)},
       {"pin", "KEY", "pin this key to this member",
        [&options](const flag_value& given) { options.pins.push_back({given.text}); }, is_list},
-      {"named-pin", "NAME=KEY", "likewise on the ring of the service NAME", with(read_named_pin),
-       is_list},
-      {"dedicated", "", "take only the keys that are pinned to this member",
+      {"named-pin", "NAME=KEY", "pin KEY to this member on the ring of the service NAME",
+       with(read_named_pin), is_list},
+      {"dedicated", "", "own only the keys that are pinned to this member",
        store(options.dedicated)},
       {"pins-file", "F",
-       "keep there what lifering pin and dedicate set, so that it survives a restart",
+       "file in which to persist the changes made by lifering pin and lifering dedicate",
        store(options.pins_file)},
-      {"warm-up", "S", "raise the weight from a tenth to all of it over S seconds",
+      {"warm-up", "S", "increase the weight from 10% to 100% over S seconds",
        [&](const flag_value& given) {
          options.warm_up = std::chrono::seconds(given.number(0, 86400));
        }},
       {"control", "A",
-       "answer the lifering program, curl and browsers there: IP:PORT, or a socket such as "
+       "address of the HTTP control API and status page: IP:PORT, or a Unix socket such as "
        "/run/lifering/NAME.sock",
        with(read_control)},
       {"control-token-file", "F",
-       "a bearer token of 16 or more characters, which TCP clients of --control then need for all "
-       "but /ready and /metrics, on loopback too; file modes as for --key-file",
+       "file containing a bearer token of at least 16 characters. TCP clients of --control, "
+       "including loopback clients, must send it for all routes except /ready and /metrics. "
+       "Requires the same file permissions as --key-file",
        with(read_token_file<&options::control_token>)},
-      {"control-read-token-file", "F", "a second bearer token, which may read but change nothing",
+      {"control-read-token-file", "F",
+       "file containing a second bearer token that grants read-only access",
        with(read_token_file<&options::control_read_token>)},
-      {"key-file", "F", "encryption keys, one a line; mode 0600, or root's with mode 0440",
+      {"key-file", "F",
+       "file containing encryption keys, one per line; must have mode 0600, or be owned by root "
+       "with mode 0440",
        with(read_key_file), is_list},
       {"encryption", "MODE",
-       "off, accept (send encrypted, take both) or require (default with a key)",
+       "encryption mode: off, accept (encrypt outgoing traffic, but also accept plaintext) or "
+       "require (default if a key is set)",
        with(read_encryption)},
-      {"weight", "W", "share of the ring: 0, or 0.01 to 1000000 (default 1)", with(read_weight)},
-      {"zone", "Z", "failure domain", store(options.zone)},
-      {"meta", "TEXT", "metadata that others see", store(options.metadata)},
-      {"service", "ADDRESS", "where the application's own traffic goes", store(options.service)},
-      {"named-service", "NAME=ADDRESS", "a further service address", with(read_named_service),
-       is_list},
-      {"not-ready", "", "own no keys until the command ready",
+      {"weight", "W", "relative share of the ring: 0, or 0.01 to 1000000 (default 1)",
+       with(read_weight)},
+      {"zone", "Z", "failure domain of this member, such as an availability zone",
+       store(options.zone)},
+      {"meta", "TEXT", "metadata to publish to other members", store(options.metadata)},
+      {"service", "ADDRESS", "address to advertise for application traffic",
+       store(options.service)},
+      {"named-service", "NAME=ADDRESS", "address to advertise for an additional named service",
+       with(read_named_service), is_list},
+      {"not-ready", "", "own no keys until the uncordon command is received",
        [&options](const flag_value&) { options.phase = member_phase::joining; }},
       {"no-serve-alone", "",
-       "own no keys until another member is joined, unless we are the only seed",
+       "own no keys until another member is reached, unless this member is the only seed",
        [&options](const flag_value&) { options.serve_alone = false; }},
       {"bootstrap-expect", "N", "in a new cluster, own no keys until N members are present",
        [&options](const flag_value& given) { options.bootstrap_expect = given.number(); }},
       {"missing-time", "MS",
-       "how long a failed member counts as a fault, unless it is replaced (default 60000)",
+       "how long a failed member is reported as a fault, unless it is replaced (default 60000)",
        store_milliseconds(options.protocol.missing_time)},
       {"tolerated-outage", "MS",
-       "a host that is silent for this long isn't declared failed (default: by profile)",
+       "how long a host can be unresponsive without being declared failed (default depends on "
+       "--profile)",
        store_milliseconds(options.protocol.tolerated_outage)},
-      {"log", "LEVEL", "debug, info (default), warning, error or off", with(read_log_level)},
-      {"log-format", "F", "text (default) or json", with(read_log_format)},
+      {"log", "LEVEL", "log level: debug, info (default), warning, error or off",
+       with(read_log_level)},
+      {"log-format", "F", "log format: text (default) or json", with(read_log_format)},
   };
   for (flag& row : placement_flags(options.placement, foreign))
     flags.push_back(std::move(row));
@@ -290,7 +308,7 @@ void complete(member_settings& settings) {
     if (pin.ring.empty()) pin.ring = options.control_ring;
     if (pin.ring != options.control_ring && !options.services.contains(pin.ring)) {
       throw usage_error("--named-pin " + pin.ring + '=' + pin.key +
-                        ": this member doesn't offer that service; add --named-service " +
+                        ": this member does not offer that service; add --named-service " +
                         pin.ring + "=ADDRESS");
     }
   }
@@ -317,9 +335,11 @@ lifering::options lifering::options_from_environment(options defaults) try {
   given.options.phase = member_phase::joining;
   if (given.options.name.empty())
     throw detail::usage_error(
-        "LIFERING_NAME is required: this member's name, unique in the cluster");
+        "LIFERING_NAME is required: set it to a member name that is unique in the cluster");
   if (given.options.cluster.empty())
-    throw detail::usage_error("LIFERING_CLUSTER is required: the id that all members share");
+    throw detail::usage_error(
+        "LIFERING_CLUSTER is required: set it to the cluster ID, which must be the same on all "
+        "members");
   if (!given.missing_secret.empty()) throw detail::usage_error(given.missing_secret);
   detail::complete(given);
   return given.options;

@@ -9,51 +9,55 @@ namespace {
 
 constexpr const char* help_before_flags =
     R"(Usage: lifering-agent --name NAME --cluster ID [option...]
-       lifering-agent keygen      print a new encryption key, for a key file
+       lifering-agent keygen      print a new encryption key for use in a key file
 
-Runs one member of a lifering cluster. Events and answers are JSON objects, one a line, on stdout;
-commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave, then exit, within
-5 s; a second one ends at once, as quit does. SIGHUP reads the key files again. Under systemd,
-use Type=notify: the agent is ready when it has joined, or has found that it serves alone.
-With --key-file all packets are encrypted, unless --encryption says otherwise.
+Runs one member of a lifering cluster. The agent reads commands from stdin, one per line. It writes
+events and responses to stdout, one JSON object per line, and logs to stderr.
+
+On SIGTERM or SIGINT, the agent leaves the cluster and exits within 5 s. A second signal of the same
+kind terminates it immediately. SIGHUP reloads the key files. Under systemd, use Type=notify: the
+agent reports readiness when it has joined a cluster or has started serving alone.
+With --key-file, all packets are encrypted unless --encryption sets a different mode.
 
 )";
 
 constexpr const char* help_after_flags = R"(
 Exit codes:
   0   after leave, quit or a signal
-  2   wrong options: don't restart
-  75  an address is in use or not there yet, or a key file or bearer token file is missing: try again
-  76  another process has our name: stop that one first
-  1   anything else
+  2   invalid options; do not restart
+  75  an address is in use or not yet available, or a key or token file is missing; try again
+  76  another process is using this member's name; stop that process first
+  1   any other error
 
-Commands, of which each is answered by one line, in order. After `@ID COMMAND`, it has "id":"ID".
-  members             the present members
-  owner KEY           the owner of the key, which is the rest of the line
-  owners KEY N        the first N members of the key's preference list
-  connectivity        alone, joined, refused or isolated
-  fingerprint         the ring checksum, which is equal on members that agree
-  stats               every counter and gauge
-  set-meta TEXT       publish other metadata
-  set-weight W        publish another weight
-  set-service ADDRESS publish another service address
-  uncordon, drain     take this member's share of the keys; give it away
-  health good|bad     whether we can serve; bad gives the keys away after 3 s, good takes them after 10 s
+Each command produces one response line, in order. With `@ID COMMAND`, the response has "id":"ID".
+  members             list the active members
+  owner KEY           show the owner of KEY, which is the rest of the line
+  owners KEY N        list the first N members of the key's preference list
+  connectivity        show the connectivity state: alone, joined, refused or isolated
+  fingerprint         show the ring checksum, which is equal on members that have the same ring
+  stats               show all counters and gauges
+  set-meta TEXT       update this member's metadata
+  set-weight W        update this member's weight
+  set-service ADDRESS update this member's service address
+  uncordon, drain     acquire or release this member's share of the keys
+  health good|bad     report application health; bad releases the keys after 3 s, and good
+                      reacquires them after 10 s
   send NAME TEXT, send-reliably NAME TEXT, broadcast TEXT
-                      messages; they come as events: {"event":"message","from":..,"kind":..,"text":..}
-                      a NAME with a space stands in quotes: send "shop 1" hello
-  tombstones          failed and left members that are remembered
-  force-leave NAME    force-leave a failed member: mark it as left everywhere
-  suspect NAME        probe a member now
-  agreement           which peers have our ring, when each was last heard, and its round trip
-  await-agreement MS  wait up to MS milliseconds until all members have our ring; names the others
-  key add KEY|FILE    add an encryption key, in hexadecimal or base64, or those of a file
-  key use ID          encrypt with this key; key remove ID: remove it
-  keys                the ids of the encryption keys, the one that encrypts first
-  encryption MODE     off, accept or require
+                      send a message; it arrives as {"event":"message","from":..,"kind":..,"text":..}
+                      quote a NAME that contains a space: send "shop 1" hello
+  tombstones          list the known members that have failed or left
+  force-leave NAME    mark a failed member as left on all members
+  suspect NAME        probe a member immediately
+  agreement           show each peer's ring agreement, last contact and round-trip time
+  await-agreement MS  wait up to MS milliseconds for all rings to match; list the lagging members
+  key add KEY|FILE    add an encryption key (hexadecimal or base64), or all keys in a file
+  key use ID          encrypt with this key
+  key remove ID       remove this encryption key
+  keys                list the IDs of the encryption keys, primary key first
+  encryption MODE     set the encryption mode: off, accept or require
   leave               drain, wait until all members have the new ring, leave, then exit
-  quit                exit at once, without leaving
-Bytes that are not UTF-8 are printed as U+FFFD.
+  quit                exit immediately without leaving the cluster
+Invalid UTF-8 bytes are printed as U+FFFD.
 )";
 
 }  // namespace
@@ -64,7 +68,7 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
                           .flags = programs::member_flags(result, programs::read_foreign_placement),
                           .required = {"name", "cluster"}};
   syntax.flags.push_back(
-      {"quit-on-eof", "", "quit when stdin ends", programs::store(result.quit_on_eof)});
+      {"quit-on-eof", "", "exit when stdin is closed", programs::store(result.quit_on_eof)});
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
   if (!programs::parse(syntax, words)) return std::nullopt;
   if (!result.options.keys) {

@@ -29,14 +29,14 @@ constexpr std::size_t key_id_size = 16;
 /// Quotes input for an error message, unless it is so long that it might be an encryption key.
 std::string quote_unless_long(std::string_view input) {
   constexpr std::size_t quoted_max = 24;
-  if (input.size() > quoted_max) return "a text of " + std::to_string(input.size()) + " bytes";
+  if (input.size() > quoted_max) return "a string of " + std::to_string(input.size()) + " bytes";
   return '"' + std::string(input) + '"';
 }
 
 /// Returns `, not "WORD"` for the end of an error message about encryption. Returns "" if the word
 /// is empty, or so long that it might be an encryption key.
 std::string wrong_word_suffix(std::string_view word) {
-  return word.empty() || word.size() > key_id_size ? "" : ", not " + quote_unless_long(word);
+  return word.empty() || word.size() > key_id_size ? "" : ", got " + quote_unless_long(word);
 }
 
 /// Returns the text before the first space, and the text after that space.
@@ -114,7 +114,7 @@ json stats_json(const lifering::cluster& cluster) {
 json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   unsigned timeout = 0;
   if (!parse_whole_number(text, timeout))
-    throw bad_command("await-agreement takes a timeout in milliseconds, not " +
+    throw bad_command("await-agreement: expected a timeout in milliseconds, got " +
                       quote_unless_long(text));
   const auto agreed = cluster.await_agreement(std::chrono::milliseconds(timeout));
   return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
@@ -135,7 +135,7 @@ json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
   const std::size_t space = rest.rfind(' ');
   std::size_t count = 0;
   if (space == rest.npos || !parse_whole_number(rest.substr(space + 1), count)) {
-    throw bad_command("owners takes a key and a number, as in: owners some key 2; not " +
+    throw bad_command("owners: expected a key and a count (for example: owners some key 2), got " +
                       quote_unless_long(rest));
   }
   const auto key = rest.substr(0, space);
@@ -148,19 +148,19 @@ json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
 
 lifering::weight read_weight(std::string_view text) {
   if (const auto weight = lifering::weight::parse(text)) return *weight;
-  throw bad_command("set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
+  throw bad_command("set-weight: expected 0, or 0.01 to 1000000 with at most three decimals, got " +
                     quote_unless_long(text));
 }
 
 /// Parses the argument of the command `health`: true for "good", and false for "bad".
 bool read_health(std::string_view word) {
   if (word == "good" || word == "bad") return word == "good";
-  throw bad_command("health takes good or bad, not " + quote_unless_long(word));
+  throw bad_command("health: expected good or bad, got " + quote_unless_long(word));
 }
 
 lifering::encryption_mode read_encryption_mode(std::string_view word) {
   if (const auto mode = lifering::parse_encryption_mode(word)) return *mode;
-  throw bad_command("encryption takes off, accept or require" + wrong_word_suffix(word));
+  throw bad_command("encryption: expected off, accept or require" + wrong_word_suffix(word));
 }
 
 /// Runs `send NAME TEXT` or `send-reliably NAME TEXT`. A name in double quotes may contain spaces.
@@ -169,7 +169,8 @@ void send_message(lifering::messenger messenger, std::string_view rest, bool rel
   std::istringstream words{std::string(rest)};
   std::string recipient;
   words >> std::noskipws >> std::quoted(recipient);
-  if (recipient.empty()) throw bad_command("a message needs the name of a member and a text");
+  if (recipient.empty())
+    throw bad_command("missing recipient: expected a member name followed by the message text");
   const auto end = words.eof() ? rest.size() : static_cast<std::size_t>(words.tellg());
   const std::string text(rest.substr(std::min(end + 1, rest.size())));
   reliable ? messenger.send_reliably(recipient, text).or_throw()
@@ -179,16 +180,17 @@ void send_message(lifering::messenger messenger, std::string_view rest, bool rel
 /// Adds an encryption key, or the keys of a file. A mistyped key looks like the path of a missing
 /// file, so no error message repeats the argument.
 void add_encryption_key(lifering::keyring& keys, std::string_view key_or_path) try {
-  if (key_or_path.empty()) throw bad_command("key add takes a key or the path of a key file");
+  if (key_or_path.empty())
+    throw bad_command("key add: expected an encryption key or the path of a key file");
   std::string path(key_or_path);
   if (::access(path.c_str(), F_OK) == 0) return keys.add_file(path).or_throw();
   lifering::wipe(path);  // It is no path, so it may be an encryption key.
   keys.add(key_or_path);
 } catch (const std::system_error& error) {
-  if (!std::string_view(error.what()).starts_with("this is not a key")) throw;
+  if (!std::string_view(error.what()).starts_with("invalid encryption key")) throw;
   throw bad_command(
-      "this is neither a key, which is 64 hexadecimal digits or 44 characters of base64, nor an "
-      "existing file");
+      "invalid encryption key: expected 64 hexadecimal digits, 44 base64 characters, or the path "
+      "of an existing file");
 }
 
 /// Runs `key add`, `key use` or `key remove`.
@@ -196,8 +198,10 @@ void change_encryption_keys(lifering::keyring& keys, std::string_view rest) {
   const auto [action, argument] = split_first_word(rest);
   if (action == "add") return add_encryption_key(keys, argument);
   if (action != "use" && action != "remove")
-    throw bad_command("key takes add, use or remove" + wrong_word_suffix(action));
-  if (argument.size() > key_id_size) throw bad_command("a key's id has 16 digits; see keys");
+    throw bad_command("key: expected add, use or remove" + wrong_word_suffix(action));
+  if (argument.size() > key_id_size)
+    throw bad_command(
+        "invalid key ID: expected 16 hexadecimal digits; use the keys command to list IDs");
   action == "use" ? keys.use(argument) : keys.remove(argument);
 }
 
@@ -219,8 +223,9 @@ void run_change(lifering::cluster& cluster, std::string_view command, std::strin
   if (command == "broadcast") return messenger.broadcast(std::string(rest)).or_throw();
   if (command == "key") return change_encryption_keys(keys, rest);
   if (command == "encryption") return keys.set_mode(read_encryption_mode(rest));
-  throw bad_command((command.empty() ? "an empty line" : quote_unless_long(command)) +
-                    " is no command; lifering-agent --help lists them all");
+  throw bad_command(
+      (command.empty() ? "missing command" : "unknown command: " + quote_unless_long(command)) +
+      "; run 'lifering-agent --help' for a list of commands");
 }
 
 /// Runs any command but `leave` and `quit`, and returns its answer. Throws if it fails.
@@ -249,7 +254,7 @@ next_step run_command(lifering::cluster& cluster, std::string_view line, json& a
   line.remove_prefix(std::min(line.find_first_not_of(' '), line.size()));
   const auto [command, rest] = split_first_word(line);
   if (takes_no_argument(command) && rest.find_first_not_of(' ') != rest.npos)
-    throw bad_command(std::string(command) + " takes nothing after it");
+    throw bad_command(std::string(command) + " does not accept arguments");
   if (command == "leave") return next_step::leave;
   answer = command == "quit" ? json{{"quit", true}} : answer_to(cluster, command, rest);
   return command == "quit" ? next_step::quit : next_step::go_on;

@@ -90,7 +90,7 @@ next_step console::run_lines() {
   lifering::wipe(std::span(input_).first(begin));
   input_.erase(0, begin);
   if (input_.size() > line_size_max) {
-    if (!skipping_line_) answers += answer_line("", {{"error", "the line is too long"}});
+    if (!skipping_line_) answers += answer_line("", {{"error", "the command line is too long"}});
     skipping_line_ = true;
     lifering::wipe(input_);
     input_.clear();

@@ -158,9 +158,9 @@ void agent::on_event(const lifering::event& event) {
     wake(end->cause == lifering::end_cause::left ? wakeup::terminate : wakeup::quit);
   const auto* change = std::get_if<lifering::member_event>(&event);
   if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
-  log(log_level::error, "the member at " + change->subject.address.to_string() +
+  log(log_level::error, "Name conflict: the member at " + change->subject.address.to_string() +
                             " already has the name " + json_text(change->subject.name) +
-                            "; stop that process first, or choose another --name");
+                            "; stop that process first, or choose a different --name");
   name_taken_ = true;
 }
 
@@ -245,8 +245,10 @@ int agent::run() {
 void agent::reload_keys() {
   lifering::keyring& keys = *arguments_.options.keys;
   if (const auto reloaded = keys.reload(); !reloaded)
-    return log(log_level::warning, "the keys stay as they were: " + reloaded.message);
-  log(log_level::info, "read the keys again: " + json_text(keys.ids()));
+    return log(
+        log_level::warning,
+        "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message);
+  log(log_level::info, "Reloaded the encryption keys: " + json_text(keys.ids()));
 }
 
 void agent::leave(std::string_view id) {
@@ -266,12 +268,13 @@ void agent::leave(std::string_view id) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (!prepare_process()) return fail(exit_failed, "can't make a pipe");
+  if (!prepare_process())
+    return fail(exit_failed, "failed to initialize: cannot create a pipe or open /dev/null");
   const auto words = std::span<const char* const>(argv, static_cast<std::size_t>(argc));
   const bool is_keygen = words.size() > 1 && std::string_view(words[1]) == "keygen";
   if (is_keygen && words.size() == 2) return print_new_key();
   if (is_keygen && std::string_view(words[2]) != "--help")
-    return fail(exit_usage, "keygen takes no option");
+    return fail(exit_usage, "keygen does not accept arguments");
   try {
     const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
     if (!given) return exit_ok;

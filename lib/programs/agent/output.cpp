@@ -55,7 +55,8 @@ bool output::write_all(std::string_view text) {
       const std::string reason = std::generic_category().message(errno);
       if (!std::exchange(has_warned_, true)) {
         programs::write_line(
-            STDERR_FILENO, "lifering-agent: lines are lost, as stdout can't be written: " + reason);
+            STDERR_FILENO,
+            "lifering-agent: failed to write to stdout; dropping output lines: " + reason);
       }
       return false;
     }

@@ -39,14 +39,14 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   const auto deadline = std::chrono::steady_clock::now() + call.timeout;
   const auto answer = call.member.post("/phase", {{"name", name}, {"phase", phase}});
   if (!call.switches.contains("--wait"))
-    return print(call, answer, name + " has been told to be " + phase + '.');
+    return print(call, answer, "Requested phase " + phase + " for " + name + '.');
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     const auto reason = reason_to_wait(call, name, phase);
     if (reason.empty())
       return print(call, answer, name + " is " + phase + ", and every member has the new ring.");
     if (std::chrono::steady_clock::now() >= deadline)
       throw failure(exit_try_again,
-                    name + " has been told, but at the end of --timeout, " + reason);
+                    "timed out waiting for " + name + " to complete the request: " + reason);
   }
 }
 
@@ -62,7 +62,7 @@ int change_phase(const invocation& call, const std::string& path, const std::str
 }
 
 int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
-  const std::string owner = answer.at("owner").is_null() ? "nobody" : answer.value("owner", "");
+  const std::string owner = answer.at("owner").is_null() ? "no member" : answer.value("owner", "");
   return print(call, answer, call.words[0] + change + "; it now belongs to " + owner + '.');
 }
 
@@ -86,9 +86,10 @@ int run_pin(const invocation& call) {
   print_new_owner(call, answer, " is pinned to " + name);
   if (call.as_json) return 0;
   if (answer.at("owner") != name)
-    print(call, answer, "A pin counts only while its member is serving and has a weight.");
+    print(call, answer,
+          "A pin takes effect only while its member is serving and has a nonzero weight.");
   return print(call, answer,
-               "The pin survives a restart of " + name + " only if that has a --pins-file.");
+               "The pin survives a restart of " + name + " only if that member uses --pins-file.");
 }
 
 /// `lifering unpin`: lets the hash ring choose a pinned key's owner again.
@@ -106,19 +107,20 @@ int run_dedicate(const invocation& call) {
   const auto answer =
       post_with_timeout(call, "/dedicate", {{"member", call.words[0]}, {"off", off ? "1" : "0"}});
   return print(call, answer,
-               call.words[0] + (off ? " takes its share of all keys."
-                                    : " takes only the keys that are pinned to it."));
+               call.words[0] + (off ? " now owns its normal share of keys."
+                                    : " now owns only the keys that are pinned to it."));
 }
 
 /// `lifering balancer`: pauses or resumes the load balancing on all members.
 int run_balancer(const invocation& call) {
   const auto& action = call.words[0];
   if (action != "pause" && action != "resume")
-    throw failure(exit_usage, "balancer takes pause or resume, not \"" + action + '"');
+    throw failure(exit_usage,
+                  "invalid balancer action \"" + action + "\": expected pause or resume");
   const auto answer = call.member.post("/balancer/" + action);
   return print(call, answer,
                "The balancer " + std::string(action == "pause" ? "is paused" : "has resumed") +
-                   " on all " + answer.at("members").dump() + " members that have one.");
+                   " on all " + answer.at("members").dump() + " members that run a balancer.");
 }
 
 int run_leave(const invocation& call) {
@@ -131,7 +133,9 @@ int run_leave(const invocation& call) {
 
 int run_join(const invocation& call) {
   const auto answer = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
-  if (answer.at("responded") == 0) return print(call, answer, "That seed is the member itself.");
+  if (answer.at("responded") == 0)
+    return print(call, answer,
+                 "No cluster was joined: the seed is the target member's own address.");
   return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
 }
 
@@ -139,14 +143,14 @@ int run_join(const invocation& call) {
 int run_force_leave(const invocation& call) {
   const auto& name = call.words[0];
   return print(call, call.member.post("/force-leave", {{"name", name}}),
-               name + " now counts as left.");
+               name + " is now marked as left.");
 }
 
 /// `lifering log`: sets the member's log level.
 int run_log(const invocation& call) {
   const auto& level = call.words[0];
   return print(call, call.member.post("/log", {{"level", level}}),
-               "The log level is " + level + '.');
+               "Log level set to " + level + '.');
 }
 
 }  // namespace cli

@@ -22,7 +22,8 @@ httplib::Client connect_to(std::string address) {
     if (address.ends_with('/')) address.pop_back();
   } else if (address.find('/') != address.npos || address.ends_with(".sock")) {
     if (::access(address.c_str(), W_OK) != 0 && errno == EACCES)
-      throw failure(exit_failed, "you may not open " + address + "; run as the member's user");
+      throw failure(exit_failed, "permission denied for socket " + address +
+                                     "; run this command as the user that runs the member");
     httplib::Client http(address, 80);
     http.set_address_family(AF_UNIX);
     http.set_default_headers({{"Host", "localhost"}});
@@ -31,7 +32,8 @@ httplib::Client connect_to(std::string address) {
   const auto colon = std::min(address.rfind(':'), address.size());
   const auto port = lifering::endpoint::parse("0.0.0.0" + address.substr(colon));
   if (!port || port->port == 0 || colon == 0)
-    throw failure(exit_usage, '"' + address + "\" is neither HOST:PORT nor the path of a socket");
+    throw failure(exit_usage, "invalid control address \"" + address +
+                                  "\": expected HOST:PORT or a Unix socket path");
   const std::size_t bracket = address.starts_with('[') ? 1 : 0;
   httplib::Client http(address.substr(bracket, colon - 2 * bracket), port->port);
   http.set_default_headers({{"Host", address}});
@@ -54,11 +56,13 @@ json parse_answer(const std::string& body, const std::string& address) {
   // Copying or printing a JSON value is recursive, so a deep one would overflow the stack.
   const auto limit_depth = [&](int depth, json::parse_event_t, json&) {
     if (depth <= answer_depth_max) return true;
-    throw failure(exit_failed, "the answer from " + address + " is nested too deeply");
+    throw failure(exit_failed, "the response from " + address + " is nested too deeply");
   };
   auto answer = json::parse(body, limit_depth, false);
   if (answer.is_object()) return answer;
-  throw failure(exit_failed, "what answers at " + address + " is no control address of a member");
+  throw failure(exit_failed,
+                "unexpected response from " + address +
+                    ": expected a JSON object; check that this is a member's control address");
 }
 
 /// Turns off cpp-httplib's percent-encoding, because our URLs are encoded already. Newer versions
@@ -86,9 +90,12 @@ std::string default_address() {
   }
   if (sockets.size() > 1) std::erase_if(sockets, is_stale_socket);
   if (sockets.size() == 1) return *sockets.begin();
-  if (!sockets.empty()) throw failure(exit_usage, "choose a member with --at: " + joined(sockets));
-  throw failure(exit_try_again, "no member has a socket in " + joined(folders) +
-                                    "; give its control address by --at or LIFERING_CONTROL");
+  if (!sockets.empty())
+    throw failure(exit_usage,
+                  "found multiple control sockets; select one with --at: " + joined(sockets));
+  throw failure(exit_try_again,
+                "no control socket found in " + joined(folders) +
+                    "; specify the member's control address with --at or LIFERING_CONTROL");
 }
 
 std::string client::send(const char* method, const std::string& target,
@@ -108,11 +115,12 @@ std::string client::send(const char* method, const std::string& target,
   };
   const auto result = http.send(request);
   if (body.size() > answer_bytes_max)
-    throw failure(exit_failed, "the answer from " + address_ + " is too long");
+    throw failure(exit_failed, "the response from " + address_ + " is too large");
   if (!result && result.error() == httplib::Error::Read)
-    throw failure(exit_try_again, "the process at " + address_ + " is silent or has hung up");
+    throw failure(exit_try_again, "no response from " + address_ +
+                                      ": the request timed out or the connection was closed");
   if (!result)
-    throw failure(exit_try_again, "nothing listens at " + address_ + "; is the member running?");
+    throw failure(exit_try_again, "failed to connect to " + address_ + "; is the member running?");
   if (result->status == 200) return body;
   // The server may repeat our request in its answer, and our error message must not show the bearer
   // token.
@@ -120,10 +128,11 @@ std::string client::send(const char* method, const std::string& target,
        !bearer_token_.empty() && (at = body.find(bearer_token_, at)) != body.npos; at += 7)
     body.replace(at, bearer_token_.size(), "[token]");
   if (result->status == 401) {
-    throw failure(exit_failed, address_ +
-                                   (bearer_token_.empty() ? " requires a bearer token"
-                                                          : " has another bearer token") +
-                                   "; give it by --control-token-file or LIFERING_CONTROL_TOKEN");
+    throw failure(
+        exit_failed,
+        address_ +
+            (bearer_token_.empty() ? " requires a bearer token" : " rejected the bearer token") +
+            "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN");
   }
   const auto answer = parse_answer(body, address_);
   throw failure(result->status == 503   ? exit_try_again
@@ -147,12 +156,12 @@ failure client::unknown_answer(const json::exception& error) const {
   } catch (const std::exception&) {  // Then we can't name its version.
   }
   const std::string_view detail = error.what();  // It begins with the exception's id in brackets.
-  std::string text = "the member's answer can't be read (" +
+  std::string text = "failed to parse the member's response (" +
                      std::string(detail.substr(detail.find(' ') + 1)) + ')';
   if (theirs != ours) {
-    text += ". This command has version " + ours + ", and the member " +
-            (theirs.empty() ? "another" : theirs) +
-            ", so use the command that was built with the member";
+    text += ". This command has version " + ours + ", but the member has " +
+            (theirs.empty() ? "an unknown version" : theirs) +
+            "; use the lifering command from the same build as the member";
   }
   return {exit_failed, text};
 }

@@ -53,13 +53,13 @@ constexpr command commands[] = {
 };
 
 constexpr const char* help_after_flags = R"(
-$LIFERING_CONTROL_TOKEN may hold the bearer token itself. $LIFERING_CONFIG is not read, because it
-names the member's file.
+The bearer token can also be set in $LIFERING_CONTROL_TOKEN. $LIFERING_CONFIG is ignored, because it
+refers to the member's configuration file.
 )";
 
 constexpr const char* exit_codes =
-    "\nExit codes: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong "
-    "use.\n";
+    "\nExit codes: 0 success; 75 temporary failure (retry later); 1 permanent failure; 2 usage "
+    "error.\n";
 
 std::string usage_of(const command& chosen) {
   return std::string(chosen.name)
@@ -81,17 +81,17 @@ std::string help_for(std::span<const char* const> arguments,
     const auto* named = std::ranges::find(commands, word, &command::name);
     if (named == std::end(commands)) continue;
     return "Usage: lifering " + usage_of(*named) + "\n\n" + help_section_of(*named) + exit_codes +
-           "lifering --help lists the options that all commands take.\n";
+           "Run 'lifering --help' for the global options.\n";
   }
   std::ostringstream text;
   const auto row = [&](std::string_view usage, std::string_view help) {
     text << "  " << std::left << std::setw(34) << usage << help.substr(0, help.find('\n')) << '\n';
   };
-  text << "Usage: lifering COMMAND [option...]\n\n"
-          "Inspects or controls a running member. lifering COMMAND --help explains a command.\n\n";
+  text << "Usage: lifering COMMAND [option...]\n\nInspect or control a running member. Run "
+          "'lifering COMMAND --help' for details on a command.\n\n";
   for (const auto& each : commands)
     row(usage_of(each), help_section_of(each));
-  row("ring owner|report|diff ...", "Compute rings without a member.");
+  row("ring owner|report|diff ...", "Compute key placement offline.");
   return text.str() + '\n' + programs::describe(flags) + help_after_flags + exit_codes;
 }
 
@@ -100,7 +100,7 @@ std::chrono::milliseconds parse_timeout(const programs::flag_value& given) {
   const double seconds = std::strtod(given.text.c_str(), &end);
   if ((*end == '\0' || end == std::string_view("s")) && seconds > 0 && seconds <= 600)
     return std::chrono::ceil<std::chrono::milliseconds>(std::chrono::duration<double>(seconds));
-  given.reject("seconds above 0 and up to 600");
+  given.reject("a number of seconds greater than 0 and at most 600");
 }
 
 /// The flags that `invocation` has no field for.
@@ -119,23 +119,24 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
   programs::syntax syntax{
       .program = "lifering", .takes_words = true, .reads_config_variable = false};
   syntax.flags = {
-      {"json", "", "print JSON, one object a line", programs::store(call.as_json)},
+      {"json", "", "print JSON, one object per line", programs::store(call.as_json)},
       {"at", "ADDRESS",
-       "the member's control address: a socket's path or HOST:PORT. The default is "
+       "control address of the target member: a Unix socket path or HOST:PORT. The default is "
        "$LIFERING_CONTROL, or the only socket in /run/lifering and $XDG_RUNTIME_DIR/lifering",
        [&extra](const flag_value& given) { extra.address = given.text; }},
-      {"control-token-file", "F", "the member's control token, or for questions its read token",
+      {"control-token-file", "F",
+       "file containing the control token, or the read token for read-only commands",
        [&extra](const flag_value& given) {
          if (!(std::ifstream(given.text) >> std::setw(4096) >> extra.bearer_token))
            given.reject("a readable file with a bearer token");
        }},
-      {"ring", "NAME", "the ring of that service instead of the cluster ring",
+      {"ring", "NAME", "use the ring of this service instead of the cluster ring",
        [&call, &extra](const flag_value& given) {
          call.ring = given.text;
          if (given.source == "--ring") extra.typed_switches.emplace_back("--ring NAME");
        }},
       {"timeout", "S",
-       "seconds to wait for the cluster (default 10; leave: 25; why, keys, a step of rolling: 60)",
+       "timeout in seconds (default 10; 25 for leave; 60 for why, keys and each step of rolling)",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
   for (const std::string_view name : {"all", "force", "off", "wait"}) {
@@ -151,28 +152,29 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
 /// Removes the command's name from `call.words`, and checks the remaining arguments against the
 /// command's synopsis.
 const command& take_command(invocation& call, const std::vector<std::string>& typed_switches) {
-  const std::string hint = "; lifering --help lists them";
-  if (call.words.empty()) throw failure(exit_usage, "a command is missing" + hint);
-  if (call.words[0] == "ring") throw failure(exit_usage, "ring must come before all options");
+  const std::string hint = "; run 'lifering --help' for a list of commands";
+  if (call.words.empty()) throw failure(exit_usage, "missing command" + hint);
+  if (call.words[0] == "ring")
+    throw failure(exit_usage, "the ring command must come before all options");
   const auto* found = std::ranges::find(commands, call.words[0], &command::name);
   if (found == std::end(commands))
-    throw failure(exit_usage, '"' + call.words[0] + "\" is no command" + hint);
+    throw failure(exit_usage, "unknown command \"" + call.words[0] + '"' + hint);
   call.words.erase(call.words.begin());
   const auto accepts = [&](const std::string& part) {
     return found->synopsis.find(part) != part.npos;
   };
   if (!accepts("-- "))
     call.words.insert(call.words.end(), call.after_dashes.begin(), call.after_dashes.end());
-  const auto usage = "; write: lifering " + usage_of(*found);
+  const auto usage = "; usage: lifering " + usage_of(*found);
   for (const auto& each : typed_switches) {
     if (!accepts('[' + each + ']'))
-      throw failure(exit_usage, '"' + each + "\" is no option" + usage);
+      throw failure(exit_usage, "unknown option \"" + each + '"' + usage);
   }
   if (call.words.size() < found->arguments_min)
-    throw failure(exit_usage, "an argument is missing" + usage);
+    throw failure(exit_usage, "missing argument" + usage);
   if (call.words.size() > found->arguments_max)
     throw failure(exit_usage,
-                  '"' + call.words[found->arguments_max] + "\" is one argument too many" + usage);
+                  "unexpected argument \"" + call.words[found->arguments_max] + '"' + usage);
   return *found;
 }
 
@@ -200,7 +202,7 @@ int run(std::span<const char* const> arguments, invocation& call) {
                        call.timeout + grace);
   try {
     const int exit_code = chosen.run(call);
-    if (!std::cout.flush()) throw failure(exit_failed, "stdout can't be written");
+    if (!std::cout.flush()) throw failure(exit_failed, "failed to write to stdout");
     return exit_code;
   } catch (const json::exception& error) {
     throw call.member.unknown_answer(error);

@@ -58,10 +58,9 @@ string_list command_for(const json& member, string_list command) {
     for (const auto& [placeholder, value] : placeholders) {
       for (auto at = word.find(placeholder); at != word.npos; at = word.find(placeholder, at)) {
         if (!is_safe_in_command(value))
-          throw failure(
-              exit_failed,
-              '"' + value +
-                  "\" is not safe in a command; let a script read $LIFERING_MEMBER instead");
+          throw failure(exit_failed, '"' + value +
+                                         "\" cannot be safely substituted into a command; use a "
+                                         "script that reads $LIFERING_MEMBER instead");
         word.replace(at, placeholder.size(), value);
       }
     }
@@ -77,7 +76,7 @@ int await_exit(pid_t child, std::chrono::milliseconds timeout) {
   while (::waitpid(child, &status, WNOHANG) == 0) {
     if (std::chrono::steady_clock::now() >= deadline) {
       ::kill(child, SIGTERM);
-      throw failure(exit_failed, "the command did not end within --timeout");
+      throw failure(exit_failed, "the restart command did not exit within --timeout");
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
@@ -97,13 +96,15 @@ void execute(string_list command, std::chrono::milliseconds timeout) {
   const int error =
       ::posix_spawnp(&child, arguments[0], &actions, nullptr, arguments.data(), environ);
   ::posix_spawn_file_actions_destroy(&actions);
-  if (error != 0) throw failure(exit_failed, command[0] + " can't be run: " + std::strerror(error));
+  if (error != 0)
+    throw failure(exit_failed, "failed to run " + command[0] + ": " + std::strerror(error));
   const int status = await_exit(child, timeout);
   if (WIFSIGNALED(status))
     throw failure(exit_failed,
-                  command[0] + " was ended by signal " + std::to_string(WTERMSIG(status)));
+                  command[0] + " was terminated by signal " + std::to_string(WTERMSIG(status)));
   if (status != 0)
-    throw failure(exit_failed, command[0] + " exited with " + std::to_string(WEXITSTATUS(status)));
+    throw failure(exit_failed,
+                  command[0] + " exited with status " + std::to_string(WEXITSTATUS(status)));
 }
 
 class rolling_restart {
@@ -116,28 +117,29 @@ class rolling_restart {
     for (auto next = names.begin(); next != names.end(); ++next) {
       const auto target = member_in(latest_status_, *next);
       try {
-        if (target.is_null()) throw failure(exit_failed, "it is gone");
+        if (target.is_null()) throw failure(exit_failed, "the member is no longer in the cluster");
         restart(target);
       } catch (const failure& error) {
         const json remaining = string_list(next, names.end());
         throw failure(exit_failed,
-                      "stopped at " + *next + ": " + error.what() +
+                      "rolling restart stopped at " + *next + ": " + error.what() +
                           (target.is_null() ? "" : undo_drain(target)) +
-                          ". Still to do: " + joined(remaining),
+                          ". Remaining members: " + joined(remaining),
                       {{"remaining", remaining}});
       }
     }
     print(call_, {{"restarted", names}},
           "Restarted " + std::to_string(names.size()) + " of " +
               std::to_string(latest_status_.at("members").size()) + " members" +
-              (latest_status_.value("well", false) ? "; all agree." : "."));
+              (latest_status_.value("well", false) ? "; the cluster is healthy." : "."));
   }
 
  private:
   /// The members to restart, in order. Throws if the restart must not begin.
   string_list plan() const {
     if (!is_healthy(initial_status_))
-      throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_status_));
+      throw failure(exit_try_again,
+                    "no members were restarted because " + problems_of(initial_status_));
     const json& members = initial_status_.at("members");
     string_list names = call_.words;
     if (names.empty()) {
@@ -145,9 +147,9 @@ class rolling_restart {
         if (is_observer(each)) continue;
         names.push_back(each.value("name", ""));
         if (each.at("phase") == "serving") continue;
-        throw failure(exit_try_again, "nothing was restarted, since " + names.back() + " is " +
+        throw failure(exit_try_again, "no members were restarted because " + names.back() + " is " +
                                           each.value("phase", "") +
-                                          "; uncordon it, or name the members to restart");
+                                          "; uncordon it, or specify the members to restart");
       }
       // The member whose control address we use is restarted last. If the new release is broken, we
       // can then still see the other members.
@@ -156,14 +158,13 @@ class rolling_restart {
     }
     for (const auto& name : names) {
       const auto member = member_in(initial_status_, name);
-      if (member.is_null())
-        throw failure(exit_failed, "no present member is called \"" + name + '"');
+      if (member.is_null()) throw failure(exit_failed, "no active member is named \"" + name + '"');
       command_for(member, call_.after_dashes);
       const auto takes_over = [&name](const json& each) {
         return each.at("name") != name && each.at("phase") == "serving" && each.at("weight") > 0;
       };
       if (std::none_of(members.begin(), members.end(), takes_over))
-        throw failure(exit_failed, "nothing was restarted, since only " + name + " owns keys");
+        throw failure(exit_failed, "no members were restarted because only " + name + " owns keys");
     }
     return names;
   }
@@ -176,9 +177,9 @@ class rolling_restart {
       const auto current = member_in(latest_status_, name);
       const bool is_target = target.at("name") == name;
       if (is_observer(before) && !is_target) continue;
-      if (current.is_null()) return name + " has left and is not back";
+      if (current.is_null()) return name + " has left and has not rejoined";
       if (is_target && is_restarted && current.at("epoch") == target.at("epoch"))
-        return "the old process still runs";
+        return "the old process is still running";
       const auto* wanted = is_target && !is_restarted ? "draining" : "serving";
       if ((is_target || before.at("phase") == "serving") && current.at("phase") != wanted)
         return name + " is " + current.value("phase", "");
@@ -210,7 +211,7 @@ class rolling_restart {
       }
       if (reason.empty()) return;
       if (std::chrono::steady_clock::now() >= deadline)
-        throw failure(exit_failed, "at the end of --timeout, " + reason);
+        throw failure(exit_failed, "timed out: " + reason);
     }
   }
 
@@ -237,11 +238,11 @@ class rolling_restart {
       return "; see " + why_command(name);
     if (target.at("phase") != "serving") return "";
     call_.member.post("/phase", {{"name", name}, {"phase", "serving"}});
-    return "; it serves again";
+    return "; the member was uncordoned";
   } catch (const failure&) {
     return "; see lifering status";
   } catch (const json::exception&) {
-    return "; it may still be drained";
+    return "; the member may still be drained";
   }
 
   void report(const std::string& name, const std::string& step) const {
@@ -259,7 +260,7 @@ class rolling_restart {
 int run_rolling(const invocation& call) {
   if (call.after_dashes.empty())
     throw failure(exit_usage,
-                  "the command is missing; for example: lifering rolling -- ssh {host} systemctl "
+                  "missing restart command; for example: lifering rolling -- ssh {host} systemctl "
                   "restart lifering");
   rolling_restart(call).run();
   return 0;

@@ -30,10 +30,11 @@ int rotate_keys(const invocation& call) {
   const auto answer = call.switches.contains("--force")
                           ? call.member.post("/keys/rotate", {{"force", "true"}})
                           : call.member.post("/keys/rotate", {});
-  auto explanation = "All " + answer.at("members").dump() + " members now have only the key " +
-                     answer.value("key", "") + ", in their key files too.";
+  auto explanation = "All " + answer.at("members").dump() +
+                     " members now have only the encryption key " + answer.value("key", "") +
+                     ", and have updated their key files.";
   if (const auto left = joined(answer.at("left")); !left.empty())
-    explanation += " Members that are gone need a copy of the file to return: " + left + '.';
+    explanation += " These absent members need a copy of the new key file to rejoin: " + left + '.';
   return print(call, answer, explanation);
 }
 
@@ -91,7 +92,7 @@ int run_keys(const invocation& call) {
   if (call.words.empty() || call.words[0] == "list") return list_keys(call);
   if (call.words[0] == "rotate") return rotate_keys(call);
   // The message doesn't quote the word, because it may be a secret key.
-  throw failure(exit_usage, "keys takes list or rotate");
+  throw failure(exit_usage, "invalid keys action: expected list or rotate");
 }
 
 }  // namespace cli

@@ -71,10 +71,10 @@ int run_members(const invocation& call) {
 }
 
 int run_owner(const invocation& call) {
-  if (call.words[0].empty()) throw failure(exit_usage, "an empty key has no owner");
+  if (call.words[0].empty()) throw failure(exit_usage, "the key must not be empty");
   const auto answer = call.member.get("/owner", {{"key", call.words[0]}, {"ring", call.ring}});
   if (answer.at("owner").is_null())
-    throw failure(exit_try_again, "no member owns keys at the moment", answer);
+    throw failure(exit_try_again, "no member currently owns keys", answer);
   return print(call, answer, answer.at("owner"));
 }
 
@@ -93,10 +93,11 @@ int run_held(const invocation& call) {
                       age_text(each.value("age", 0.0)), each.at("guards").dump()});
     }
   }
-  if (total == 0) return print(call, answer, "This member holds no key.");
+  if (total == 0) return print(call, answer, "This member holds no keys.");
   print_table(rows);
   const std::size_t unlisted = total - (rows.size() - 1);
-  if (unlisted > 0) print(call, answer, std::to_string(unlisted) + " more; --all lists them.");
+  if (unlisted > 0)
+    print(call, answer, std::to_string(unlisted) + " more; use --all to list them.");
   return 0;
 }
 
@@ -114,10 +115,11 @@ int run_pins(const invocation& call) {
                     each.at("owner").is_null() ? "" : each.value("owner", "")});
   }
   print_table(rows);
-  if (rows.size() == 1) print(call, answer, "No key is pinned.");
+  if (rows.size() == 1) print(call, answer, "No keys are pinned.");
   if (!all_pins_apply) {
     print(call, answer,
-          "Where OWNER is not MEMBER, that member takes no keys now, or another pin wins.");
+          "If OWNER differs from MEMBER, either that member cannot currently own keys or another "
+          "pin takes precedence.");
   }
   const auto dedicated = joined(answer.at("dedicated"));
   return dedicated.empty() ? 0 : print(call, answer, "Dedicated: " + dedicated);
@@ -127,7 +129,7 @@ int run_pins(const invocation& call) {
 int run_watch(const invocation& call) {
   call.member.watch([&](const json& event) {
     print(call, event, event_text(event));
-    if (!std::cout) throw failure(exit_failed, "stdout can't be written");
+    if (!std::cout) throw failure(exit_failed, "failed to write to stdout");
   });
 }
 

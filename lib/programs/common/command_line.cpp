@@ -27,8 +27,8 @@ std::string in_quotes(std::string_view text) {
 }
 
 [[noreturn]] void refuse_unknown(const syntax& rules, const std::string& option) {
-  throw usage_error(option + " is no option; " + std::string(rules.program) +
-                    " --help lists them all");
+  throw usage_error("unknown option " + option + "; run '" + std::string(rules.program) +
+                    " --help' for usage");
 }
 
 const flag* find_flag(std::span<const flag> flags, std::string_view name) {
@@ -54,15 +54,15 @@ word_list checked_words(std::span<const flag> flags, const word_list& words) {
     if (row == nullptr) continue;
     const std::string name = word->substr(0, word->find('='));
     if (row->is_switch()) {
-      if (name != *word) throw usage_error(name + " takes no value");
+      if (name != *word) throw usage_error(name + " does not accept a value");
     } else if (*word == name + '=') {
       result.back() = name;
       result.emplace_back();
     } else if (*word == name && word + 1 == words.end()) {
-      throw usage_error(name + " needs a value");
+      throw usage_error(name + " requires a value");
     } else if (*word == name && flag_in_word(flags, word[1]) != nullptr) {
-      throw usage_error(name + " needs a value, and " + in_quotes(word[1]) +
-                        " is an option; if it is meant, write " + name + '=' + word[1]);
+      throw usage_error(name + " requires a value, but " + in_quotes(word[1]) +
+                        " is an option; to use it as the value, write " + name + '=' + word[1]);
     }
   }
   return result;
@@ -131,11 +131,11 @@ std::vector<CLI::ConfigItem> read_config_items(const flag_value& path) {
     // CLI11 would take `[::1]:7946` for the start of a list that goes on in the next lines.
     if (line.find("]:") < line.find_first_of("\"'#;")) {
       throw usage_error("the IPv6 address in " + in_quotes(line) + " in " + path.text +
-                        " needs quotes around it");
+                        " must be quoted");
     }
     text << with_quoted_characters_hidden(line) << '\n';
   }
-  if (!file.eof()) path.reject("a file that can be read");
+  if (!file.eof()) path.reject("a readable file");
   try {
     return CLI::ConfigTOML().from_config(text);
   } catch (const std::exception& error) {
@@ -233,8 +233,8 @@ std::optional<operands> parse(const syntax& rules, std::span<const char* const> 
   if (!rules.takes_words && !result.rest.empty()) refuse_unknown(rules, in_quotes(result.rest[0]));
   for (const std::string_view name : rules.required) {
     if (!values[name].empty()) continue;
-    throw usage_error("--" + std::string(name) + " is required; " + std::string(rules.program) +
-                      " --help says more");
+    throw usage_error("--" + std::string(name) + " is required; run '" +
+                      std::string(rules.program) + " --help' for usage");
   }
   return result;
 }
@@ -248,13 +248,13 @@ std::string describe(std::span<const flag> flags) {
     text += help_entry(usage, std::string(row.help) + (row.is_list ? "; may be repeated" : ""));
   }
   return text +
-         R"(  --config FILE       read options from this file, one a line: some-option = "value"
+         R"(  --config FILE       read options from this file, one per line: some-option = "value"
   --help, --version
 
-A value follows as the next word or after a `=`. Every option can also be set in the environment:
---some-option is LIFERING_SOME_OPTION. The command line wins over the environment, and that wins
-over the file. There, an option without a value is true or false. One that may be repeated is a
-list: a,b in the environment, ["a", "b"] in the file.
+Specify a value as --some-option VALUE or --some-option=VALUE. Every option can also be set with an
+environment variable: LIFERING_SOME_OPTION for --some-option. The command line takes precedence over
+the environment, which takes precedence over the file. In the environment and the file, set a switch
+to true or false. Write a repeatable option as a,b in the environment and as ["a", "b"] in the file.
 )";
 }
 

@@ -8,34 +8,36 @@
 namespace ring_tool {
 namespace {
 
-constexpr const char* help_before_flags = R"(lifering ring: who owns a key, without a network
+constexpr const char* help_before_flags = R"(lifering ring: compute key placement offline
 
   lifering ring owner (--nodes a,b,c | --nodes-file F) (KEY ... | --keys-file F)
                 [--replicas R] [--hex] [option...]
-      prints key<TAB>owner[<TAB>second owner...] a line. A nodes file has
-      name[<TAB>weight[<TAB>zone[<TAB>id]]] a line, a keys file a key a line; with --hex,
-      keys are read and printed in hexadecimal. In nodes files and in the output, bytes
-      outside 0x21..0x7e and the backslash are written \xHH. A key without an owner
-      has an empty second field. For other systems' placements the order of nodes is
-      the order of servers, and ids are what they call them. kafka without nodes prints
-      partitions, as slot does.
+      Prints one line per key: key<TAB>owner[<TAB>second owner...]. The second field is
+      empty if the key has no owner. A nodes file has one node per line:
+      name[<TAB>weight[<TAB>zone[<TAB>id]]]. A keys file has one key per line. With --hex,
+      keys are read and printed in hexadecimal. In nodes files and in the output, the
+      backslash and bytes outside 0x21..0x7e are escaped as \xHH. For the placement of
+      another system, list the nodes in that system's server order, and set id to that
+      system's server ID. With kafka and no nodes, prints partitions, like the slot command.
 
   lifering ring slot (KEY ... | --keys-file F) [--hex] [--placement P]
-      prints key<TAB>slot a line: of Redis Cluster, unless P is kafka:... or maglev.
+      Prints one line per key: key<TAB>slot. Uses Redis Cluster slots, unless P is
+      kafka:... or maglev.
 
   lifering ring report --nodes N [--names ip|pod|padded|uuid] [--set S] [--plot FILE.svg]
                 [option...]
-      prints as JSON how even the shares of N nodes are and what moves. Shares are
-      relative to the fair share; S picks another set of names.
+      Prints a JSON report on key distribution across N nodes, and on key movement when a
+      node is added or removed. Shares are relative to an even share. S selects a different
+      set of generated node names.
 
   lifering ring diff (--from a,b | --from-file F) (--to a,b,c | --to-file F) [option...]
-      prints share<TAB>old owner<TAB>new owner for the keys that would move, and their total.
+      Prints share<TAB>old owner<TAB>new owner for the keys that would move, and their total.
 
 )";
 
 constexpr const char* help_after_flags = R"(
-The default placement is that of a cluster; other programs' rings are mostly classic. Other systems'
-placements are written NAME[:option=value,...]:
+The default placement is the one that a cluster uses by default. Most other libraries use classic.
+Specify the placement of another system as NAME[:option=value,...]:
   nginx          method=consistent|modulo points=160 unit=1
   haproxy        hash=sdbm|djb2|wt6|crc32|none avalanche=on|off number=position|name
                  key=id|addr|addr-port|guid|id32 unit=1
@@ -46,7 +48,7 @@ placements are written NAME[:option=value,...]:
   redis_slots    tags=on|off ranges=0-8191@NODE;8192-16383@NODE
   kafka          partitions=N hash=murmur2|consistent|fnv1a assign=range|round_robin
 
-Exit codes: 0 done; 1 the output can't be written; 2 wrong use.
+Exit codes: 0 success; 1 failed to write the output; 2 usage error.
 
 Example: lifering ring owner --nodes a,b,c user:42
 )";
@@ -78,7 +80,7 @@ std::vector<std::string> read_lines(const std::string& file) {
     lines.push_back(std::move(line));
   }
   if (lines.empty() && (!in.eof() || in.bad())) {
-    throw usage_error("file \"" + file + "\" can't be read; give one that exists and is readable");
+    throw usage_error("failed to read file \"" + file + "\"; check that it exists and is readable");
   }
   return lines;
 }

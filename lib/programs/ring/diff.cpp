@@ -21,7 +21,7 @@ void run_diff(arguments args) {
   };
   if (!read_arguments(args, flags, placement)) return;
   if (!before || !after)
-    throw usage_error("diff compares two sets of nodes; use --from a,b --to a,b,c");
+    throw usage_error("diff requires two sets of nodes; use --from a,b --to a,b,c");
 
   const auto ring_of = [&](const node_list& list) {
     return make_ring(with_servers_of(placement, list), list.nodes).snapshot();

@@ -29,7 +29,7 @@ struct key_list {
   /// usage_error if there are neither words nor a file, or if a key isn't hexadecimal.
   void add_and_decode(const std::vector<std::string>& words) {
     if (!has_file && words.empty()) {
-      throw usage_error("no keys are given; name some, or use --keys-file FILE");
+      throw usage_error("no keys specified; pass keys as arguments or use --keys-file FILE");
     }
     keys.insert(keys.end(), words.begin(), words.end());
     if (!is_hex) return;
@@ -38,7 +38,8 @@ struct key_list {
       // key may really end in a CR.
       const auto bytes = from_hex(key.substr(0, key.size() - key.ends_with('\r')));
       if (!bytes)
-        throw usage_error("key \"" + escape(key) + "\" isn't pairs of hexadecimal digits");
+        throw usage_error("invalid key \"" + escape(key) +
+                          "\": expected pairs of hexadecimal digits");
       key = *bytes;
     }
   }
@@ -69,7 +70,8 @@ void run_owner(arguments args) {
   key_list list;
   std::uint32_t replicas = 1;
   const auto set_nodes = [&nodes](node_list given) {
-    if (nodes) throw usage_error("nodes are given twice; use one --nodes or one --nodes-file");
+    if (nodes)
+      throw usage_error("nodes specified more than once; use one --nodes or one --nodes-file");
     nodes = std::move(given);
   };
   std::vector<flag> flags{
@@ -82,7 +84,7 @@ void run_owner(arguments args) {
   if (!words) return;
   // With Kafka's placement and no nodes, we print the keys' partitions instead of their owners.
   if (!nodes && !placement.text().starts_with("kafka:")) {
-    throw usage_error("no nodes are given; use --nodes a,b,c or --nodes-file FILE");
+    throw usage_error("no nodes specified; use --nodes a,b,c or --nodes-file FILE");
   }
   list.add_and_decode(*words);
   if (!nodes) return print_slots(placement, list);
@@ -115,7 +117,8 @@ void run_slot([[maybe_unused]] arguments args) {
   list.add_and_decode(*words);
   print_slots(placement, list);
 #else
-  throw usage_error("slots are other systems', whose placements this program was built without");
+  throw usage_error(
+      "the slot command is not supported: this program was built without lifering::compat");
 #endif
 }
 

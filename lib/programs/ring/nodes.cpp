@@ -20,15 +20,16 @@ namespace {
 std::string unescaped(const std::string& text, const std::string& location) {
   const auto raw = std::ranges::find_if(text, [](char c) { return c <= ' ' || c > '~'; });
   if (raw != text.end()) {
-    throw usage_error(location + ": \"" + escape(text) + "\" holds a byte that must be written " +
-                      escape({&*raw, 1}));
+    throw usage_error(location + ": \"" + escape(text) +
+                      "\" contains a byte that must be escaped as " + escape({&*raw, 1}));
   }
   std::string bytes = text;
   for (auto at = bytes.find('\\'); at != bytes.npos; at = bytes.find('\\', at + 1)) {
     const bool is_escape = at + 4 <= bytes.size() && bytes[at + 1] == 'x';
     const auto byte = is_escape ? from_hex(bytes.substr(at + 2, 2)) : std::nullopt;
     if (!byte)
-      throw usage_error(location + ": \"" + text + "\" has a backslash that doesn't begin \\xHH");
+      throw usage_error(location + ": \"" + text +
+                        "\" contains an invalid escape sequence: expected \\xHH");
     bytes.replace(at, 4, *byte);
   }
   return bytes;
@@ -66,18 +67,19 @@ node_list read_nodes(const std::string& file) {
     const std::string location = file + ", line " + std::to_string(++line_number);
     const std::vector<std::string> fields = split(line, '\t');
     if (fields.size() > 4) {
-      throw usage_error(location + ": " + std::to_string(fields.size()) +
-                        " fields; write name, weight, zone and id, or fewer, with tabs between");
+      throw usage_error(
+          location + ": " + std::to_string(fields.size()) +
+          " fields, but expected at most 4 tab-separated fields (name, weight, zone, id)");
     }
     lifering::ring_node node{unescaped(fields[0], location)};
     if (node.name.empty()) {
-      throw usage_error(location + ": a node's name is empty; use 1 to 255 bytes");
+      throw usage_error(location + ": node name is empty: expected 1 to 255 bytes");
     }
     if (fields.size() > 1) {
       const auto weight = lifering::weight::parse(fields[1]);
       if (!weight) {
-        throw usage_error(location + ": weight is \"" + escape(fields[1]) +
-                          "\"; use 0, or 0.01 to 1000000 with at most three places");
+        throw usage_error(location + ": invalid weight \"" + escape(fields[1]) +
+                          "\": expected 0, or 0.01 to 1000000 with at most three decimals");
       }
       node.weight = *weight;
     }

@@ -79,8 +79,8 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
   }
   out << "<text x='260' y='262' text-anchor='middle' font-size='15'>" << ring.nodes().size()
       << " nodes</text>\n"
-      << "<text x='260' y='284' text-anchor='middle' font-size='13' fill='#c0392b'>"
-         "red: the busiest one</text>\n";
+      << "<text x='260' y='284' text-anchor='middle' font-size='13' fill='#c0392b'>red: the "
+         "busiest one</text>\n";
 }
 
 void draw_shares(std::ostream& out, const share_statistics& report) {
@@ -141,9 +141,9 @@ void plot(const std::string& file, const share_statistics& report,
       descriptor >= 0 && ::write(descriptor, text.data(), text.size()) == std::ssize(text);
   if (descriptor >= 0) ::close(descriptor);
   if (!is_complete) {
-    throw usage_error(
-        "file \"" + file +
-        "\" can't be written; give one in a folder that exists, and no symbolic link");
+    throw usage_error("failed to write file \"" + file +
+                      "\"; check that the directory exists and is writable, and that the path is "
+                      "not a symbolic link");
   }
 }
 

@@ -145,7 +145,7 @@ void run_report(arguments args) {
       {"plot", "FILE", "", programs::store(plot_file)},
   };
   if (!read_arguments(args, flags, placement)) return;
-  if (count == 0) throw usage_error("the number of nodes is missing; use --nodes N, 1 to 100000");
+  if (count == 0) throw usage_error("missing node count; specify --nodes N (1 to 100000)");
 
   std::mt19937 random{set};  // It gives the same numbers on every machine.
   std::vector<lifering::ring_node> nodes;

@@ -13,8 +13,8 @@ namespace ring_tool {
 namespace {
 
 void run_command(arguments words) {
-  const std::string choices = "owner, slot, report or diff (--help)";
-  if (words.empty()) throw usage_error("a command is missing: " + choices);
+  const std::string choices = "owner, slot, report or diff (see --help)";
+  if (words.empty()) throw usage_error("missing command: expected " + choices);
   const std::string command = words[0];
   if (command == "owner") return run_owner(words.subspan(1));
   if (command == "slot") return run_slot(words.subspan(1));
@@ -26,7 +26,7 @@ void run_command(arguments words) {
     read_arguments(flag_only, {}, placement);
     return;
   }
-  throw usage_error("command \"" + command + "\" is unknown; use " + choices);
+  throw usage_error("unknown command \"" + command + "\": expected " + choices);
 }
 
 int fail(int exit_code, std::string_view message) {
@@ -39,7 +39,7 @@ int fail(int exit_code, std::string_view message) {
 int run(std::span<const char* const> words) try {
   run_command(words);
   if (std::cout.flush()) return programs::exit_ok;
-  return fail(programs::exit_failed, "what was asked for can't be written to stdout");
+  return fail(programs::exit_failed, "failed to write to stdout");
 } catch (const usage_error& error) {
   return fail(programs::exit_usage, error.what());
 } catch (const std::exception& error) {
