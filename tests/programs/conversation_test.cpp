@@ -98,7 +98,7 @@ TEST_CASE("a wrong command line is one message that names the value, and exit co
       {with({"--zone", "--quit-on-eof"}), "--zone requires a value"},
       {with({"--zone", "--weight=1"}), "--zone=--weight=1"},
       {with({"--weight", "1\n2"}), "\"1\\x0a2\""},
-      {with({"--vnodes", "4294967296"}), "up to 4294967295"},
+      {with({"--vnodes", "4294967296"}), "from 0 to 4294967295"},
       {with({"--vnodes", "5"}), "vnodes is 5, but this option is not supported by placement slots"},
       {with({"--placement", "classic", "--segments", "12"}),
        "segments is 12, but this option is not supported by placement classic"},
