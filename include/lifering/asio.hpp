@@ -5,10 +5,10 @@
 //     const auto price = co_await lifering::async_get(prices, item, asio::use_awaitable);
 //
 // Each `async_` function wraps the callback form of the same name (<lifering/callback.hpp>):
-//   - The completion signature is `void(Result)`. What the blocking form would throw is an error in
-//     the result.
+//   - The completion signature is `void(Result)`. An error that the blocking form would throw is
+//     returned in the result.
 //   - The handler is always posted to its associated executor, on which the operation counts as
-//     work. Give a plain function one with asio::bind_executor().
+//     work. To associate an executor with a plain function, use asio::bind_executor().
 //   - From Asio 1.19 and Boost 1.77 on, the handler's cancellation slot calls
 //     pending_call::cancel().
 //   - The object must live until the operation has begun, which with use_awaitable is when you

@@ -1,13 +1,13 @@
 // For event loops, functions that can wait have a second form, which takes a callback and returns
-// at once. <lifering/asio.hpp> adapts it to completion tokens.
+// immediately. <lifering/asio.hpp> adapts it to completion tokens.
 //
 //     keys.enter(key, [request](lifering::result<lifering::entry> entered) {
 //       request->continue_with(std::move(entered));  // Quickly, or post it to your loop.
 //     });
 //
 // The callback is called exactly once, with what the blocking form would return:
-//   - If the answer is ready, as for a local cache hit, it runs inside the call. So don't hold a
-//     lock that it takes.
+//   - If the result is already available, for example on a local cache hit, the callback runs
+//     inside the call. Don't hold a lock that the callback acquires.
 //   - Otherwise it runs on the member's thread "lifering-calls", under no lock. Don't block there,
 //     since all later callbacks would wait.
 //   - A callback may make the next call. Beyond 16 nested callbacks, the next runs on that
@@ -16,9 +16,9 @@
 //     no further call then. The destructor waits for their callbacks, unless it is itself called
 //     from a callback.
 //
-// What the blocking form throws, this form throws too, without calling back. An exception from a
-// callback reaches the caller if it runs inside the call, and is otherwise logged; but in a
-// ring_client it ends the process.
+// The callback form throws the same exceptions as the blocking form, and then does not call the
+// callback. An exception from a callback reaches the caller if it runs inside the call, and is
+// otherwise logged. In a ring_client, it terminates the process instead.
 #pragma once
 
 #include <lifering/detail/config.hpp>
@@ -30,8 +30,8 @@
 namespace lifering {
 
 /// The parameter type for callbacks. Pass any callable that accepts a `Result`, even a move-only
-/// one. It goes to the heap only if the answer comes later. This class only refers to your
-/// argument, so don't store it.
+/// one. It is allocated on the heap only if the call completes later. This class only refers to
+/// your argument, so don't store it.
 template <class Result>
 class callback {
  public:
@@ -61,7 +61,7 @@ class pending_call {
   /// An empty handle, as returned when the callback has already run.
   pending_call() = default;
 
-  /// Ends the call with errc::canceled, unless it already has its answer. The callback still runs
+  /// Ends the call with errc::canceled, unless it has already completed. The callback still runs
   /// once, never inside this function. Work that has begun is not undone. Thread-safe and
   /// idempotent.
   void cancel() const {

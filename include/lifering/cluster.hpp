@@ -9,7 +9,7 @@
 //     std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
 //     cluster.on_event([](const lifering::member_event& event) { std::cout << event << '\n'; });
 //     cluster.start();  // Joins the seeds in the background, and owns no keys yet.
-//     // Make the cache or other components here, and start your own server.
+//     // Create the cache or other components here, and start your own server.
 //     cluster.serve_when_joined();        // Takes its share of the keys.
 //     cluster.wait_for_termination().or_throw();  // Keep serving requests until this returns.
 //
@@ -24,14 +24,15 @@
 // consistent-hash *ring* from its own list of members, so lookups send nothing.
 //
 // Guarantees:
-//   - Members with equal member lists name the same owner for every key.
-//   - When a member joins or goes, only the keys that it gains or loses change their owner, except
-//     with the placements of <lifering/compat.hpp>. No key moves when a member is merely suspected.
-//   - A member that restarts under its name gets the same keys again. Others own them while it is
-//     `joining`, however quick the restart was.
-//   - A member rejoins by itself after a pause or a partition. It also follows a change of its
-//     host's address, unless `bind` or `advertise` names an IP address.
-//   - examples/guide/choosing.md says what holds during faults, and within which times.
+//   - Members with equal member lists compute the same owner for every key.
+//   - When a member joins, leaves or fails, only the keys that it gains or loses change their
+//     owner, except with the placements of <lifering/compat.hpp>. No key moves when a member is
+//     merely suspected.
+//   - A member that restarts under its name gets the same keys again. Peers own them while it is
+//     `joining`, even after a fast restart.
+//   - A member rejoins automatically after a pause or a partition. It also follows a change of its
+//     host's address, unless `bind` or `advertise` specifies an IP address.
+//   - examples/guide/choosing.md describes the guarantees during failures, and their time bounds.
 //
 // There is no consensus, so two members can both believe that they own a key: for tenths of a
 // second after a change or a pause, and throughout a partition. A member that starts as `serving`
@@ -70,7 +71,7 @@ struct member_threads;
 }  // namespace cluster_detail
 
 /// The default timeout of calls that wait for peers. A timeout of 0 or less always means "don't
-/// wait": the operation begins, and times out unless it can succeed at once.
+/// wait": the operation begins, and times out unless it can succeed immediately.
 inline constexpr std::chrono::milliseconds default_timeout{10000};
 
 /// The default timeout of leave(), which fits into Kubernetes' grace period of 30 s.
@@ -84,7 +85,7 @@ using member_names = std::vector<std::string>;
 class listener {
  public:
   listener() = default;
-  /// Makes a handle whose remove() calls `remover`.
+  /// Creates a handle whose remove() calls `remover`.
   explicit listener(std::function<void()> remover) : remover_(std::move(remover)) {}
 
   /// Unregisters the function, and waits if another thread is running it. Safe to call from the
@@ -106,7 +107,7 @@ struct member_update {
   service_map services{};
 };
 
-/// What cluster::leave() has achieved.
+/// The result of cluster::leave().
 struct leave_report {
   std::size_t acknowledged = 0;  ///< How many peers confirmed the leave.
   member_names lagging{};        ///< Peers that didn't confirm the new ring in time.
@@ -123,9 +124,9 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// not the protocol. If it throws, the exception is logged and counted.
 ///
 /// Signals. The library handles none; call begin_leave() from your own handler. Threads that run
-/// your code inherit the signal mask of the thread that made the object.
+/// your code inherit the signal mask of the thread that created the object.
 ///
-/// Names. A second process with the name of a running member is refused. If both were admitted on
+/// Names. A second process with the name of a running member is rejected. If both were admitted on
 /// different sides of a partition, one of them gets the event `superseded` and stops when the
 /// partition heals.
 ///
@@ -133,11 +134,11 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// errc::not_started. Once the member has stopped, they return errc::stopped or do nothing, and
 /// calls that were waiting return errc::canceled.
 ///
-/// After fork(), the child may only call ring() and owns(), which answer from the last ring, and
+/// After fork(), the child may only call ring() and owns(), which use the last ring, and
 /// destroy the object. The sockets are closed in the child, and on exec.
 class LIFERING_API cluster {
  public:
-  /// Opens no port yet. Throws std::system_error if the options are invalid.
+  /// Does not open any port. Throws std::system_error if the options are invalid.
   explicit cluster(lifering::options options);
 
   /// Stops the member, which peers see as a crash, so call leave() first. Waits for running
@@ -154,10 +155,10 @@ class LIFERING_API cluster {
   template <class Function = std::function<void(const event&)>>
   listener on_event(Function function);
 
-  /// Opens the UDP and TCP port, and joins `options::seeds` in the background until one answers.
+  /// Opens the UDP and TCP port, and joins `options::seeds` in the background until one responds.
   /// Blocks only to resolve a host name in `options::advertise`. Returns this object.
   ///
-  /// If you bind a wildcard address and pass your seeds to join(), give one seed's IP address as
+  /// If you bind a wildcard address and pass your seeds to join(), pass one seed's IP address as
   /// `towards`. The member then advertises the local IP address from which this host reaches that
   /// seed.
   ///
@@ -181,21 +182,21 @@ class LIFERING_API cluster {
   pending_call join(std::vector<std::string> seeds, std::chrono::milliseconds timeout,
                     callback<result<std::size_t>> done);
 
-  /// Waits up to `default_timeout` for the seeds to answer, and then calls serve(). Start in the
+  /// Waits up to `default_timeout` for the seeds to respond, and then calls serve(). Start in the
   /// phase `joining`, and call this once your own port is open.
   ///
-  /// If a seed refuses the member, it leaves instead, and wait_for_termination() returns the
-  /// refusal. A leave, stop() or drain() also ends the wait without serving. The callback then gets
-  /// an error.
+  /// If a seed rejects the member, the member leaves instead, and wait_for_termination() returns
+  /// the error. A leave, stop() or drain() also ends the wait without serving. The callback then
+  /// gets an error.
   void serve_when_joined();
   pending_call serve_when_joined(callback<result<>> done);
 
   /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. The
   /// member drains, and waits up to three quarters of the timeout until all peers have the ring
-  /// without it, and components such as `ownership` and the cache have handed over their data. Then
+  /// without it, and components such as `ownership` and the cache have handed off their data. Then
   /// it announces the leave. Overlapping calls share one leave and the earliest deadline.
   ///
-  /// A leave is final: members() and ring() are no longer updated, and rejoining needs a new
+  /// A leave is final: members() and ring() are no longer updated, and rejoining requires a new
   /// object. The port stays open until stop().
   ///
   /// Errors: timed_out if the member has left before its peers or components were done; keys_lost
@@ -204,7 +205,7 @@ class LIFERING_API cluster {
   pending_call leave(callback<result<leave_report>> done);
   pending_call leave(std::chrono::milliseconds timeout, callback<result<leave_report>> done);
 
-  /// Begins a leave and returns at once; wait_for_termination() reports the outcome. It is
+  /// Begins a leave and returns immediately; wait_for_termination() reports the outcome. It is
   /// async-signal-safe, and may be called repeatedly, even during or after the destruction of a
   /// `static` object. Before start(), it makes start() leave instead of joining.
   void begin_leave(std::chrono::milliseconds timeout = default_leave_timeout) noexcept;
@@ -214,27 +215,27 @@ class LIFERING_API cluster {
   result<> wait_for_termination();
   pending_call wait_for_termination(callback<result<>> done);
 
-  /// Closes the port and stops for good without leaving, which peers see as a crash. members() and
-  /// ring() keep their last values. Waits until earlier events and messages are delivered, unless a
-  /// listener, callback or transport calls it. May be called twice.
+  /// Closes the port and stops permanently without leaving, which peers see as a crash. members()
+  /// and ring() keep their last values. Waits until earlier events and messages are delivered,
+  /// unless a listener, callback or transport calls it. May be called twice.
   void stop();
 
   /// The *cluster ring*, which divides the keys among all serving members; see ring_view. Takes no
-  /// lock. It allocates once for each thread, and again for each further eight views that a thread
-  /// holds at once. Release the view before you destroy the cluster object.
+  /// lock. It allocates once per thread, and again for every eight additional views that a thread
+  /// holds concurrently. Release the view before you destroy the cluster object.
   ring_view ring() const noexcept;
 
   /// A *service ring*: the ring of the serving members that have this name in member::services. It
   /// has the cluster's placement, unless a component such as the cache sets its own number of
-  /// segments. The empty name gives the cluster ring, and an unknown name an empty ring.
+  /// segments. The empty name returns the cluster ring, and an unknown name an empty ring.
   ///
   /// The first call for a name takes a lock and builds the ring; later calls are about as cheap as
   /// ring(). Throws too_many_rings for the 65th name, so don't pass unchecked names from requests.
   ring_view ring(std::string_view service) const;
 
   /// The member that owns a key. The result is empty if the key is empty or no member owns keys.
-  /// Takes no lock. Allocates as ring() does, and the first time that it names a member after a
-  /// change.
+  /// Takes no lock. Allocates as ring() does, and the first time that it returns a given member
+  /// after a change.
   member_view owner(std::string_view key) const;
 
   /// Up to `n` distinct members for a key's replicas, the owner first; see ring_table::owners().
@@ -244,9 +245,9 @@ class LIFERING_API cluster {
   /// ring() does.
   bool owns(std::string_view key) const noexcept;
 
-  /// All alive or suspected members, sorted by name. This one is among them from start() on, except
-  /// while it is refused or held down, and after a leave. The first call after a change copies
-  /// them; later calls share that list.
+  /// All alive or suspected members, sorted by name. The list includes this member after start(),
+  /// except while it is rejected by its peers or suppressed by flap damping, and after a leave. The
+  /// first call after a change copies them; later calls share that list.
   member_list members() const;
 
   /// This member's name. No lock and no allocation.
@@ -258,19 +259,20 @@ class LIFERING_API cluster {
   /// Whether a load balancer should send requests to this member, and if not, why. GET /ready
   /// reports the same. Never waits for the network.
   ///
-  /// A member is ready if its phase is `serving` and components such as `ownership` can answer
+  /// A member is ready if its phase is `serving` and components such as `ownership` can handle
   /// requests, except:
   ///   - until its first join has ended, for at most 10 s after start();
   ///   - while it has never had a peer and a seed rejects it, for example because of a wrong
   ///     encryption key. A seed whose cluster has started later than this member does not count;
-  ///   - while its peers refuse it, it is held down, or its protocol is over 3 s behind schedule;
+  ///   - while its peers reject it, flap damping suppresses it, or its protocol thread is over 3 s
+  ///     behind schedule;
   ///   - with `options::serve_alone` off, while it is isolated, and for `protocol.missing_time`
   ///     after its last peer has become unresponsive, unless it holds keys by a lease of
   ///     `ownership`. It stays ready if its peers have crashed and their ports are closed.
   lifering::readiness readiness() const;
 
-  // update(), serve() and drain() return when self() and ring() show the change. Gossip then tells
-  // the peers.
+  // update(), serve() and drain() return when self() and ring() show the change. Gossip then
+  // notifies the peers.
 
   /// Changes this member's weight, metadata or service addresses. Throws metadata_too_large or
   /// service_too_long if a value exceeds its limit, or all together don't fit into a datagram.
@@ -283,15 +285,15 @@ class LIFERING_API cluster {
   void serve();
   pending_call serve(callback<result<>> done);
 
-  /// Changes the phase to `draining`, so that this member gives its keys away but stays in the
+  /// Changes the phase to `draining`, so that this member releases its keys but stays in the
   /// cluster. A member that still waits for the bootstrap (see `options::bootstrap_expect` and
-  /// `serve_alone`) stays `joining` until then.
+  /// `serve_alone`) stays `joining` until the bootstrap is complete.
   void drain();
   pending_call drain(callback<result<>> done);
 
   /// Waits until every peer has confirmed that it has the same rings as this member, including the
   /// effect of earlier calls. After drain() and await_agreement(), no peer routes new requests
-  /// here, and components have handed over their data. Pings every peer.
+  /// here, and components have handed off their data. Pings every peer.
   ///
   /// Errors: timed_out, with the unconfirmed peers as the value; stopped after a leave.
   result<member_names> await_agreement(std::chrono::milliseconds timeout = default_timeout);

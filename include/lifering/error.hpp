@@ -1,12 +1,12 @@
 // How lifering reports errors:
 //
-//   - What the network, a peer, a client or a file can cause is returned as a `result`, such as a
-//     silent seed or an empty key.
-//   - What only the caller can cause is thrown as std::system_error, such as an invalid option,
-//     or aborts where the function says so. cluster::start() and options_from_environment() also
-//     throw for an address or a file that they can't use.
+//   - Errors caused by the network, a peer, a client or a file are returned as a `result`. Examples
+//     are an unresponsive seed and an empty key.
+//   - Programming errors, such as an invalid option, are thrown as std::system_error. A function
+//     aborts instead only where its documentation says so. cluster::start() and
+//     options_from_environment() also throw for an address or a file that they can't use.
 //
-// Either way you get a code to compare with `errc`, and a message that names the wrong value.
+// Either way you get a code to compare with `errc`, and a message that includes the invalid value.
 //
 //     if (const auto joined = cluster.join({"10.0.0.1:7946"}); !joined) {
 //       if (joined.error != lifering::errc::no_seed_responded) std::cerr << joined.message << '\n';
@@ -44,7 +44,7 @@ enum class errc {
   unknown_node,         ///< The ring holds no node of that name.
   empty_key,            ///< An empty key has no owner.
   unknown_member,       ///< No member of that name is known.
-  not_found,            ///< The loader of a cache says that the key has no value.
+  not_found,            ///< The cache's loader reported that the key has no value.
 
   // The state of the cluster object.
   not_started,      ///< `start()` has not been called.
@@ -55,21 +55,21 @@ enum class errc {
 
   // The network.
   address_in_use,     ///< Another process holds the port. Nothing was opened.
-  no_seed_responded,  ///< No seed answered in time; the member keeps trying.
+  no_seed_responded,  ///< No seed responded in time; the member keeps trying.
   timed_out,          ///< The deadline passed before the operation was complete.
   canceled,           ///< The caller or `stop()` ended the operation.
   unreachable,        ///< The connection was refused, or there is no route to the host.
-  not_a_member,       ///< The process at that address speaks another protocol.
+  not_a_member,       ///< The process at that address uses a different protocol.
 
-  // A seed refused the join. Except after name_in_use, the member stays alone and keeps trying.
+  // A seed rejected the join. Except after name_in_use, the member stays alone and keeps trying.
   wrong_cluster,     ///< The seed belongs to another cluster.
-  wrong_version,     ///< The seed speaks no common protocol version.
+  wrong_version,     ///< The seed uses an incompatible protocol version.
   wrong_placement,   ///< The seed has different `options::placement`.
   name_in_use,       ///< A running member, or a local component, already has this name.
   too_many_members,  ///< The cluster is at its limit of members.
   wrong_key,         ///< No encryption key is shared, or only one side encrypts.
 
-  // A member refused a message.
+  // A member rejected a message.
   not_listening,  ///< The receiving application has no message listener.
 
   // Pins, claims and service rings.
@@ -93,7 +93,7 @@ inline std::error_code make_error_code(errc e) noexcept {
   return {static_cast<int>(e), error_category()};
 }
 
-/// The general description of an error code, such as "no seed answered in time".
+/// The general description of an error code, such as "deadline exceeded".
 inline std::string to_string(errc code) {
   return make_error_code(code).message();
 }
@@ -102,7 +102,7 @@ inline std::string to_string(errc code) {
 /// code and text.
 struct problem {
   errc code{};       ///< The kind of problem.
-  std::string text;  ///< An error message that names the value and says what would be right.
+  std::string text;  ///< An error message that states the invalid value and what was expected.
 };
 
 inline std::string to_string(const problem& found) {
@@ -118,7 +118,7 @@ struct result;
 /// The outcome of an operation that can fail. It converts to true on success.
 template <>
 struct [[nodiscard]] result<void> {
-  std::error_code error{};  ///< Empty on success. Usually an `errc`, else an error of the system.
+  std::error_code error{};  ///< Empty on success. Usually an `errc`, otherwise a system error.
   std::string message{};    ///< Explains the error to a person. Empty on success.
 
   /// True on success.

@@ -44,8 +44,8 @@ class LIFERING_API network {
   /// 10.0.0.1:7946, 10.0.0.2:7946 and so on. Empty `seeds` are set to all addresses so far.
   lifering::options attach(lifering::options given);
 
-  /// Silently cuts these members off from all others. Call it again for further partitions. Throws
-  /// errc::unknown_member for a name that was never attached.
+  /// Partitions these members from all others by dropping their traffic. Call it again for further
+  /// partitions. Throws errc::unknown_member for a name that was never attached.
   void partition(const std::vector<std::string>& names);
 
   /// Ends all partitions, and resets the connections that have lost bytes.
@@ -98,19 +98,19 @@ class LIFERING_API memory_lease_store final : public lease_store {
   std::shared_ptr<connection> connection_;
 };
 
-/// Tests a store against the rules of lease_store, and returns a message for each that it breaks.
+/// Tests a store against the rules of lease_store, and returns a message for each violated rule.
 /// `connect` must return a new client of the same store. The test makes about 3000 calls on four
 /// threads, and erases its records afterwards.
 ///
-/// To test timeouts too, give `freeze`: `freeze(true)` must silence the server, as SIGSTOP does,
-/// and `freeze(false)` must resume it.
+/// To test timeouts too, pass `freeze`: `freeze(true)` must make the server unresponsive, as
+/// SIGSTOP does, and `freeze(false)` must resume it.
 ///
 /// Run it repeatedly on the real server. It can't detect:
 ///   - writes that a crash or failover undoes;
 ///   - versions that repeat after a restart or restore;
 ///   - records that expire later;
 ///   - reads from a replica that happens not to lag;
-///   - a write that the client retries, and then reports as refused.
+///   - a write that the client retries, and then reports as rejected.
 [[nodiscard]] LIFERING_API std::vector<std::string> check_lease_store(
     const std::function<std::shared_ptr<lease_store>()>& connect,
     const std::function<void(bool is_frozen)>& freeze = {});

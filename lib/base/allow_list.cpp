@@ -47,10 +47,9 @@ std::optional<problem> allow_list::validate(const std::vector<std::string>& text
   const auto invalid =
       std::ranges::find_if(texts, [](auto& text) { return !network::parse(text); });
   if (invalid == texts.end()) return std::nullopt;
-  return problem{errc::invalid_address,
-                 base::quoted(*invalid) +
-                     " is not a network; 10.0.0.0/8, 2001:db8::/32 or an address alone "
-                     "would be right, with no bit set beyond the prefix"};
+  return problem{errc::invalid_address, "invalid network " + base::quoted(*invalid) +
+                                            ": expected an IP address or a CIDR block with no host "
+                                            "bits set, such as 10.0.0.0/8 or 2001:db8::/32"};
 }
 
 allow_list::allow_list(const std::vector<std::string>& texts) {

@@ -6,7 +6,7 @@
 namespace lifering::base {
 
 void check_failed(const char* condition, const char* file, int line) noexcept {
-  std::fprintf(stderr, "lifering: broken invariant: %s (%s:%d)\n", condition, file, line);
+  std::fprintf(stderr, "lifering: internal assertion failed: %s (%s:%d)\n", condition, file, line);
   std::abort();
 }
 

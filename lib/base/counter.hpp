@@ -29,7 +29,8 @@ struct counter {
 
 /// A counter of the metric `dropped`, with this value of the label `reason`.
 constexpr counter dropped(const char* reason) {
-  return {"dropped", "Input that was dropped, by reason.", reason};
+  return {"dropped",
+          "Total number of incoming packets, connections and updates dropped, by reason.", reason};
 }
 
 /// The fields of a struct as an array. The struct must have no other fields than counters.

@@ -36,7 +36,7 @@ class limited_log {
     quiet_until = now + interval;
     std::string line = make_line();
     if (const auto count = std::exchange(suppressed, 0))
-      line += " (and " + std::to_string(count) + " such lines since the last one)";
+      line += " (" + std::to_string(count) + " similar messages suppressed)";
     log_(level, line);
   }
 

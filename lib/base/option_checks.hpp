@@ -41,7 +41,8 @@ class option_checks {
   void length(std::string_view option, std::string_view value, std::size_t max, errc too_long) {
     require(value.size() <= max, too_long, [&] {
       return "the " + std::string(option) + " " + quoted_start(value) + " has " +
-             std::to_string(value.size()) + " bytes; at most " + std::to_string(max) + " would do";
+             std::to_string(value.size()) + " bytes; at most " + std::to_string(max) +
+             " are allowed";
     });
   }
 

@@ -15,7 +15,8 @@ result<> run_catching(const auto& work) try {
 } catch (const std::exception& error) {
   return {std::make_error_code(std::errc::io_error), error.what()};
 } catch (...) {
-  return {std::make_error_code(std::errc::io_error), "an exception was thrown"};
+  return {std::make_error_code(std::errc::io_error),
+          "unknown exception (not derived from std::exception)"};
 }
 
 /// As result::or_throw(), but an error that has no message gets the message of its error code.

@@ -22,13 +22,20 @@ void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
       metrics.push_back({name, help, labels, false, subject.takes_keys(ring) ? 1.0 : 0.0});
     };
     for (const auto& [key, generation] : claims.pins)
-      add("routing_pin", "A pinned key: 1 while its member takes keys, else 0.", {{"key", key}});
+      add("routing_pin",
+          "Whether the member that this key is pinned to is eligible to own keys (1) or not (0).",
+          {{"key", key}});
     for (const std::uint32_t segment : claims.segments) {
-      add("routing_claim", "A claimed segment: 1 while its member takes keys, else 0.",
+      add("routing_claim",
+          "Whether the member that claims this ring segment is eligible to own keys (1) or not "
+          "(0).",
           {{"segment", std::to_string(segment)}});
     }
     if (claims.dedicated || claims.claims_only)
-      add("routing_dedicated", "A member that takes only its pins or claims.", {});
+      add("routing_dedicated",
+          "Whether this dedicated member, which owns only its pinned keys or claimed segments, is "
+          "eligible to own keys (1) or not (0).",
+          {});
   }
 }
 
@@ -49,8 +56,9 @@ result<> change_own_claims(engine& impl, std::string_view ring,
 
 cluster_detail::request<result<inspection>> inspect_request(engine& impl, const endpoint& address) {
   if (address.port == 0 || address.is_unspecified() || address.is_multicast())
-    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
-                                                "; one host and its port would be right"});
+    throw_if(
+        problem{errc::invalid_address, "invalid member address " + address.to_string() +
+                                           ": expected a unicast IP address and a nonzero port"});
   const auto step = [address](engine& e, swim::command_id id) {
     e.forward_command(swim::inspect_command{id, address});
   };
@@ -207,10 +215,10 @@ result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segm
 
 result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const {
   if (ring.empty() || bits > max_named_ring_bits) {
-    throw_if(problem{errc::invalid_claim, "the ring " + base::quoted(ring) + " can't have 2^" +
-                                              std::to_string(bits) +
-                                              " segments; a service ring can have up to 2^" +
-                                              std::to_string(max_named_ring_bits)});
+    throw_if(problem{errc::invalid_claim, "cannot configure ring " + base::quoted(ring) +
+                                              " with 2^" + std::to_string(bits) +
+                                              " segments: expected a service ring with at most 2^" +
+                                              std::to_string(max_named_ring_bits) + " segments"});
   }
   return change_own_claims(engine::of(*cluster_), ring,
                            [bits](ring_claims& claims) { claims.segment_bits = bits; });

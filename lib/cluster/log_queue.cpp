@@ -83,7 +83,8 @@ void log_queue::state::run() {
       const std::uint64_t lost = dropped - dropped_and_reported;
       dropped_and_reported += lost;
       deliver(lock, {log_level::warning,
-                     std::to_string(lost) + " log lines were dropped, as the log was too slow."});
+                     std::to_string(lost) +
+                         " log lines were dropped because the log sink could not keep up."});
     }
     changed.notify_all();
   }

@@ -39,7 +39,7 @@ request<result<>> reliable_request(engine& impl, std::string_view to, std::strin
 request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout) {
   if (check_running(impl)) {
     const std::size_t size = asked.topic.size() + asked.payload.size();
-    throw_if(check_size(errc::message_too_large, "question", size, impl.state().query_payload_max));
+    throw_if(check_size(errc::message_too_large, "query", size, impl.state().query_payload_max));
   }
   return make_request<query_result>(
       impl, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {

@@ -20,12 +20,11 @@ using base::to_text;
 using namespace std::chrono_literals;
 
 void check_identity(const options& config, option_checks& check) {
-  check.require(!config.name.empty(), errc::empty_name, [] {
-    return "the name is empty; it takes 1 to 255 bytes that no other member has";
-  });
+  check.require(!config.name.empty(), errc::empty_name,
+                [] { return "the name is empty; specify a unique member name of 1 to 255 bytes"; });
   check.length("name", config.name, swim::name_max, errc::name_too_long);
   check.require(!config.cluster.empty(), errc::empty_cluster_id, [] {
-    return "the cluster id is empty; it takes 1 to 64 bytes that all members share";
+    return "the cluster id is empty; specify the same id of 1 to 64 bytes on all members";
   });
   check.length("cluster id", config.cluster, swim::cluster_id_max, errc::cluster_id_too_long);
   check.length("zone", config.zone, swim::zone_max, errc::zone_too_long);
@@ -37,14 +36,14 @@ void check_identity(const options& config, option_checks& check) {
   check.length("metadata", config.metadata, swim::metadata_max, errc::metadata_too_large);
 }
 
-/// The clause ", whose port is above 65535" if that is true of the address, else an empty string.
+/// The clause " (port is above 65535)" if that is true of the address, else an empty string.
 std::string port_range_hint(std::string_view address) {
   const auto colon = address.rfind(':');
   if (colon == address.npos || (address.find(':') != colon && !address.starts_with('['))) return "";
   const std::string_view digits = address.substr(colon + 1);
   const bool is_number = !digits.empty() && digits.find_first_not_of("0123456789") == digits.npos;
   std::uint16_t port = 0;
-  return is_number && !base::parse_number(digits, port) ? ", whose port is above 65535" : "";
+  return is_number && !base::parse_number(digits, port) ? " (port is above 65535)" : "";
 }
 
 /// Whether `text` is an IPv6 address without brackets. We reject those, because they are ambiguous:
@@ -58,31 +57,31 @@ void check_addresses(const options& config, option_checks& check) {
   const bool may_listen = bind && !bind->is_multicast() && !net::is_broadcast(*bind) &&
                           !is_unbracketed_v6(config.bind, *bind);
   check.require(may_listen, errc::invalid_address, [&] {
-    return "cannot listen on " + base::quoted(config.bind) + port_range_hint(config.bind) +
-           "; IP:PORT of this machine would be right, such as 127.0.0.1:7946 or [::]:7946";
+    return "invalid bind address " + base::quoted(config.bind) + port_range_hint(config.bind) +
+           ": expected a local IP:PORT, such as 127.0.0.1:7946 or [::]:7946";
   });
   check.merge(base::allow_list::validate(config.allow));
   const auto server = endpoint::parse(config.name_server, 53);
   const bool is_usable =
       server && server->is_v4() && !server->is_unspecified() && server->port != 0;
   check.require(config.name_server.empty() || is_usable, errc::invalid_address, [&] {
-    return "no name server can be asked at " + base::quoted(config.name_server) +
-           "; an IPv4 address would be right, such as 10.0.0.53";
+    return "invalid DNS server address " + base::quoted(config.name_server) +
+           ": expected an IPv4 address, such as 10.0.0.53";
   });
   if (config.advertise.empty()) return;
   const auto advertise = net::advertise_option::parse(config.advertise);
   const auto address = advertise ? advertise->address : std::nullopt;
   const bool reachable = advertise && (!address || net::is_unicast(*address));
   check.require(reachable, errc::invalid_address, [&] {
-    return "others can't reach us at " + base::quoted(config.advertise) +
+    return "invalid advertise address " + base::quoted(config.advertise) +
            port_range_hint(config.advertise) +
-           "; IP:PORT or HOST:PORT of one machine would be right, such as 10.0.0.1:7946";
+           ": expected a unicast IP:PORT or HOST:PORT, such as 10.0.0.1:7946";
   });
   const bool is_family_mismatch =
       address && !address->is_v4() && bind && bind->is_v4() && !config.transport;
   check.require(!is_family_mismatch, errc::invalid_address, [&] {
-    return "we would advertise the IPv6 address " + base::quoted(config.advertise) +
-           ", but listen only on IPv4, at " + base::quoted(config.bind) +
+    return "cannot advertise the IPv6 address " + base::quoted(config.advertise) +
+           " while listening only on the IPv4 address " + base::quoted(config.bind) +
            "; bind to [::] instead (--bind)";
   });
 }
@@ -93,7 +92,7 @@ void check_protocol(const protocol_options& config, option_checks& check) {
   check.require(config.probe_timeout < config.probe_interval, errc::invalid_option, [&] {
     return "protocol.probe_timeout is " + to_text(config.probe_timeout) +
            "; it must be below protocol.probe_interval, which is " +
-           to_text(config.probe_interval) + ", so that other members can be asked in time";
+           to_text(config.probe_interval) + ", to leave time for indirect probes";
   });
   check.range("protocol.indirect_probes", config.indirect_probes, 0, 16);
   check.range("protocol.suspicion_multiplier", config.suspicion_multiplier, 1, 100);
@@ -129,7 +128,7 @@ void check_bearer_tokens(const options& config, option_checks& check) {
     // The bearer token is a secret, so this message must not show the value.
     check.require(is_valid, errc::invalid_option, [&] {
       return "the " + what + " has " + std::to_string(token.size()) +
-             " bytes; 16 to 255 random, visible ASCII characters without a space would be right";
+             " bytes; expected 16 to 255 random printable ASCII characters without spaces";
     });
   };
   check_bearer_token("control token", config.control_token);
@@ -182,10 +181,9 @@ options options::local() {
 
 std::optional<problem> validate_seed(std::string_view text) {
   if (net::seed::parse(text)) return std::nullopt;
-  return problem{errc::invalid_seed,
-                 base::quoted(text) + " is no seed" + port_range_hint(text) +
-                     "; HOST:PORT, HOST, [IPV6]:PORT, an address or srv:SERVICE would be right, "
-                     "such as 10.0.0.1:7946"};
+  return problem{errc::invalid_seed, "invalid seed " + base::quoted(text) + port_range_hint(text) +
+                                         ": expected HOST:PORT, HOST, [IPV6]:PORT, an IP address "
+                                         "or srv:SERVICE, such as 10.0.0.1:7946"};
 }
 
 std::optional<problem> options::validate() const {

@@ -25,8 +25,8 @@ struct request {
   Result wait() const {
     if (impl.is_protocol_thread()) {
       throw_if(problem{errc::would_deadlock,
-                       "this call waits for the protocol's thread, but it was made on that thread, "
-                       "as from a transport; use its form with a callback"});
+                       "a blocking call on the protocol thread (for example, from a custom "
+                       "transport) would deadlock; use the overload that takes a callback"});
     }
     return base::wait_for_result(begin);
   }
@@ -112,7 +112,7 @@ inline outcome check_peer(const engine& impl, std::optional<std::string_view> pe
   const auto state = impl.state();
   if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
   if (!peer || (*peer != impl.options().name && find_member(*state.members, *peer))) return {};
-  return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
+  return {errc::unknown_member, "no active peer is named " + base::quoted(*peer)};
 }
 
 /// Registers a listener, and returns its public handle. The handle doesn't keep the dispatcher

@@ -39,8 +39,7 @@ std::size_t datagram_needed(const options& config, swim::record_fields record) {
 /// Validates the keys and ring segments that are explicitly assigned to this member (its claims).
 std::optional<problem> check_own_claims(const options& config, const swim::record_fields& record) {
   for (const auto& [ring, claims] : record.claims) {
-    auto found =
-        check_size(errc::invalid_claim, "name of the ring", ring.size(), swim::service_max);
+    auto found = check_size(errc::invalid_claim, "ring name", ring.size(), swim::service_max);
     // Check the claimed segments against the size of the ring. The size of a service's ring isn't
     // known here, so we assume the largest possible one, with 2^22 segments.
     const auto placement = ring.empty() ? config.placement : placement_options::slots(22);
@@ -83,18 +82,19 @@ std::optional<problem> check_record(const options& config, const swim::record_fi
   for (const auto& [name, address] : record.services)
     services_size += name.size() + address.size() + 2;
   if (!swim::within_limits(record.services)) {
-    return problem{errc::service_too_long,
-                   "the named services take " + std::to_string(services_size) + " bytes; at most " +
-                       std::to_string(swim::services_max) +
-                       " would do, with names of 1 to 255 bytes and addresses of up to 255"};
+    return problem{
+        errc::service_too_long,
+        "the named services total " + std::to_string(services_size) + " bytes; at most " +
+            std::to_string(swim::services_max) +
+            " are allowed, with names of 1 to 255 bytes and addresses of up to 255 bytes"};
   }
   if (auto found = check_own_claims(config, record)) return found;
   const auto needed = datagram_needed(config, record);
   if (needed <= config.limits.datagram) return std::nullopt;
   return problem{if_too_large, "limits.datagram is " + std::to_string(config.limits.datagram) +
-                                   ", which this member's name, zone, service addresses, pins and "
-                                   "metadata don't fit in; at least " +
-                                   std::to_string(needed) + " would be right"};
+                                   ", which is too small for this member's name, zone, service "
+                                   "addresses, pins and metadata; expected at least " +
+                                   std::to_string(needed)};
 }
 
 std::optional<problem> apply_update(const options& config, const member_update& change,
@@ -120,7 +120,7 @@ std::optional<problem> check_size(errc code, std::string_view what, std::size_t 
                                   std::size_t max) {
   if (size <= max) return std::nullopt;
   return problem{code, "the " + std::string(what) + " has " + std::to_string(size) +
-                           " bytes; at most " + std::to_string(max) + " would do"};
+                           " bytes; at most " + std::to_string(max) + " are allowed"};
 }
 
 }  // namespace lifering::cluster_detail

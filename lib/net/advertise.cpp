@@ -31,7 +31,8 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
   name_lookup lookup({.host = given.host, .port = given.port}, {name_server});
   lookup.begin();
   auto [found, error] = lookup.wait(timeout).value_or(lookup_result{.error = errc::timed_out});
-  const std::string reason = error ? error.message() : "it has no address that others could use";
+  const std::string reason =
+      error ? error.message() : "the name does not resolve to a usable address";
   std::erase_if(found, [&bind](const endpoint& each) {
     return each.is_v4() ? !bind.is_v4() && !bind.is_unspecified() : bind.is_v4();
   });
@@ -40,8 +41,8 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
   const auto* usable = best_advertised(found);
   if (usable == nullptr) {
     return problem{errc::invalid_address,
-                   "others can't reach us at " + base::quoted(given.host) + ": " + reason +
-                       "; a name that resolves on this host would be right, or IP:PORT"};
+                   "failed to resolve advertise address " + base::quoted(given.host) + ": " +
+                       reason + "; specify IP:PORT or a host name that resolves on this host"};
   }
   out = *usable;
   return std::nullopt;

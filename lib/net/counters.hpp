@@ -11,19 +11,27 @@ namespace lifering::net {
 /// The network statistics of one member. Every field must be a base::counter. The gossip protocol
 /// has counters of its own, in swim::stats.
 struct counters {
-  base::counter datagrams_sent{"datagrams_sent", "Datagrams sent."};
-  base::counter datagrams_received{"datagrams_received", "Datagrams received."};
-  base::counter bytes_sent{"bytes_sent", "Bytes sent in datagrams and streams."};
-  base::counter bytes_received{"bytes_received", "Bytes received in datagrams and streams."};
+  base::counter datagrams_sent{"datagrams_sent", "Total number of UDP datagrams sent."};
+  base::counter datagrams_received{"datagrams_received", "Total number of UDP datagrams received."};
+  base::counter bytes_sent{"bytes_sent", "Total number of bytes sent to peers over UDP and TCP."};
+  base::counter bytes_received{"bytes_received",
+                               "Total number of bytes received from peers over UDP and TCP."};
 
-  base::counter streams_opened{"streams_opened", "Streams opened to peers."};
-  base::counter streams_accepted{"streams_accepted", "Streams accepted from peers."};
-  base::counter streams_failed{"streams_failed", "Streams that failed or timed out."};
+  base::counter streams_opened{"streams_opened",
+                               "Total number of outgoing TCP connections opened to peers."};
+  base::counter streams_accepted{"streams_accepted",
+                                 "Total number of incoming TCP connections accepted from peers."};
+  base::counter streams_failed{"streams_failed",
+                               "Total number of TCP connections that failed or timed out."};
   base::counter streams_refused_limit{"streams_refused",
-                                      "Streams refused because too many were open."};
+                                      "Total number of TCP connections rejected because the "
+                                      "connection limit (limits.streams) was reached."};
   base::counter streams_refused_source{"streams_refused_source",
-                                       "Streams refused because too many came from one source."};
-  base::counter accept_errors{"accept_errors", "Accepts that lacked descriptors or memory."};
+                                       "Total number of TCP connections rejected because the "
+                                       "per-source limit (limits.streams_per_source) was reached."};
+  base::counter accept_errors{"accept_errors",
+                              "Total number of failures to accept a TCP connection due to a lack "
+                              "of file descriptors or memory."};
 
   // Datagrams and frames that were dropped. <lifering/cluster/metrics.hpp> explains the reasons.
   base::counter dropped_not_ours = base::dropped("not_ours");  ///< Packets of another protocol.
@@ -44,13 +52,16 @@ struct counters {
   /// Encrypted packets whose sender has not yet proved, by a handshake, that they are no replays.
   base::counter dropped_unverified = base::dropped("unverified");
 
-  base::counter challenges_sent{"challenges_sent", "Handshake challenges sent."};
-  base::counter replies_withheld{
-      "replies_withheld", "Replies to non-members withheld against amplification or overload."};
+  base::counter challenges_sent{"challenges_sent", "Total number of handshake challenges sent."};
+  base::counter replies_withheld{"replies_withheld",
+                                 "Total number of responses to non-members suppressed to prevent "
+                                 "traffic amplification or overload."};
 
-  base::counter send_errors{"send_errors", "Datagrams that the system refused to send."};
-  base::counter refused{"refused", "ICMP errors for a closed port."};
-  base::counter unreachable{"unreachable", "ICMP errors for an unreachable host."};
+  base::counter send_errors{
+      "send_errors", "Total number of UDP datagrams that the operating system failed to send."};
+  base::counter refused{"refused", "Total number of ICMP port unreachable errors received."};
+  base::counter unreachable{"unreachable",
+                            "Total number of ICMP host unreachable errors received."};
 };
 
 /// Current sizes of the driver's queues.

@@ -83,8 +83,8 @@ std::optional<problem> driver::open() {
   if (!options_.custom_transport && options_.bind.is_v4() && options_.bind.is_unspecified() &&
       host_has_only_ipv6()) {
     return problem{errc::invalid_address,
-                   "no other host could reach us at " + options_.bind.to_string() +
-                       ", since this one has only IPv6 addresses; bind to [::] instead (--bind)"};
+                   "invalid bind address " + options_.bind.to_string() +
+                       ": this host has only IPv6 addresses; bind to [::] instead (--bind)"};
   }
   const auto& config = options_.protocol;
   const auto accepted = [this](std::unique_ptr<connection> incoming, const endpoint& from) {
@@ -92,7 +92,7 @@ std::optional<problem> driver::open() {
   };
   const auto accept_failed = [this](std::error_code error) {
     limited_log_(log_topic::accept, log_level::warning, now(), [&] {
-      return "Can't accept connections, by which members join and send reliably: " +
+      return "Failed to accept a TCP connection (used for joins and reliable messages): " +
              error.message();
     });
   };
@@ -124,22 +124,25 @@ std::optional<problem> driver::open() {
 
   const auto advertised = own_address_->get().to_string();
   if (!options_.allow.allows(own_address_->get())) {
-    options_.log(log_level::warning, "our own address " + advertised +
-                                         " lies outside of the allowed networks, so members with "
-                                         "the same list won't hear us; allow it too, or advertise "
-                                         "one inside");
+    options_.log(
+        log_level::warning,
+        "Advertised address " + advertised +
+            " is not in the allow list, so peers with the same list will drop this member's "
+            "traffic. Add the address to the list (--allow), or advertise an allowed address.");
   }
   const bool has_key = options_.keys && !options_.keys->ids().empty();
   if (!has_key && options_.allow.empty() && !options_.custom_transport &&
       !local_address().is_loopback()) {
-    options_.log(log_level::warning,
-                 "Listening without an encryption key or an allow list: anybody who reaches " +
-                     local_address().to_string() +
-                     " can join the cluster and forge its members. Give all members a key.");
+    options_.log(
+        log_level::warning,
+        "Listening without an encryption key or an allow list: anyone with network access to " +
+            local_address().to_string() +
+            " can join the cluster and impersonate members. Configure an encryption key on all "
+            "members.");
   }
   options_.log(log_level::info, "listening on " + local_address().to_string() + ", advertised as " +
                                     advertised + " (" + std::string(own_address_->origin()) +
-                                    "); by " + carrier_->describe());
+                                    "); transport: " + carrier_->describe());
   return std::nullopt;
 }
 
@@ -245,7 +248,7 @@ void driver::timer_expired() {
 void driver::refresh_address() {
   if (state_ != state::running || !own_address_->refresh(&*protocol_, now())) return;
   limited_log_(log_topic::moved, log_level::info, now(), [&] {
-    return "advertised as " + own_address_->get().to_string() + " from now on (" +
+    return "Advertised address changed to " + own_address_->get().to_string() + " (" +
            std::string(own_address_->origin()) + ')';
   });
   swim::update_command moved{};
@@ -264,7 +267,7 @@ void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,
     unresolved_seeds_.erase(seed);
   } else if (unresolved_seeds_.insert(seed).second) {
     options_.log(log_level::warning,
-                 "seed " + seed + " has no address that we can use: " + error.message());
+                 "Failed to resolve seed " + seed + " to a usable address: " + error.message());
   }
   const bool is_from_last_run = seed == last_run_seed;
   own_address_->remember_seed(found, now(), is_from_last_run);
@@ -279,7 +282,8 @@ bool driver::check_allowed(const endpoint& peer) {
   if (options_.allow.allows(peer)) return true;
   ++count_.dropped_not_allowed;
   limited_log_(log_topic::not_allowed, log_level::warning, now(), [&] {
-    return peer.to_string() + " lies outside of the allowed networks; traffic with it is dropped";
+    return "Dropping traffic to and from " + peer.to_string() +
+           ": the address is not in the allow list (--allow)";
   });
   return false;
 }
@@ -377,8 +381,9 @@ void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
 }
 
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
-  limited_log_(log_topic::send, log_level::warning, now(),
-               [&] { return "Can't send to " + to.to_string() + ": " + error.message(); });
+  limited_log_(log_topic::send, log_level::warning, now(), [&] {
+    return "Failed to send a UDP packet to " + to.to_string() + ": " + error.message();
+  });
   // Tell the protocol that our own host can't send. The exception is a missing route to an address
   // of the other IP version: a host that has only IPv4 or only IPv6 is not faulty.
   const bool lacks_route =
@@ -491,7 +496,8 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       // On a stream that we have accepted, this may be only the replay of a recording.
       if (!swim::is_accepted(from.id())) rejections_.add_key_mismatch(from.peer(), true);
       apply(swim::stream_ended{from.id(), errc::wrong_key,
-                               "it lacks our key, or requires encryption that we don't apply; " +
+                               "the peer lacks this member's encryption key, or requires "
+                               "encryption that is not enabled on this member; " +
                                    codec_.describe_keys()});
       break;
   }

@@ -54,14 +54,14 @@ own_address::own_address(const endpoint& bound, const std::optional<endpoint>& g
                          bool is_host_name)
     : is_v4_only_(bound.is_v4()),
       address_(given.value_or(bound)),
-      origin_(given ? "given" : "the bound address") {
+      origin_(given ? "configured" : "bind address") {
   if (address_.port == 0) address_.port = bound.port;
   if (!bound.is_unspecified() || (given && !is_host_name)) return;
   // Guess an address if none was given, or if the given host name resolved to loopback, which other
   // hosts can't reach. (Debian resolves a host's own name to 127.0.1.1.)
   if (!given || given->is_loopback()) {
     adopt(endpoint::v4({127, 0, 0, 1}, 0), chosen_by::guess,
-          "loopback, since there is no other interface yet");
+          "loopback; no other interface is available yet");
     guess();
   } else if (is_on_this_host()) {
     chosen_by_ = chosen_by::host_name;
@@ -109,7 +109,7 @@ bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_
     const bool is_on_other_host =
         !record->address.is_loopback() && record->address.bytes != address_.bytes;
     if (!found && state == in_state && is_on_other_host && tries++ < routes_tried_max) {
-      found = adopt_route_to(record->address, "the route to the members");
+      found = adopt_route_to(record->address, "detected from the route to peers");
     }
   });
   return found;
@@ -122,12 +122,13 @@ void own_address::guess() {
   // Find the default route by asking for a route to addresses that are reserved for documentation.
   // No more specific route exists for them.
   for (const char* outside : {"203.0.113.1:9", "[2001:db8::1]:9"}) {
-    if (adopt(source_towards(*endpoint::parse(outside)), chosen_by::guess, "the default route"))
+    if (adopt(source_towards(*endpoint::parse(outside)), chosen_by::guess,
+              "detected from the default route"))
       return;
   }
   auto found = first_interface(AF_INET);
   if (!found && !is_v4_only_) found = first_interface(AF_INET6);
-  adopt(found, chosen_by::guess, "the first interface");
+  adopt(found, chosen_by::guess, "first network interface");
 }
 
 void own_address::remember_seed(std::span<const endpoint> addresses, base::time_point now,
@@ -157,7 +158,7 @@ bool own_address::refresh(const swim::protocol* protocol, base::time_point now) 
   const endpoint before = address_;
   const bool has_route =
       (protocol != nullptr && adopt_route_to_members(*protocol, member_state::alive)) ||
-      (seed_ && adopt_route_to(*seed_, "the route to a seed")) ||
+      (seed_ && adopt_route_to(*seed_, "detected from the route to a seed")) ||
       (protocol != nullptr && adopt_route_to_members(*protocol, member_state::failed));
   if (!has_route && !is_valid) guess();
   return address_ != before;

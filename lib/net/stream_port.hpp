@@ -51,8 +51,8 @@ class stream_port {
       if (allow_.allows(from)) return handlers_.accepted(std::move(made), from);
       const std::string address = from.to_string();
       handlers_.turned_away("connections from " + address.substr(0, address.rfind(':')) +
-                            " are turned away by the allow list (--allow); if that is a sidecar, "
-                            "take the members' ports out of the mesh");
+                            " are rejected by the allow list (--allow); if this address is a "
+                            "sidecar proxy, exclude the members' ports from the service mesh");
     };
     const carrier::settings with{
         strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};

@@ -229,14 +229,14 @@ class transport_carrier final : public carrier, private datagram_port {
     local_ = transport_->open(bind, inbox_).or_throw();
     is_open_ = true;
     if (local_.port != 0 && is_unicast(local_)) return std::nullopt;
-    return problem{errc::invalid_address,
-                   "The transport says that its address is " + local_.to_string() +
-                       ", at which no peer could reach it; it must have one, with a port."};
+    return problem{errc::invalid_address, "the custom transport returned the invalid address " +
+                                              local_.to_string() +
+                                              ": expected a unicast IP address and a nonzero port"};
   }
 
   endpoint local() const override { return local_; }
   datagram_port& datagrams() noexcept override { return *this; }
-  std::string describe() const override { return "a transport of the application"; }
+  std::string describe() const override { return "custom"; }
   void start() override { inbox_->wake(); }
 
   void close() override {

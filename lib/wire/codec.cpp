@@ -218,14 +218,14 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
   switch (error) {
     case decode_error::wrong_cluster:
       LIFERING_CHECK(read_envelope(bytes, outer) == decode_error::none);
-      return "it belongs to another cluster, " + base::quoted(outer.cluster_id) + "; ours is " +
-             base::quoted(cluster_id_);
+      return "cluster id mismatch: the peer belongs to " + base::quoted(outer.cluster_id) +
+             "; this member belongs to " + base::quoted(cluster_id_);
     case decode_error::wrong_version:
       return describe_versions(bytes);
     case decode_error::not_encrypted:
-      return "its packets are not encrypted; " + describe_keys();
+      return "the peer's packets are not encrypted; " + describe_keys();
     case decode_error::cannot_decrypt:
-      return "it encrypts its packets, and we have no key in common; " + describe_keys();
+      return "decryption failed: no encryption key in common with the peer; " + describe_keys();
     default:
       return {};
   }
@@ -233,9 +233,9 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
 
 std::string codec::describe_keys() const {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
-  if (!keys || keys->keys.empty()) return "we have no key";
+  if (!keys || keys->keys.empty()) return "this member has no encryption key";
   std::string text =
-      "our encryption mode is " + std::string(to_string(keys->mode())) + ", our key ids:";
+      "local encryption mode: " + std::string(to_string(keys->mode())) + ", local key ids:";
   for (const auto& key : keys->keys)
     text += ' ' + key->id();
   return text;

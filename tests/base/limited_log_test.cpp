@@ -39,7 +39,7 @@ TEST_CASE("of each kind one line is written in 10 s, and the next says how many 
   at(start + 10s - 1ns, kind::noise);
   CHECK(lines == std::vector<std::string>{"noise", "knocks"});
   at(start + 10s, kind::noise);
-  CHECK(lines.back() == "noise (and 1001 such lines since the last one)");
+  CHECK(lines.back() == "noise (1001 similar messages suppressed)");
   at(start + 20s, kind::noise);
   CHECK(lines.back() == "noise");
   CHECK(lines.size() == 4);

@@ -103,7 +103,7 @@ def sidecar_and_allow_list():
     Instance(2, has_sidecar=True)
     status = [pathlib.Path(sys.argv[1]).with_name("lifering"), "status", "--at", "/run/first.sock"]
     for text in first.log.read_text, lambda: subprocess.run(status, text=True, capture_output=True).stdout:
-        eventually(lambda: "connections from 127.0.0.6 are turned away" in text(), text)
+        eventually(lambda: "connections from 127.0.0.6 are rejected" in text(), text)
 
 
 def without_ipv6():

@@ -488,7 +488,7 @@ def exit_codes():
 
     with Members(count=1):
         for options, code, reason in (
-                ("--clients nonsense", 2, '--clients takes IP:PORT or [IPV6]:PORT, not "nonsense"'),
+                ("--clients nonsense", 2, 'invalid value "nonsense" for --clients: expected IP:PORT or [IPV6]:PORT'),
                 (f"--clients {HOST}:0", 2, "with a port other than 0"),
                 ("--advertise-peers 0.0.0.0:1", 2, "0.0.0.0:1"),
                 ("--peer-timeout 9", 2, "peer_timeout"),
@@ -973,7 +973,7 @@ def readiness():
 
     with Members("--bootstrap-expect", "2", count=0) as members:
         members.start(0, "--control", f"{HOST}:11330", wait=False)
-        eventually(lambda: 'it waits for \\"clients\\"' in fetch("/ready"))
+        eventually(lambda: 'waiting for \\"clients\\"' in fetch("/ready"))
         members.start(1)
         eventually(lambda: '"ready":true' in fetch("/ready"))
         with socket.create_connection(client_address(0), PATIENCE):

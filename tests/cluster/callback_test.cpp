@@ -326,7 +326,7 @@ TEST_CASE("a callback that throws on the library's thread is counted and logged"
   monitor(member).set_log_level(lifering::log_level::error);
   call_later(member.start(), [] { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
-  CHECK(eventually([&] { return log.says("A callback of the application threw: here"); }));
+  CHECK(eventually([&] { return log.says("An application callback threw an exception: here"); }));
 }
 
 TEST_CASE("no handler runs after the destructor, which waits for the one under way", "[callback]") {

@@ -154,7 +154,7 @@ TEST_CASE("a member that leaves is reported as left, and returns only as a new o
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
     const auto again = goes.join(seeds_of(stays));
     CHECK(again.error == errc::stopped);
-    CHECK_THAT(again.message, Catch::Matchers::ContainsSubstring("make a new cluster object"));
+    CHECK_THAT(again.message, Catch::Matchers::ContainsSubstring("create a new cluster object"));
     CHECK_FALSE(find_member(stays, "goes"));
     CHECK_FALSE(find_member(goes, "goes"));
   }

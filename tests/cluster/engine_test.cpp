@@ -116,7 +116,9 @@ TEST_CASE("after a leave, operations say that the member has left") {
   REQUIRE(eventually([&] { return stat(both.first, "members_left") == 1; }));
   CHECK(stat(both.first, "members_unreplaced") == 0);
   CHECK(monitor(member).tombstones().empty());
-  CHECK(monitor(both.first).force_leave("b").message.ends_with("\"b\"; tombstones() lists them"));
+  CHECK(monitor(both.first)
+            .force_leave("b")
+            .message.ends_with("\"b\"; use tombstones() to list failed members"));
 }
 
 TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready") {
@@ -131,7 +133,7 @@ TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready")
   REQUIRE(
       eventually([&] { return member.ring().size() == 3 && member.await_agreement(patience); }));
   network.partition({"a"});
-  REQUIRE(eventually([&] { return log.says("This member is isolated: no peer answers"); }));
+  REQUIRE(eventually([&] { return log.says("This member is isolated: no peers are responding"); }));
   CHECK(eventually([&] { return !member.readiness() && stat(member, "local_health") > 0; }));
   extension(member).attach(component, "leases");
   extension(member).report(component, {{.holds_lease = true}});
@@ -166,7 +168,7 @@ TEST_CASE("a bootstrap is logged only if the member had to wait for it") {
   REQUIRE(eventually([&] { return member.readiness().ready; }));
   member.stop();  // Waits for the log.
   CHECK(log.says("Bootstrapped a new cluster.") == waits);
-  CHECK_FALSE(log.says("Owning no keys until"));
+  CHECK_FALSE(log.says("members (bootstrap_expect)"));
 }
 
 TEST_CASE("a join that is refused as busy doesn't end the wait for the first one") {
@@ -204,7 +206,8 @@ TEST_CASE("await_agreement() waits for the components only during a drain") {
   host.report(component, {{.settled_in = member_phase::serving}});
   CHECK(member.await_agreement(patience));
   member.drain();
-  CHECK(member.await_agreement(10ms).message == "\"cache\" had not handed everything over");
+  CHECK(member.await_agreement(10ms).message ==
+        "timed out waiting for \"cache\" to complete the handoff");
   std::future<lifering::result<lifering::member_names>> agreed;
   member.await_agreement(1h, into(agreed));
   host.detach(component);

@@ -49,10 +49,10 @@ TEST_CASE("an error, thrown or returned, has one message that names the value", 
   check({
       {"options", [&] { cluster{unnamed}; }, errc::empty_name, "1 to 255 bytes"},
       {"placement", [&] { cluster{on_slots}; }, errc::invalid_placement, "vnodes is 200"},
-      {"second start", [&] { first.start(); }, errc::already_started, "started before"},
-      {"seed", [&] { first.join({"a b"}).or_throw(); }, errc::invalid_seed, "\"a b\" is no seed"},
+      {"second start", [&] { first.start(); }, errc::already_started, "already been started"},
+      {"seed", [&] { first.join({"a b"}).or_throw(); }, errc::invalid_seed, "invalid seed \"a b\""},
       {"seed's port", [&] { first.join({"[::1]:70000"}).or_throw(); }, errc::invalid_seed,
-       "whose port is above 65535"},
+       "(port is above 65535)"},
       {"metadata", [&] { first.update({.metadata = std::string(513, 'm')}); },
        errc::metadata_too_large, "513 bytes; at most 512"},
       {"service", [&] { first.update({.service = std::string(256, 's')}); }, errc::service_too_long,
@@ -65,9 +65,9 @@ TEST_CASE("an error, thrown or returned, has one message that names the value", 
       {"forget nobody", [&] { monitor(first).force_leave("nobody").or_throw(); },
        errc::unknown_member, "\"nobody\""},
       {"forget oneself", [&] { monitor(first).force_leave("a").or_throw(); }, errc::unknown_member,
-       "no failed or suspected member is called \"a\""},
+       "no failed or suspected member is named \"a\""},
       {"forget a live one", [&] { monitor(first).force_leave("b").or_throw(); },
-       errc::unknown_member, "tombstones() lists"},
+       errc::unknown_member, "use tombstones() to list"},
       {"leave twice",
        [&] {
          second.leave().or_throw();
@@ -101,10 +101,10 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
     member.start();
     CHECK(member.join(seeds, 3s).error == errc::no_seed_responded);
   }
-  CHECK(log.says("No seed has answered yet ("));
-  CHECK(log.says(seeds[0] + ": no answer in time"));
-  CHECK(log.says(seeds[1] + ": nobody listens there"));
-  CHECK(log.says("Serving alone and retrying."));
+  CHECK(log.says("No seed has responded yet ("));
+  CHECK(log.says(seeds[0] + ": timed out waiting for a response"));
+  CHECK(log.says(seeds[1] + ": connection refused"));
+  CHECK(log.says("Running as a single-member cluster and retrying."));
 }
 
 TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "[cluster]") {
@@ -125,8 +125,10 @@ TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "
     if (seed == "none") seeds.clear();
     CHECK(member.join(seeds).or_throw() == 0);
   }
-  CHECK(log.says("Every seed is ourselves. Serving alone.") == (seed != "none"));
-  CHECK(log.says("No seed was given. Serving alone.") == (seed == "none"));
+  CHECK(log.says("All seeds resolve to this member. Running as a single-member cluster.") ==
+        (seed != "none"));
+  CHECK(log.says("No seeds are configured. Running as a single-member cluster.") ==
+        (seed == "none"));
   CHECK_FALSE(log.says("Joined"));
 }
 
@@ -146,17 +148,17 @@ TEST_CASE("the log tells of a member's bootstrap, health, phases and leave", "[c
   const auto logs = [&](const std::string& line) {
     return eventually([&] { return log.says(line); });
   };
-  CHECK(logs("Owning no keys until 2 members have met (bootstrap_expect)"));
+  CHECK(logs("Waiting for 2 members (bootstrap_expect)"));
   CHECK(logs("\"b\" at " + seeds_of(peer).front() + ": joined."));
   CHECK(logs(self + ": serving."));
   monitor(member).set_health(false);
-  CHECK(logs("The application is unhealthy; giving our keys away."));
+  CHECK(logs("The application is unhealthy; releasing ownership of this member's keys."));
   CHECK(logs(self + ": draining."));
   monitor(member).set_health(true);
-  CHECK(logs("The application is healthy again; taking our keys back."));
+  CHECK(logs("The application is healthy again; reacquiring ownership of this member's keys."));
   member.leave().or_throw();
   member.stop();  // Waits for the log.
-  CHECK(log.says("Left the cluster, with everything handed over."));
+  CHECK(log.says("Left the cluster gracefully; handoff is complete."));
 }
 
 TEST_CASE("a refusal for another placement names its parameters, and the seed logs it",
@@ -173,7 +175,7 @@ TEST_CASE("a refusal for another placement names its parameters, and the seed lo
   cluster seed(options), member(member_options("a"));
   CHECK_THAT(member.start().join(seeds_of(seed.start()), patience).message,
              Catch::Matchers::ContainsSubstring("mixed, 7 vnodes, label {i}{node}, hash 5"));
-  CHECK(eventually([&] { return log.says("Refused to admit \"a\""); }));
+  CHECK(eventually([&] { return log.says("Rejected a join request from \"a\""); }));
   CHECK(eventually(
       [&] { return member.readiness().reason.find("by its seeds") != std::string::npos; }));
 }
@@ -191,8 +193,9 @@ TEST_CASE("of two queued updates that exceed a limit together, the second fails"
   frozen.reset();
   CHECK(first.get());
   CHECK(second.get().error == errc::service_too_long);
-  CHECK(
-      eventually([&] { return log.says("Our record stays as it was: the named services take"); }));
+  CHECK(eventually([&] {
+    return log.says("Failed to update the local member record: the named services total");
+  }));
 }
 
 TEST_CASE("a negative timeout has already passed, and the largest one doesn't overflow",

@@ -128,7 +128,8 @@ TEST_CASE("a leave reports the errors of all components, with the code of the fi
   host.report(slow, lifering::component_report{});
   const auto left = member.leave(20ms);
   CHECK(left.error == lifering::errc::keys_lost);
-  CHECK(left.message.starts_with(R"(keys were lost, and "slow" had not handed everything over)"));
+  CHECK(left.message.starts_with(
+      R"(keys were lost, and timed out waiting for "slow" to complete the handoff)"));
 }
 
 TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[extension]") {

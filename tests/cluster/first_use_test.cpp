@@ -35,7 +35,7 @@ TEST_CASE("a weight is assigned from a number, and a wrong one is refused", "[fi
   CHECK(options.weight.thousandths() == 10);
   for (const double wrong : {-1.0, 0.001, 1000001.0, std::nan("")})
     CHECK(thrown_by([&] { options.weight = wrong; }) == errc::invalid_weight);
-  CHECK_THROWS_WITH(options.weight = -2, Catch::Matchers::ContainsSubstring("the weight is -2"));
+  CHECK_THROWS_WITH(options.weight = -2, Catch::Matchers::ContainsSubstring("invalid weight -2"));
 }
 
 TEST_CASE("start() joins options.seeds, and join() waits for that", "[first use]") {

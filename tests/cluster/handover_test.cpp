@@ -178,7 +178,7 @@ TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[h
   const auto left = first.leave(100ms);
   CHECK(left.error == errc::timed_out);
   CHECK(left.value.lagging == frozen);
-  CHECK_THAT(left.message, Catch::Matchers::ContainsSubstring("not confirmed by"));
+  CHECK_THAT(left.message, Catch::Matchers::ContainsSubstring("to confirm this member's removal"));
   CHECK(first.self().state == lifering::member_state::left);
 }
 

@@ -213,7 +213,8 @@ TEST_CASE("only a leave with a shorter timeout changes the components' timeout",
   const result<> outcome = check_end(member, end_cause::left);
   CHECK(queue.timeout_ms == 30);
   CHECK(outcome.error == errc::timed_out);
-  CHECK(last_line == R"(Left the cluster, although "queue" had not handed everything over.)");
+  CHECK(last_line ==
+        R"(Left the cluster, but timed out waiting for "queue" to complete the handoff.)");
 }
 
 TEST_CASE("a component that gives up at its timeout still has its error reported", "[life]") {

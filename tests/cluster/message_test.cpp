@@ -195,7 +195,7 @@ TEST_CASE("behind a stuck handler reliable messages are refused, others dropped,
   messenger(sender).send_reliably("slow", half).or_throw();
   CHECK(messenger(sender).send_reliably("slow", half).error == errc::busy);
   CHECK_THROWS_WITH(messenger(sender).send_reliably("slow", half).or_throw(),
-                    Catch::Matchers::ContainsSubstring("behind"));
+                    Catch::Matchers::ContainsSubstring("message queue is full"));
   CHECK(eventually([&] {
     messenger(sender).send("slow", std::string(1000, 'y')).or_throw();
     return stat(slow, "messages_dropped") > 0;

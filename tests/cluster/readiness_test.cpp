@@ -42,7 +42,7 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   becomes("ready");
   host.attach(queue, "queue");
   host.report(queue, lifering::component_report{.available = false});
-  becomes(R"(this member is not able to serve requests: it waits for "queue")");
+  becomes(R"(this member is unable to serve requests: waiting for "queue")");
   host.detach(queue);
   becomes("ready");
   member.drain();
@@ -109,7 +109,7 @@ TEST_CASE("a member is not ready until a seed has answered", "[readiness]") {
     if (change.readiness) members_when_ready.set_value(member.ring().size());
   });
   member.start(seeds_of(seed).front());
-  CHECK_THAT(member.readiness().reason, ContainsSubstring("no seed has answered"));
+  CHECK_THAT(member.readiness().reason, ContainsSubstring("no seed has responded"));
   if (!joins_by_itself) member.join(seeds_of(seed), ignore_result);
   member.update({.metadata = "the protocol's thread has run"});
   CHECK_FALSE(member.readiness());
@@ -140,7 +140,9 @@ TEST_CASE("a join after that of start() is logged once", "[readiness]") {
   options.seeds = seeds_of(seed.start());
   options.level = lifering::log_level::info;
   std::atomic<int> lines{0};
-  options.log = [&](lifering::log_level, std::string_view line) { lines += line == "Joined."; };
+  options.log = [&](lifering::log_level, std::string_view line) {
+    lines += line == "Joined the cluster.";
+  };
   cluster member(options);
   member.start();
   REQUIRE(eventually([&] { return lines == 1; }));

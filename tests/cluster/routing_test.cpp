@@ -305,7 +305,7 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
   }
   std::filesystem::rename(file + ".copy", file);
   const auto size = std::filesystem::file_size(file);
-  std::string warning = "Starting without the pins in";
+  std::string warning = "Failed to restore pins from";
   SECTION("intact") {
     warning.clear();
   }
@@ -323,7 +323,7 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
   }
   SECTION("in a folder that is missing") {
     config.pins_file += ".missing/pins";
-    warning = "Can't keep our pins in";
+    warning = "Failed to save pins to";
   }
   lifering_test::log_memory log;
   config.log = log.sink();
@@ -333,7 +333,7 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
   CHECK(eventually([&] { return warning.empty() || log.says(warning); }));
   second.stop();
   const auto is_about_file = [&](const std::string& line) {
-    return line.find("pins in") != line.npos;
+    return line.find("pins from") != line.npos || line.find("pins to") != line.npos;
   };
   CHECK(std::ranges::count_if(log.lines(), is_about_file) == (warning.empty() ? 0 : 1));
 }

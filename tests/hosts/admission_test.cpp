@@ -60,8 +60,8 @@ TEST_CASE("both sides log why a member of another cluster or key is refused", "[
   const auto rekeyed = start_unbound(net, 2, "rekeyed", {net.address(0)}, theirs.required());
   check_logged(*seed, {net.ip(1), "\"other\"", "\"test\""});
   check_logged(*foreign, {net.ip(0), "\"other\"", "\"test\""});
-  check_logged(*seed, {net.ip(2), "our key ids"});
-  check_logged(*rekeyed, {net.ip(0), "our key ids"});
+  check_logged(*seed, {net.ip(2), "local key ids"});
+  check_logged(*rekeyed, {net.ip(0), "local key ids"});
 }
 
 TEST_CASE("a member whose seed is down knows that it is alone, and owns no keys if so configured",

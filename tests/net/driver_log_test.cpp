@@ -61,13 +61,13 @@ TEST_CASE("A seed and an own address outside of the allowed networks are named i
   logged.driver().start();
   REQUIRE(log.lines().size() == 1);
   CHECK_THAT(log.lines()[0],
-             Catch::Matchers::ContainsSubstring(logged.address() + " lies outside"));
+             Catch::Matchers::ContainsSubstring(logged.address() + " is not in the allow list"));
   const auto* done = logged.completion(logged.join({"127.0.0.1:9"}));
   REQUIRE(done);
   CHECK(done->error == errc::no_seed_responded);
   REQUIRE(log.lines().size() == 2);
   CHECK_THAT(log.lines()[1], Catch::Matchers::ContainsSubstring(
-                                 "127.0.0.1:9 lies outside of the allowed networks"));
+                                 "127.0.0.1:9: the address is not in the allow list"));
 }
 
 TEST_CASE("A seed without an address is logged once, however often it is asked for") {

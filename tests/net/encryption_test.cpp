@@ -78,7 +78,7 @@ TEST_CASE("A member with another key is refused and counted, and told why", "[en
   const auto* done = wrong.completion(wrong.join({seed.address()}));
   REQUIRE(done);
   CHECK(done->error == errc::wrong_key);
-  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our key ids: " + key_of(2)->id()));
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("local key ids: " + key_of(2)->id()));
   CHECK(seed.driver().count().dropped_cannot_decrypt > 0);
   CHECK(seed.present() == 1);
   CHECK(wrong.present() == 1);
@@ -92,7 +92,7 @@ TEST_CASE("A member without any key is refused where encryption is required, and
   const auto* done = plain.completion(plain.join({seed.address()}));
   REQUIRE(done);
   CHECK(done->error == errc::wrong_key);
-  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("we have no key"));
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("this member has no encryption key"));
   CHECK(seed.driver().count().dropped_not_encrypted > 0);
   CHECK(seed.present() == 1);
 }
@@ -134,7 +134,7 @@ TEST_CASE("A join between modes that don't meet fails for its true reason", "[en
   const auto id = joiner.join({seed.address()});
   const auto* done = joiner.completion(id);
   REQUIRE(done != nullptr);
-  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our encryption mode is " +
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("local encryption mode: " +
                                                               std::string(to_string(theirs))));
 }
 

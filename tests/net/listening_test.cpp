@@ -52,9 +52,10 @@ TEST_CASE("A port in use by either protocol is refused by name, and nothing stay
   ::close(taken.value.descriptor);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
-  CHECK(found->text ==
-        (is_tcp ? "the TCP port of " : "the UDP port of ") + address.to_string() +
-            " is in use by another process; stop it, or choose another port with --bind");
+  CHECK(found->text == "failed to listen on " + address.to_string() +
+                           (is_tcp ? " (TCP)" : " (UDP)") +
+                           ": address already in use; stop the process that uses it, or choose "
+                           "another port with --bind");
   CHECK(sockets == nullptr);
   CHECK_FALSE(ports.open(address.to_string(), sockets));
 }

@@ -56,41 +56,41 @@ std::string refreshed(own_address& own, base::duration now,
 }
 
 TEST_CASE("Without peers the default route decides, or else the first interface", "[.routes]") {
-  const std::string loopback = "127.0.0.1:7946, loopback, since there is no other interface yet";
+  const std::string loopback = "127.0.0.1:7946, loopback; no other interface is available yet";
   enter_new_host();
   ip("link add off type veth peer name off2");
   ip("address add 10.9.0.1/24 dev off");  // This interface is down.
   CHECK(shown(bound_to("[::]")) == loopback);
   CHECK_FALSE(host_has_only_ipv6());
   ip("address add fd02::1/64 dev two nodad");
-  CHECK(shown(bound_to("[::]")) == "[fd02::1]:7946, the first interface");
+  CHECK(shown(bound_to("[::]")) == "[fd02::1]:7946, first network interface");
   CHECK(shown(bound_to("0.0.0.0")) == loopback);
   asio::io_context context;
   CHECK(peer(context, "one", "0.0.0.0:0").opened.value().text.ends_with("[::] instead (--bind)"));
   ip("address add 10.1.0.1/24 dev one");
-  CHECK(shown(bound_to("[::]")) == "10.1.0.1:7946, the first interface");
+  CHECK(shown(bound_to("[::]")) == "10.1.0.1:7946, first network interface");
   ip("route add default via fd02::9");
-  CHECK(shown(bound_to("[::]")) == "[fd02::1]:7946, the default route");
-  CHECK(shown(bound_to("0.0.0.0")) == "10.1.0.1:7946, the first interface");
+  CHECK(shown(bound_to("[::]")) == "[fd02::1]:7946, detected from the default route");
+  CHECK(shown(bound_to("0.0.0.0")) == "10.1.0.1:7946, first network interface");
   ip("route add default via 10.1.0.9");
-  CHECK(shown(bound_to("[::]")) == "10.1.0.1:7946, the default route");
-  CHECK(shown(bound_to("[::]", "127.0.1.1")) == "10.1.0.1:7946, the default route");
+  CHECK(shown(bound_to("[::]")) == "10.1.0.1:7946, detected from the default route");
+  CHECK(shown(bound_to("[::]", "127.0.1.1")) == "10.1.0.1:7946, detected from the default route");
 }
 
 TEST_CASE("Of the seeds of one second, the first with a route decides", "[.routes]") {
   enter_host_with_two_networks();
   auto own = bound_to("[::]");
   remember(own, "[fd02::7]", 0s, /*is_from_last_run=*/true);
-  CHECK(refreshed(own, 0s) == "[fd02::1]:7946, the route to a seed");
+  CHECK(refreshed(own, 0s) == "[fd02::1]:7946, detected from the route to a seed");
   const std::array seeds{address_of("[fd02::7]"), address_of("10.9.0.7"), address_of("10.2.0.7"),
                          address_of("10.1.0.7")};
   own.remember_seed(seeds, {});
-  CHECK(refreshed(own, 0s) == "10.2.0.1:7946, the route to a seed");
+  CHECK(refreshed(own, 0s) == "10.2.0.1:7946, detected from the route to a seed");
   remember(own, "10.1.0.7", 999ms);
   remember(own, "10.1.0.7", 1s, /*is_from_last_run=*/true);
   CHECK(refreshed(own, 1s) == "unchanged");
   remember(own, "10.1.0.7", 1s);
-  CHECK(refreshed(own, 1s) == "10.1.0.1:7946, the route to a seed");
+  CHECK(refreshed(own, 1s) == "10.1.0.1:7946, detected from the route to a seed");
 }
 
 TEST_CASE("An address that the host has lost is replaced at the next second", "[.routes]") {
@@ -100,10 +100,10 @@ TEST_CASE("An address that the host has lost is replaced at the next second", "[
   CHECK(refreshed(own, 0s) == "unchanged");  // The host name ranks above the seed.
   ip("address delete 10.2.0.1/24 dev two");
   CHECK(refreshed(own, 999ms) == "unchanged");
-  CHECK(refreshed(own, 1s) == "10.1.0.1:7946, the route to a seed");
+  CHECK(refreshed(own, 1s) == "10.1.0.1:7946, detected from the route to a seed");
   ip("address add 10.3.0.1/24 dev two");
   ip("address delete 10.1.0.1/24 dev one");
-  CHECK(refreshed(own, 2s) == "10.3.0.1:7946, the first interface");
+  CHECK(refreshed(own, 2s) == "10.3.0.1:7946, first network interface");
   ip("address add 10.4.0.1/24 dev one");
   CHECK(refreshed(own, 3s) == "unchanged");
 }
@@ -121,8 +121,9 @@ TEST_CASE("The route to the members ranks above that to a seed", "[.routes]") {
   if (has_fourth_without_route) add_members(test.driver(), {"10.9.0.3"});
   add_members(test.driver(), {"10.2.0.7"});
   const swim::protocol* const protocol = &test.driver().protocol();
-  CHECK(refreshed(own, 1s, protocol) ==
-        (has_fourth_without_route ? "unchanged" : "10.2.0.1:7946, the route to the members"));
+  CHECK(
+      refreshed(own, 1s, protocol) ==
+      (has_fourth_without_route ? "unchanged" : "10.2.0.1:7946, detected from the route to peers"));
 
   // A member that has joined keeps its address for as long as the same route leads from there.
   peer seed(test.context, "seed"), joined(test.context, "joined");
@@ -152,7 +153,8 @@ TEST_CASE("The driver advertises the address that leads to its seed, and logs a 
   CHECK(advertises("10.2.0.1"));
   ip("address delete 10.2.0.1/24 dev two");
   CHECK(run_until(context, [&] { return advertises("10.1.0.1"); }));
-  CHECK(log.says("advertised as 10.1.0.1:7946 from now on (the route to a seed)"));
+  CHECK(
+      log.says("Advertised address changed to 10.1.0.1:7946 (detected from the route to a seed)"));
 
   // With these options no timer refreshes the address, so the lookup of the seed must do it.
   ip("address add 10.2.0.1/24 dev two");

@@ -75,7 +75,7 @@ TEST_CASE("A packet that can't be accepted is counted by its reason, and a misma
       expected += " datagrams_received=1" + each.datagram_counters;
     }
     CHECK(nonzero_counters(test.driver().count()) == expected);
-    CHECK(test.log.says("Dropped a packet from 10.0.0.2:5: it") == bool(each.rejection));
+    CHECK(test.log.says("Dropped a packet from 10.0.0.2:5: ") == bool(each.rejection));
     const auto& rejected = test.driver().rejections().entries();
     REQUIRE(rejected.size() == (each.rejection ? 1 : 0));
     if (!each.rejection) continue;
@@ -112,7 +112,8 @@ TEST_CASE(
     add_members(test.driver(), {to});
     test.network->send_error = make_error_code(error);
     test.member->send(to, "text", /*reliable=*/false);
-    const std::string line = "Can't send to " + to + ": " + make_error_code(error).message();
+    const std::string line =
+        "Failed to send a UDP packet to " + to + ": " + make_error_code(error).message();
     INFO(line);
     CHECK(test.driver().protocol().local_health() == health);
     CHECK(test.log.lines() == std::vector{line});

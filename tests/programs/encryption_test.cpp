@@ -42,8 +42,8 @@ TEST_CASE("an agent that can't be reached at its advertised address is told so, 
   }
   agent lost("lost", {all[0]->address()}, encrypted(newcomer_mode, {"--advertise", address}));
   const auto log = [&] { return lost.own().errors(); };
-  eventually([&] { return log().find("we can't reach") != std::string::npos; });
-  CHECK_THAT(log(), Catch::Matchers::ContainsSubstring("we can't reach " + address + ": nobody "));
+  eventually([&] { return log().find("cannot reach member at") != std::string::npos; });
+  CHECK_THAT(log(), Catch::Matchers::ContainsSubstring("cannot reach member at " + address + ": "));
   CHECK_THAT(log(),
              Catch::Matchers::ContainsSubstring("advertise an address that members can reach"));
   CHECK(lost.member_count() == 1);

@@ -64,9 +64,9 @@ TEST_CASE("hello_cluster with a key admits only those who have it", "[examples]"
 TEST_CASE("an example that is given something wrong says so in one message and ends with 2",
           "[examples]") {
   const std::vector<std::pair<words, std::string>> rows{
-      {{HELLO_CLUSTER, "a", "nonsense"}, "cannot listen on \"nonsense\""},
+      {{HELLO_CLUSTER, "a", "nonsense"}, "invalid bind address \"nonsense\""},
       {{HELLO_CLUSTER, "", "127.0.0.1:0"}, "the name is empty"},
-      {{HELLO_CLUSTER, "a", "127.0.0.1:0", "no seed"}, "\"no seed\" is no seed"},
+      {{HELLO_CLUSTER, "a", "127.0.0.1:0", "no seed"}, "invalid seed \"no seed\""},
   };
   for (const auto& [command, explanation] : rows) {
     process wrong(command);

@@ -194,13 +194,13 @@ TEST_CASE("tenant_router explains what it can't do", "[examples]") {
 
   const std::map<words, std::string> rows{
       {{"", "127.0.0.1:0", "127.0.0.1:1"}, "NAME is required"},
-      {{"a", "127.0.0.1:0", "127.0.0.1:1", ""}, "\"\" is no seed"},
-      {{"a", "127.0.0.1:0", "nonsense"}, "nonsense is no IP:PORT"},
-      {{"a", "127.0.0.1:0", "192.0.2.1:80"}, "can't listen on 192.0.2.1:80"},
-      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--busy"}, "--busy takes a whole number"},
-      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--weight", "much"}, "--weight takes a number"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", ""}, "invalid seed \"\""},
+      {{"a", "127.0.0.1:0", "nonsense"}, "invalid HTTP address nonsense"},
+      {{"a", "127.0.0.1:0", "192.0.2.1:80"}, "failed to listen on 192.0.2.1:80"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--busy"}, "--busy must be an integer"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--weight", "much"}, "--weight must be a number"},
       {{"a", "127.0.0.1:0", "127.0.0.1:1", "--control", "nowhere"}, "control"},
-      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--zones", "2"}, "--zones is unknown"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--zones", "2"}, "unknown option --zones"},
   };
   for (const auto& row : rows) {
     words command{TENANT_ROUTER, "router"};

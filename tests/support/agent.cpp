@@ -64,7 +64,9 @@ agent::agent(const std::string& name, const words& seeds, const words& more,
   };
   std::optional<std::string> ready;
   // Another process may be using the earlier instance's port for an outgoing connection.
-  const auto is_taken = [&] { return process_->errors().find("is in use") != std::string::npos; };
+  const auto is_taken = [&] {
+    return process_->errors().find("address already in use") != std::string::npos;
+  };
   eventually([&] {
     process_ = std::make_unique<process>(command_line(name, seeds, more, bind, runner));
     ready = process_->wait_for_line(is_ready, agent_patience);

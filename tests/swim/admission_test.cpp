@@ -51,10 +51,10 @@ TEST_CASE("a silent candidate is refused with a reason after half the stream tim
   tested.run_to(start + patience);
   REQUIRE(refused(tested));
   CHECK(refused(tested)->reason == refusal_reason::invalid_member);
-  CHECK(
-      refused(tested)->detail ==
-      "we can't reach 10.0.0.77:7946: nobody there answers by UDP or TCP, or a firewall drops it; "
-      "advertise an address that members can reach");
+  CHECK(refused(tested)->detail ==
+        "cannot reach member at 10.0.0.77:7946: no response over UDP or TCP (host down or blocked "
+        "by a firewall); "
+        "advertise an address that members can reach");
   CHECK(pings_for(tested, process).size() == admission::tries_max);
   CHECK(tested.count(event_kind::joined) == 0);
   tested.run_for(10s);
@@ -87,7 +87,7 @@ TEST_CASE("a candidate whose port is closed is refused after a quarter of the ti
   tested.run_to(start + 1294ms);
   REQUIRE((refused(tested) != nullptr) == enough);
   if (!enough) return;
-  CHECK(refused(tested)->detail.find("10.0.0.77:7946: nobody listens there") != std::string::npos);
+  CHECK(refused(tested)->detail.find("10.0.0.77:7946: connection refused") != std::string::npos);
 }
 
 TEST_CASE("a candidate that binds late is admitted although its host refused at first", "[swim]") {
@@ -316,7 +316,7 @@ TEST_CASE("a joiner admits only a reachable seed, and reports an unreachable one
   tested.run_for(1ms);
   REQUIRE(tested.done.size() == 1);
   CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().detail.find("we can't reach 10.0.1.9:7946: nobody there answers") !=
+  CHECK(tested.done.front().detail.find("cannot reach member at 10.0.1.9:7946: no response") !=
         std::string::npos);
   CHECK(tested.count(event_kind::joined) == 0);
 }
@@ -353,7 +353,7 @@ TEST_CASE("members that join each other simultaneously admit all but the unreach
   REQUIRE(cluster.at(lost).done.size() == 1);
   CHECK(cluster.at(lost).done.front().error == errc::invalid_address);
   CHECK(cluster.at(lost).done.front().detail.find(
-            "we can't reach " + cluster.at(lost).address.to_string()) != std::string::npos);
+            "cannot reach member at " + cluster.at(lost).address.to_string()) != std::string::npos);
 }
 
 TEST_CASE("a seed that can't reach a newcomer doesn't end a join that another one can serve",

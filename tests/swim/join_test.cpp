@@ -89,7 +89,7 @@ TEST_CASE("a newcomer with an unusable address is refused with a reason", "[swim
                                                 {"[ff02::1]:7946", "multicast"},
                                                 {"127.0.0.1:7946", "loopback"},
                                                 {"[::1]:7946", "loopback"},
-                                                {"10.0.0.77:0", "no port"}}));
+                                                {"10.0.0.77:0", "the port is 0"}}));
   fixture tested(3);
   record_fields process = fields_of(*tested.record_of(1));
   process.name = "newcomer";
@@ -119,11 +119,11 @@ TEST_CASE("a join that is refused for our address fails for that reason", "[swim
   tested.handle(join_command{command_id{1}, {"10.0.0.9:7946"}, 4s});
   tested.handle(seed_resolved{"10.0.0.9:7946", {*endpoint::parse("10.0.0.9:7946")}, {}});
   REQUIRE(tested.streams.size() == 1);
-  const refusal no{refusal_reason::invalid_member, "we can't reach 127.0.0.1:7946"};
+  const refusal no{refusal_reason::invalid_member, "cannot reach member at 127.0.0.1:7946"};
   tested.handle(stream_received{tested.streams.front().stream, tested.packet_with(1, no)});
   REQUIRE(tested.done.size() == 1);
   CHECK(tested.done.front().error == errc::invalid_address);
-  CHECK(tested.done.front().detail.find("can't reach") != std::string::npos);
+  CHECK(tested.done.front().detail.find("cannot reach") != std::string::npos);
 }
 
 TEST_CASE("a restarted process joins without a refusal, whatever its first guess of an epoch",
@@ -195,7 +195,7 @@ TEST_CASE("a join without a seed that answers fails at its deadline, with a reas
   REQUIRE(tested.done.size() == 1);
   CHECK(tested.done.front().error == errc::no_seed_responded);
   CHECK(tested.done.front().lookups.starts_with("seed nowhere: "));
-  CHECK(tested.done.front().detail == "10.0.0.9:7946: no answer in time");
+  CHECK(tested.done.front().detail == "10.0.0.9:7946: timed out waiting for a response");
 }
 
 TEST_CASE("a seed that has neither answered nor refused is awaited beyond its join", "[swim]") {
@@ -235,7 +235,7 @@ TEST_CASE("a join whose seeds are still being looked up at its deadline says so"
   tested.run_for(4s);
   REQUIRE(tested.done.size() == 1);
   CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().detail == "their addresses are not known yet");
+  CHECK(tested.done.front().detail == "the seed addresses have not been resolved yet");
 }
 
 TEST_CASE(
@@ -324,7 +324,7 @@ TEST_CASE("a seed that refuses streams and datagrams fails the join at once", "[
   REQUIRE(cluster.run_until([&] { return !cluster.at(1).done.empty(); }, 20ms));
   CHECK(cluster.at(1).done.front().error == errc::no_seed_responded);
   CHECK(cluster.at(1).done.front().detail ==
-        cluster.at(0).address.to_string() + ": nobody listens there");
+        cluster.at(0).address.to_string() + ": connection refused");
 }
 
 TEST_CASE("a peer's claim to be ourselves doesn't count as a seed's answer", "[swim]") {

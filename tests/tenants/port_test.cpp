@@ -106,7 +106,7 @@ TEST_CASE("The port follows the allow list, and says whom it turns away") {
   tcp::socket link = all.connect();
   CHECK(comes_to_be_closed(link));
   CHECK(eventually([&] {
-    return a.status().error_message.starts_with("connections from 127.0.0.1 are turned away");
+    return a.status().error_message.starts_with("connections from 127.0.0.1 are rejected");
   }));
 }
 

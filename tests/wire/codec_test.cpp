@@ -128,13 +128,13 @@ TEST_CASE("Bytes that aren't ours are told from foreign clusters and versions", 
 
   CHECK(theirs.decode(bytes, received) == decode_error::wrong_cluster);
   CHECK(theirs.explain(decode_error::wrong_cluster, bytes) ==
-        R"(it belongs to another cluster, "cluster"; ours is "clusteR")");
+        R"(cluster id mismatch: the peer belongs to "cluster"; this member belongs to "clusteR")");
   bytes[3] = wire::protocol_version + 1;  // Needs a newer reader.
   bytes[2] = wire::protocol_version + 1;
   CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
   CHECK(ours.explain(decode_error::wrong_version, bytes) ==
-        "it speaks protocol version 2 (readable from version 2 on); we speak version 1 and read "
-        "none before 1");
+        "incompatible protocol version: the peer uses version 2 (requires at least version 2); "
+        "this member uses version 1 (requires at least version 1)");
   bytes[0] = 'x';
   CHECK(ours.decode(bytes, received) == decode_error::not_ours);
   CHECK(ours.explain(decode_error::not_ours, bytes).empty());

@@ -50,11 +50,13 @@ TEST_CASE("A key is added to decrypt, used to encrypt, and removed when it no lo
   const auto first = test_key(1)->id();
   const auto second = test_key(2)->id();
 
-  CHECK_THROWS_WITH(ring->use(second), "no key with the id \"" + second + "\" is held");
+  CHECK_THROWS_WITH(ring->use(second), "encryption key \"" + second + "\" is not in the keyring");
   ring->add(test_key_text(2));
-  CHECK_THROWS_WITH(ring->add(test_key_text(2)), "the key " + second + " is held already");
+  CHECK_THROWS_WITH(ring->add(test_key_text(2)),
+                    "encryption key " + second + " is already in the keyring");
   CHECK(ring->ids() == std::vector{first, second});
-  CHECK_THROWS_WITH(ring->remove(first), "the key " + first + " encrypts; use another one first");
+  CHECK_THROWS_WITH(ring->remove(first), "cannot remove the primary encryption key " + first +
+                                             "; make another key primary first");
   ring->use(second);
   CHECK(ring->ids() == std::vector{second, first});
   ring->remove(first);
@@ -66,7 +68,7 @@ TEST_CASE("A keyring without keys can't encrypt, and the primary key can't go",
           "[wire][encryption]") {
   keyring ring;
   CHECK_THROWS_WITH(ring.set_mode(encryption_mode::accept),
-                    "encryption needs a key, and none is held");
+                    "cannot enable encryption: the keyring is empty");
   CHECK(ring.mode() == encryption_mode::off);
   ring.add(test_key_text(1));
   ring.set_mode(encryption_mode::require);
@@ -247,10 +249,10 @@ TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wir
     CHECK(found.message.find(good.substr(0, 10)) == std::string::npos);
     return found.message;
   };
-  CHECK(said("") == "the key file \"/etc/keys\" holds no key");
-  CHECK(said("# nothing\n") == "the key file \"/etc/keys\" holds no key");
-  CHECK(said(good + "\n\n" + good.substr(0, 40) + "\n").find("in line 3") != std::string::npos);
-  CHECK(said(good + "\n" + good + "\n").find("repeats the key") != std::string::npos);
+  CHECK(said("") == "the key file \"/etc/keys\" contains no encryption keys");
+  CHECK(said("# nothing\n") == "the key file \"/etc/keys\" contains no encryption keys");
+  CHECK(said(good + "\n\n" + good.substr(0, 40) + "\n").find("on line 3") != std::string::npos);
+  CHECK(said(good + "\n" + good + "\n").find("contains the duplicate key") != std::string::npos);
   std::string many;
   for (std::uint8_t i = 0; i <= keyring::max_keys; ++i)
     many += text_of(*test_key(i)) + "\n";
@@ -279,16 +281,18 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][encrypt
   if (::geteuid() == 0 && ::chown(file.path().c_str(), 65534, 65534) == 0) {
     const auto found = load_keys(file.path());
     REQUIRE_FALSE(found);
-    CHECK(found.message.find("belongs to user 65534") != std::string::npos);
+    CHECK(found.message.find("is owned by uid 65534") != std::string::npos);
   }
 }
 
 TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
           "[wire][encryption]") {
   const lifering_test::scratch_file file(std::string(wire::key_file_max + 1, '#'));
-  CHECK(load_keys(file.path()).message.find("has more than the 4096 bytes") != std::string::npos);
+  CHECK(load_keys(file.path()).message.find("exceeds the size limit of 4096 bytes") !=
+        std::string::npos);
   CHECK(load_keys(file.folder.path).message.find("is not a regular file") != std::string::npos);
-  CHECK(load_keys(file.folder.path + "/none").message.find("can't be read: ") != std::string::npos);
+  CHECK(load_keys(file.folder.path + "/none").message.find("cannot be read: ") !=
+        std::string::npos);
   CHECK(load_keys("/dev/zero").message.find("is not a regular file") != std::string::npos);
 }
 

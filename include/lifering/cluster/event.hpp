@@ -12,13 +12,14 @@
 //     follows. After a new ring, further changes and their events are held back for 300 ms, or up
 //     to 3 s if rings are slow to build.
 //   - Each ring event's `before` is the previous one's `after`.
-//   - Once 4096 events wait for slow listeners, a new one is merged with the last about the same
-//     subject. Ring events keep their rings in memory, and are merged once those take 64 MiB. The
-//     last state is always delivered.
+//   - Once 4096 events are queued for slow listeners, a new event is merged with the last event
+//     about the same subject. Ring events keep their rings in memory, and are merged once those
+//     take 64 MiB. The last state is always delivered.
 //   - `declared_failed` overtakes all waiting events and messages.
 //   - start() causes a ring event if this member is `serving`, then a connectivity event and a
-//     readiness event, but no `joined`. About itself a member gets `updated`; and `failed` and then
-//     `joined` if it is refused or held down for a time.
+//     readiness event, but no `joined`. A member receives `updated` events about itself. It also
+//     receives `failed` and then `joined` if it is temporarily rejected by its peers or suppressed
+//     by flap damping.
 //   - The events of service rings go only to routing::on_change(), and have the number 0.
 #pragma once
 
@@ -36,7 +37,7 @@
 namespace lifering {
 
 /// What happened to a member. The last three kinds are about this process, but the subject of
-/// `superseded` is its rival.
+/// `superseded` is the other process that uses the name.
 enum class event_kind : std::uint8_t {
   joined,      ///< The member is new, or is back after it failed or left.
   updated,     ///< The member has restarted, or a field other than `state` has changed.
@@ -45,7 +46,7 @@ enum class event_kind : std::uint8_t {
   failed,      ///< The member was declared failed, and its keys have moved.
   left,        ///< The member has left gracefully, and its keys have moved.
   superseded,  ///< Another process has taken this member's name, so this one has stopped.
-  isolated,    ///< No peer answers this member; see `options::take_all_when_isolated`.
+  isolated,    ///< No peer responds to this member; see `options::take_all_when_isolated`.
 
   /// The peers had declared this member failed and taken its keys. JSON and to_string() call this
   /// "evicted".
@@ -116,16 +117,16 @@ struct readiness_event {
 enum class end_cause : std::uint8_t {
   left,        ///< A leave has finished, begun by your code or by `lifering leave`.
   superseded,  ///< Another process has this member's name.
-  refused,     ///< A seed refused this member during cluster::serve_when_joined().
+  refused,     ///< A seed rejected this member during cluster::serve_when_joined().
   stopped,     ///< cluster::stop() was called before a leave had finished.
 };
 
-/// This member is out of the cluster for good. The event comes exactly once, also to listeners that
-/// are added later.
+/// This member has permanently left the cluster or stopped. The event is delivered exactly once,
+/// even to listeners that are added later.
 struct end_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
-  std::chrono::system_clock::time_point time;  ///< When the member ended.
-  end_cause cause{};                           ///< Why it has ended.
+  std::chrono::system_clock::time_point time;  ///< When the member terminated.
+  end_cause cause{};                           ///< Why it terminated.
   /// The result of leave() if `cause` is `left`, and of join() if it is `refused`. Otherwise
   /// errc::name_in_use or errc::stopped.
   result<> outcome{};

@@ -5,7 +5,7 @@
 //
 // Traffic between members is then encrypted and authenticated with XChaCha20-Poly1305, and replays
 // are rejected. The cluster id and `options::control` stay unencrypted. All members share the key,
-// so whoever has it can pose as any member.
+// so anyone who has it can impersonate any member.
 #pragma once
 
 #include <cstddef>
@@ -32,7 +32,7 @@ struct key_set;
 /// `accept`, set `require`.
 enum class encryption_mode : std::uint8_t {
   off,      ///< Sends unencrypted. Accepts unencrypted packets, and those that it can decrypt.
-  accept,   ///< Sends encrypted, but accepts unencrypted packets too, so anybody can still forge.
+  accept,   ///< Sends encrypted, but accepts unencrypted packets too, so forgery is still possible.
   require,  ///< Sends encrypted, and accepts only encrypted packets.
 };
 
@@ -53,7 +53,7 @@ LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_vi
 /// nothing.
 class LIFERING_API keyring {
  public:
-  /// The most encryption keys that a keyring holds.
+  /// The maximum number of encryption keys in a keyring.
   static constexpr std::size_t max_keys = 8;
 
   /// An empty keyring. Its mode changes from `off` to `require` with the first key, unless
@@ -83,8 +83,8 @@ class LIFERING_API keyring {
   /// Adds a file's encryption keys, one on each line. Empty lines, lines that begin with `#`, and
   /// keys already held are skipped.
   ///
-  /// The file must belong to this user or root, and be closed to everybody else. If root owns it,
-  /// its group may read it, as with Kubernetes' `fsGroup`.
+  /// The file must belong to this user or root, and be inaccessible to other users. If root owns
+  /// it, its group may read it, as with Kubernetes' `fsGroup`.
   result<> add_file(const std::string& path);
 
   /// Replaces the keys with those now in the files given to add_file(). The first file must exist,
@@ -99,7 +99,7 @@ class LIFERING_API keyring {
   /// are several files, or the path is a symbolic link or is not writable, like a mounted secret.
   result<> save();
 
-  /// Tells whether save() would succeed now, without changing the file.
+  /// Checks whether save() would succeed now, without changing the file.
   result<> check_save() const;
 
   /// Derives an independent encryption key for another protocol, by keyed BLAKE2b. Members that

@@ -26,25 +26,25 @@ class published_ring;
 /// A member's state in SWIM. Alive and suspect members are *present*. The others are remembered as
 /// tombstones for a while.
 enum class member_state : std::uint8_t {
-  alive,    ///< It answers probes, directly or through another member.
+  alive,    ///< It responds to probes, directly or through another member.
   suspect,  ///< It has missed probes, but may still prove to be alive. It keeps its keys.
-  failed,   ///< It was declared failed. It returns by itself if it was only slow or cut off.
-  left,     ///< It has called leave(), or was forced to leave by monitor::force_leave().
+  failed,  ///< It was declared failed. It rejoins automatically if it was only slow or partitioned.
+  left,    ///< It has called leave(), or was forced to leave by monitor::force_leave().
 };
 
 /// Whether a member takes keys. Each member sets its own phase.
 enum class member_phase : std::uint8_t {
   serving,   ///< It owns its share of the keys.
   joining,   ///< It is warming up, and owns no keys until it calls serve().
-  draining,  ///< It has given its keys away, for example before it leaves, but still answers.
+  draining,  ///< It has released its keys, for example before it leaves, but still responds.
 };
 
 /// Whether the other members count this process as one of them.
 enum class connectivity : std::uint8_t {
   alone,     ///< This member has not joined yet, or all its peers are gone.
-  joined,    ///< The peers that answer accept this member. This is the normal state.
-  refused,   ///< Peers answer, but don't admit this member, so it owns no keys.
-  isolated,  ///< This member knows two or more peers, and none answers.
+  joined,    ///< The responding peers accept this member. This is the normal state.
+  refused,   ///< Peers respond, but don't admit this member, so it owns no keys.
+  isolated,  ///< This member knows two or more peers, and none responds.
 };
 
 LIFERING_API std::string_view to_string(connectivity value) noexcept;
@@ -63,13 +63,13 @@ struct member {
   std::string name;
 
   /// Identifies one run of the member's process: after a restart, the epoch is greater. An equal
-  /// epoch proves that the process has not restarted. The epoch can also rise without a restart: if
-  /// the peers remember a greater one for this name, which usually shows at the join, or after
-  /// monitor::force_leave().
+  /// epoch proves that the process has not restarted. The epoch can also increase without a
+  /// restart: if the peers remember a greater one for this name, which usually shows at the join,
+  /// or after monitor::force_leave().
   std::uint64_t epoch = 0;
 
-  /// SWIM's incarnation number, by which peers tell newer news about the member from older. The
-  /// member raises it when it changes a field below, or denies a suspicion that it has failed.
+  /// SWIM's incarnation number, which peers use to order updates about the member. The member
+  /// increments it when it changes a field below, or refutes a suspicion that it has failed.
   std::uint64_t incarnation = 0;
 
   member_state state = member_state::alive;    ///< Whether it is alive, suspected or gone.
@@ -96,8 +96,8 @@ struct member {
   /// Up to 512 bytes that the application chooses.
   std::string metadata;
 
-  /// The keys that are assigned to this member by hand (pins) or by the balancer (claims), for each
-  /// ring. The cluster ring's `dedicated` flag applies to all rings.
+  /// The keys that are assigned to this member manually (pins) or by the balancer (claims), for
+  /// each ring. The cluster ring's `dedicated` flag applies to all rings.
   claim_map claims{};
 
   /// The member's build of lifering, such as "0.1.0+5f3a9c1e": the release, and a checksum of

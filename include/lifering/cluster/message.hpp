@@ -30,39 +30,41 @@ struct message {
   std::chrono::system_clock::time_point time;  ///< When the message arrived here.
 };
 
-/// What messenger::query() asks. Topic and payload together must fit into `limits.datagram` with
-/// about 130 bytes of headers, the sender's name, and 70 more bytes if encrypted.
+/// The request that messenger::query() sends. Topic and payload together must fit into
+/// `limits.datagram` with about 130 bytes of headers, the sender's name, and 70 more bytes if
+/// encrypted.
 struct question {
   /// The listeners that messenger::on_query() has registered for this topic get the payload. Topics
   /// that begin with "lifering." are reserved.
   std::string topic;
   std::string payload{};
-  /// The members to ask. Empty: all, including this one.
+  /// The members to query. Empty: all, including this one.
   std::vector<std::string> to{};
 };
 
 /// A question as a listener receives it. Retransmissions are filtered out, unless 256 other
 /// questions arrive in between.
 struct incoming_query {
-  std::string from;     ///< The name of the asking member.
+  std::string from;     ///< The name of the sending member.
   std::string topic;    ///< The topic of the question.
   std::string payload;  ///< The bytes that were sent.
-  /// The longest answer, in bytes. For a longer one, respond() throws errc::message_too_large.
+  /// The maximum response size, in bytes. Above it, respond() throws errc::message_too_large.
   std::size_t max_response_size = 0;
 
-  /// Sends the answer, also later and from any thread. Only the first call counts. Destroying all
-  /// copies without a call declines to answer. While 128 questions are unanswered, no more are
-  /// delivered.
+  /// Sends the response. It may be called later and from any thread. Only the first call has an
+  /// effect. Destroying all copies without a call declines the query. While 128 queries await a
+  /// response, no more are delivered.
   std::function<void(std::string response)> respond;
 
   endpoint source{};  ///< The sender's address, which can be forged without encryption.
 };
 
-/// The replies to a query. Each member that was asked appears in exactly one field, sorted by name.
+/// The replies to a query. Each member that was queried appears in exactly one field, sorted by
+/// name.
 struct query_result {
-  std::map<std::string, std::string> responses;  ///< The answers, by the name of the member.
-  std::vector<std::string> declined;             ///< Members whose listeners gave no answer.
-  /// Members that did not reply in time, or are not live members. They may have got the question.
+  std::map<std::string, std::string> responses;  ///< The responses, by member name.
+  std::vector<std::string> declined;             ///< Members whose listeners did not respond.
+  /// Members that did not reply in time, or are not live members. They may have received the query.
   std::vector<std::string> unresponsive;
 };
 

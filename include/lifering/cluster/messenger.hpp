@@ -2,7 +2,7 @@
 // occasional control traffic, not for your application's requests.
 //
 //     lifering::messenger messages(cluster);
-//     messages.on_message([](const lifering::message& got) { force_leave(got.payload); });
+//     messages.on_message([](const lifering::message& got) { invalidate(got.payload); });
 //     if (const auto sent = messages.broadcast("user:42"); !sent) std::cerr << sent.message;
 #pragma once
 
@@ -58,11 +58,13 @@ class LIFERING_API messenger {
   pending_call send_reliably(std::string_view to, std::string payload,
                              callback<result<>> done) const;
 
-  /// Asks members a question, and waits for all replies or the timeout. A silent member is not an
-  /// error. Called from a listener, it gets no reply from this member.
+  /// Sends a query to members, and waits for all responses or the timeout. An unresponsive member
+  /// is not an error. Called from a listener, it gets no reply from this member.
   ///
-  /// It asks about 2500 members a second, and suits ten queries a second in the whole cluster.
-  /// Errors: busy if 128 queries are under way.
+  /// It contacts about 2500 members per second, and is designed for ten queries per second in the
+  /// whole cluster.
+  ///
+  /// Errors: busy if 128 queries are in progress.
   result<query_result> query(question asked,
                              std::chrono::milliseconds timeout = default_timeout) const;
   pending_call query(question asked, callback<result<query_result>> done) const;

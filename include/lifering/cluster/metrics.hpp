@@ -27,7 +27,7 @@ namespace lifering {
 ///   - replayed or late packets: `repeated`, `unknown_sequence`, `not_for_us` (for an earlier
 ///     process at this address);
 ///   - unknown senders: `unverified` (before the handshake; a few at each start are normal),
-///     `unanswered` (a joining process was silent at its advertised address), `unknown_icmp`;
+///     `unanswered` (a joining process did not respond at its advertised address), `unknown_icmp`;
 ///   - invalid content: `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`,
 ///     `unexpected_frame`;
 ///   - full tables or queues: `accuser_limit`, `member_limit`, `stream_limit`, `query_limit`,
@@ -50,7 +50,7 @@ struct metric {
 LIFERING_API std::string to_prometheus(std::span<const metric> metrics,
                                        std::string_view labels = {});
 
-/// What one peer's packets have shown. Optional fields are empty until they are known.
+/// The observed status of one peer. Optional fields are empty until they are known.
 struct peer_status {
   std::string name;                                       ///< The peer's name.
   std::optional<std::chrono::milliseconds> heard_ago{};   ///< Time since its latest packet.
@@ -67,10 +67,10 @@ struct ring_agreement {
   std::uint64_t fingerprint = 0;   ///< This member's ring checksum.
   std::vector<peer_status> peers;  ///< All alive or suspected peers, sorted by name.
 
-  /// The numbers of peers whose ring is the same as ours, is different, or is not known yet.
+  /// The numbers of peers whose ring matches the local ring, is different, or is not known yet.
   std::size_t agreeing = 0;
   std::size_t differing = 0;
-  std::size_t unheard = 0;  ///< Peers that haven't reported a ring since ours changed.
+  std::size_t unheard = 0;  ///< Peers that haven't reported since the local ring changed.
 
   /// How long all peers have agreed, to within a second. Empty unless all_agree().
   std::optional<std::chrono::milliseconds> agreed_for;

@@ -41,8 +41,9 @@ class LIFERING_API monitor {
   lifering::connectivity connectivity() const noexcept;
 
   /// How often this member has learned that its peers declared it failed, as after a long pause.
-  /// Data that you cached before the count rose may be stale, since others owned the keys
-  /// meanwhile. The count rises before the event `declared_failed` is delivered. Takes no lock.
+  /// Data that you cached before the count increased may be stale, because peers owned the keys in
+  /// the meantime. The count increases before the event `declared_failed` is delivered. Takes no
+  /// lock.
   std::uint64_t times_declared_failed() const noexcept;
 
   /// How far the protocol's thread is behind its schedule, for a liveness check. It is normally 0,
@@ -77,7 +78,7 @@ class LIFERING_API monitor {
   // Failures.
 
   /// Probes a peer now, for example after your own connection to it broke. The peer becomes
-  /// suspected only if it doesn't answer. Errors: unknown_member.
+  /// suspected only if it doesn't respond. Errors: unknown_member.
   result<> suspect(std::string_view name) const;
 
   /// Force-leave: tells the cluster that a failed or suspected member won't return, so that it

@@ -23,7 +23,7 @@ class cluster;    // <lifering/cluster.hpp>
 class keyring;    // <lifering/cluster/keyring.hpp>
 class transport;  // <lifering/cluster/transport.hpp>
 
-/// The timing of the protocol. Give all members the same values, except during a rollout.
+/// The timing of the protocol. Use the same values on all members, except during a rollout.
 struct protocol_options {
   /// How often each member probes one peer. A crashed member is probed within one interval on
   /// average, whatever the cluster's size. 10 ms to 1 min.
@@ -34,21 +34,22 @@ struct protocol_options {
   /// time.
   std::chrono::milliseconds probe_timeout{200};
 
-  /// How many peers are asked to probe a member that didn't answer. 0 to 16.
+  /// How many peers are asked to probe a member that didn't respond. 0 to 16.
   unsigned indirect_probes = 3;
 
   /// Scales how long a member is suspected before it is declared failed. If enough peers confirm
-  /// the suspicion, that is suspicion_multiplier x max(1, log10(members)) x probe_interval. It is
-  /// longer with two or three members, or if `tolerated_outage` needs it, and a quarter as long if
-  /// the port is closed. 1 to 100. Raise it if whole networks stall for seconds.
+  /// the suspicion, the timeout is suspicion_multiplier x max(1, log10(members)) x probe_interval.
+  /// It is longer with two or three members, or if `tolerated_outage` requires it, and a quarter as
+  /// long if the port is closed. 1 to 100. Increase it if whole networks stall for seconds.
   unsigned suspicion_multiplier = 2;
 
   /// A suspicion that no other peer confirms lasts this many times as long as a confirmed one
   /// before the member is declared failed. 1 to 100.
   unsigned suspicion_max_timeout_multiplier = 6;
 
-  /// How long a host may be silent, as in a live migration, without being declared failed. It
-  /// doesn't delay the detection of a crashed process whose host reports the closed port. 0 to 1 h.
+  /// How long a host may be unresponsive, for example during a live migration, without being
+  /// declared failed. It doesn't delay the detection of a crashed process whose host reports the
+  /// closed port. 0 to 1 h.
   std::chrono::milliseconds tolerated_outage{2000};
 
   /// While a member has updates to spread, it sends them to `gossip_peers` random peers (1 to 100)
@@ -72,16 +73,17 @@ struct protocol_options {
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
-  /// After a member has failed, `lifering status` calls the cluster unhealthy for this long, unless
-  /// a new member replaces it. A rolling restart (`lifering rolling`) pauses meanwhile, so raise
-  /// this if it should wait longer for a rebooting host. 0 to 7 days, in whole seconds.
+  /// After a member has failed, `lifering status` reports the cluster as unhealthy for this long,
+  /// unless a new member replaces it. A rolling restart (`lifering rolling`) pauses meanwhile, so
+  /// increase this if it should wait longer for a rebooting host. 0 to 7 days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
   /// Flap damping: how long a member that keeps failing stays out of the ring after it returns. It
   /// applies from the second failure within 5 x `flap_damping_time`. Further failures double the
-  /// time, up to 16-fold. Restarts don't count, nor do failures of a quarter of the members, so it
-  /// needs at least five. The member returns early if fewer than two others take keys, or on
-  /// cluster::serve() or `lifering uncordon`. 0 (off), or 1 s to 1 h.
+  /// time, up to 16-fold. Restarts don't count, and neither do failures that affect a quarter of
+  /// the members. Flap damping therefore requires at least five members. The member returns early
+  /// if fewer than two others take keys, or on cluster::serve() or `lifering uncordon`. 0 (off), or
+  /// 1 s to 1 h.
   std::chrono::milliseconds flap_damping_time{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
@@ -108,7 +110,7 @@ struct limit_options {
 };
 
 /// How a member reacts to monitor::set_health(). While its application is unhealthy, it stays in
-/// the cluster but gives its keys away.
+/// the cluster but releases its keys.
 ///
 /// Report only local faults, such as a full disk. If all members report a shared fault, such as a
 /// database outage, no key has an owner.
@@ -121,12 +123,12 @@ struct health_options {
   std::chrono::milliseconds good_for{10000};
 };
 
-/// How important a log line is, in rising order. As `options::level`, `off` silences the log.
+/// How important a log line is, in increasing order. As `options::level`, `off` silences the log.
 enum class log_level : std::uint8_t { debug, info, warning, error, off };
 
 LIFERING_API std::string_view to_string(log_level level) noexcept;
 
-/// Receives log lines without a newline, one at a time, on a thread of its own. It must not call
+/// Receives log lines without a newline, one at a time, on a dedicated thread. It must not call
 /// the cluster object. It may block: 256 KiB of lines are queued meanwhile, and further lines are
 /// dropped and counted.
 ///
@@ -134,8 +136,8 @@ LIFERING_API std::string_view to_string(log_level level) noexcept;
 /// outlives the cluster object, so a sink that can block must own what it uses.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
-/// The type of `options::control`. Assign a string to it. If the linker can't find its constructor,
-/// link lifering::control.
+/// The type of `options::control`. Assign a string to it. If the linker reports an undefined
+/// reference to its constructor, link lifering::control.
 class LIFERING_API control_address {
  public:
   control_address() = default;
@@ -176,7 +178,8 @@ struct LIFERING_API options {
   /// the member.
   ///
   /// Empty means the bound address. If `bind` is a wildcard, it means the local IP address from
-  /// which this host reaches the seeds. That is chosen anew if the host loses the address.
+  /// which this host reaches the seeds. The address is selected again if the host loses the
+  /// address.
   std::string advertise{};
 
   /// The members through which start() joins the cluster. One running seed is enough. A member
@@ -189,9 +192,9 @@ struct LIFERING_API options {
   /// join().
   std::vector<std::string> seeds{};
 
-  /// A file in which the member keeps up to 64 peers' addresses, so that it can rejoin after a
-  /// restart even if all seeds are down. Each member needs its own. A missing, damaged or outdated
-  /// file does no harm. Empty: no file.
+  /// A file in which the member stores up to 64 peers' addresses, so that it can rejoin after a
+  /// restart even if all seeds are down. Each member requires a separate file. A missing, corrupt
+  /// or outdated file is harmless. Empty: no file.
   std::string peers_file{};
 
   /// The networks from which packets and connections are accepted, such as `10.0.0.0/8` or a single
@@ -225,8 +228,8 @@ struct LIFERING_API options {
   /// The initial phase. With `joining`, the member owns no keys until cluster::serve().
   member_phase phase = member_phase::serving;
 
-  /// Slow start: whenever the member begins to serve, its weight rises from a tenth to the full
-  /// value over this time. Pinned keys come to it at once. 0 (off), or 100 ms to 1 day.
+  /// Slow start: whenever the member begins to serve, its weight increases from a tenth to the full
+  /// value over this time. It owns its pinned keys immediately. 0 (off), or 100 ms to 1 day.
   std::chrono::milliseconds warm_up{0};
 
   /// Keys to pin to this member at every start, such as `{{"big-tenant"}}`, unless they have since
@@ -237,54 +240,55 @@ struct LIFERING_API options {
   bool dedicated = false;
 
   /// A file that preserves the effects of routing::pin() and routing::dedicate() on this member
-  /// over a restart. Each member needs its own. A damaged or unwritable file causes only a warning.
-  /// Empty: no file.
+  /// across restarts. Each member requires a separate file. A corrupt or unwritable file causes
+  /// only a warning. Empty: no file.
   std::string pins_file{};
 
   /// Whether the member owns keys before it has joined a peer. Choose false if a member that can't
   /// reach its seeds must not take all keys. It then stays `joining` until it has joined once or
   /// has founded (*bootstrapped*) a new cluster. This is no protection against a later partition.
   ///
-  /// A member bootstraps when its attempts to contact the seeds have reached only the member itself
-  /// for five seconds, or ten probe intervals if that is less. With several seeds, the first member
-  /// therefore owns nothing until a second one starts.
+  /// A member bootstraps if its seeds resolve only to its own address for five seconds, or ten
+  /// probe intervals if that is less. With several seeds, the first member therefore owns nothing
+  /// until a second one starts.
   bool serve_alone = true;
 
   /// How many members must gather before a new cluster starts to serve, as in Consul. The member
   /// stays `joining` until that many with a weight above 0 are present, including itself, or until
   /// it joins a serving cluster. This replaces the rule of `serve_alone`. A cluster that later
-  /// shrinks below it keeps serving, but `lifering status` calls it unhealthy.
+  /// shrinks below this size keeps serving, but `lifering status` reports it as unhealthy.
   ///
   /// Give all members the same value. More than half of the planned size prevents two separate
   /// bootstraps. 0 (off) to `limits.members`.
   unsigned bootstrap_expect = 0;
 
-  /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. A seed refuses
+  /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. A seed rejects
   /// a member whose placement differs.
   placement_options placement{};
 
   protocol_options protocol{};  ///< Intervals and timeouts.
   limit_options limits{};       ///< Sizes of packets, tables and queues.
 
-  health_options health{};  ///< When an unhealthy application gives its keys away.
+  health_options health{};  ///< When an unhealthy application releases its keys.
 
-  /// If true, a member that no peer answers declares them all failed after the longest suspicion
-  /// time, and owns every key. If false, it assumes a local fault and keeps its ring, except for
-  /// peers whose hosts report a closed port. In a cluster of two, each declares the other failed.
+  /// What a member does when no peer responds. If true, it declares all peers failed after the
+  /// maximum suspicion timeout, and owns every key. If false, it assumes a local fault and keeps
+  /// its ring, except for peers whose hosts report a closed port. In a cluster of two, each
+  /// declares the other failed.
   bool take_all_when_isolated = false;
 
   /// Where this member serves HTTP to operators and probes: `IP:PORT`, or the path of a Unix
-  /// socket, which contains a `/` or ends in `.sock`. See <lifering/control.hpp>. Empty: nowhere.
+  /// socket, which contains a `/` or ends in `.sock`. See <lifering/control.hpp>. Empty: disabled.
   control_address control{};
 
   /// The name of the service ring (see cluster::ring()) that HTTP requests to `control` refer to if
-  /// they name no ring. Set it if the application routes all its keys by that ring. Empty: the ring
-  /// that `ownership_options::is_default_ring` selects, or else the cluster ring.
+  /// they specify no ring. Set it if the application routes all its keys by that ring. Empty: the
+  /// ring that `ownership_options::is_default_ring` selects, or else the cluster ring.
   std::string control_ring{};
 
-  /// The bearer token that TCP clients of `control` need, except for GET /ready and GET /metrics:
-  /// 16 to 255 random visible ASCII characters. It travels unencrypted. Without any bearer token,
-  /// clients on loopback may do everything, and others get only those two routes.
+  /// The bearer token that TCP clients of `control` must send, except for GET /ready and GET
+  /// /metrics: 16 to 255 random visible ASCII characters. It travels unencrypted. Without any
+  /// bearer token, clients on loopback may do everything, and others get only those two routes.
   std::string control_token{};
 
   /// A read-only bearer token, for the GET routes. It has the form of `control_token`, and must
@@ -317,7 +321,7 @@ struct LIFERING_API options {
 ///
 /// An empty variable counts as unset. The phase is always `joining`, for
 /// cluster::serve_when_joined(). Placements of <lifering/compat.hpp> must be set in code. Throws
-/// errc::invalid_option for a wrong value or an unusable file. Link lifering::control.
+/// errc::invalid_option for an invalid value or an unusable file. Link lifering::control.
 LIFERING_API options options_from_environment(options defaults = {});
 
 /// Checks a seed's syntax. Returns nothing if it is valid.

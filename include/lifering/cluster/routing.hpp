@@ -43,8 +43,8 @@ LIFERING_API std::string to_string(const pin_status& pin);
 /// `cluster` for threads and errors.
 ///
 /// A pin is stored only by the member to which the key is pinned. It has no effect while that
-/// member is drained or failed, and ends with its process unless it has `options::pins_file`. The
-/// latest pin of a key wins.
+/// member is drained or failed, and is lost when the member's process exits, unless the member sets
+/// `options::pins_file`. The latest pin of a key wins.
 ///
 /// pin(), unpin() and dedicate() work from any member, and wait until its ring shows the change;
 /// cluster::await_agreement() waits for the peers. They can fail with unknown_member;
@@ -95,7 +95,7 @@ class LIFERING_API routing {
   pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,
                      callback<result<>> done) const;
 
-  /// Makes a member take only what is pinned to it, or ends that. It applies to all rings alike.
+  /// Sets whether a member owns only the keys that are pinned to it. Applies to all rings.
   result<> dedicate(std::string_view member, bool dedicated = true,
                     std::chrono::milliseconds timeout = default_timeout) const;
   pending_call dedicate(std::string_view member, bool dedicated, callback<result<>> done) const;

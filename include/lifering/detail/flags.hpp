@@ -32,7 +32,8 @@ struct flag_value {
   std::string source;
 
   [[noreturn]] void reject(std::string_view expected) const {
-    throw usage_error(source + " takes " + std::string(expected) + ", not \"" + text + '"');
+    throw usage_error("invalid value \"" + text + "\" for " + source + ": expected " +
+                      std::string(expected));
   }
 
   /// The text as a whole number from `min` to `max`. Throws usage_error if it is anything else.
@@ -41,8 +42,7 @@ struct flag_value {
     const char* end = text.data() + text.size();
     const auto [stopped, error] = std::from_chars(text.data(), end, value);
     if (error == std::errc{} && stopped == end && value >= min && value <= max) return value;
-    const std::string range = min == 0 ? "up" : "from " + std::to_string(min);
-    reject("a whole number " + range + " to " + std::to_string(max));
+    reject("an integer from " + std::to_string(min) + " to " + std::to_string(max));
   }
 };
 
@@ -73,7 +73,8 @@ struct flag {
       if (!is_list || !text.empty()) result.push_back({text, source});
     }
     if (!is_list && result.size() != 1)
-      throw usage_error(source + " takes one value; put quotes around one with spaces or commas");
+      throw usage_error(source +
+                        " accepts only one value; quote the value if it contains spaces or commas");
     if (!is_switch()) return result;
     const std::string& text = result[0].text;
     if (text == "true" || text == "1") return {{"", source}};

@@ -34,29 +34,29 @@ std::string explain_port_error(const port_request& request, int error) {
   const std::string address = at.to_string();
   const std::string protocol = is_tcp(request) ? "TCP" : "UDP";
   const bool is_link_local = at.bytes[0] == 0xfe && (at.bytes[1] & 0xc0) == 0x80;
+  const std::string prefix = "failed to listen on " + address + " (" + protocol + "): ";
   if (error == EADDRINUSE) {
-    return "the " + protocol + " port of " + address +
-           " is in use by another process; stop it, or choose another port";
+    return prefix + "address already in use; stop the process that uses it, or choose another port";
   }
   if (error == EADDRNOTAVAIL) {
-    return (at.is_multicast() ? address + " is a multicast address"
-                              : "no interface of this host has the address of " + address) +
-           "; give an address of this host, or 0.0.0.0 or [::] for all,";
+    return prefix +
+           (at.is_multicast() ? "multicast addresses are not supported"
+                              : "the address is not assigned to any local interface") +
+           "; specify a local address, 0.0.0.0 or [::]";
   }
   if (error == EACCES) {
-    return "this process may not bind to " + address +
-           "; give it the privilege, or choose a port from 1024 upwards";
+    return prefix + "permission denied; grant CAP_NET_BIND_SERVICE, or choose a port above 1023";
   }
   if (error == EAFNOSUPPORT) {
-    return std::string("this host has no ") + (at.is_v4() ? "IPv4" : "IPv6") + ", which " +
-           address + " needs; give an address of the other kind";
+    return prefix + (at.is_v4() ? "IPv4 is not available on this host; specify an IPv6 address"
+                                : "IPv6 is not available on this host; specify an IPv4 address");
   }
   if (is_link_local && (error == EINVAL || error == ENODEV)) {
-    return address + " is a link-local address; give the number of an interface of this host, " +
-           "as in [fe80::1%2]:7946,";
+    return prefix +
+           "a link-local address requires a valid interface index; specify an address such as "
+           "[fe80::1%2]:7946";
   }
-  return "can't listen on " + address + " (" + protocol +
-         "): " + std::generic_category().message(error) + "; it was chosen";
+  return prefix + std::generic_category().message(error) + "; check the address specified";
 }
 
 }  // namespace

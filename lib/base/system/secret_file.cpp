@@ -42,13 +42,13 @@ std::optional<problem> check_access(const std::string& path, const struct stat& 
   if ((status.st_mode & forbidden) != 0) {
     char mode[8];
     std::snprintf(mode, sizeof mode, "%04o", static_cast<unsigned>(status.st_mode & 07777));
-    return file_problem(path, "is open to others than its owner (mode " + std::string(mode) +
-                                  "); chmod 600 makes it right");
+    return file_problem(path, "is accessible by group or others (mode " + std::string(mode) +
+                                  "); restrict its permissions with chmod 600");
   }
   if (status.st_uid != ::geteuid() && status.st_uid != 0) {
-    return file_problem(path, "belongs to user " + std::to_string(status.st_uid) + "; user " +
-                                  std::to_string(::geteuid()) +
-                                  ", who runs us, or root would be right");
+    return file_problem(path, "is owned by uid " + std::to_string(status.st_uid) +
+                                  "; expected the current user (uid " +
+                                  std::to_string(::geteuid()) + ") or root");
   }
   return std::nullopt;
 }
@@ -120,14 +120,13 @@ std::optional<problem> read_secret_file(const std::string& path, std::size_t siz
     size += static_cast<std::size_t>(bytes_read);
   }
   if (size > size_max) {
-    return file_problem(path,
-                        "has more than the " + std::to_string(size_max) + " bytes that are read");
+    return file_problem(path, "exceeds the size limit of " + std::to_string(size_max) + " bytes");
   }
   text.shrink(size);
   out = std::move(text);
   return std::nullopt;
 } catch (const std::system_error& error) {
-  return file_problem(path, "can't be read: " + error.code().message());
+  return file_problem(path, "cannot be read: " + error.code().message());
 }
 
 }  // namespace lifering::base

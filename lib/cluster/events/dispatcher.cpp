@@ -185,7 +185,7 @@ void dispatcher::report_exception(std::exception_ptr thrown) {
   } catch (const std::exception& error) {
     on_exception_(error.what());
   } catch (...) {
-    on_exception_("something that is not a std::exception");
+    on_exception_("unknown exception (not derived from std::exception)");
   }
 }
 

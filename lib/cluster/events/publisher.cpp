@@ -143,10 +143,10 @@ bool publisher::hand_to_builder() try {
   is_build_posted_ = true;
   return true;
 } catch (const std::system_error& error) {
-  environment_->log(
-      log_level::warning,
-      std::string("Building a ring on the protocol's thread, as no thread can be started: ") +
-          error.what());
+  environment_->log(log_level::warning,
+                    std::string("Failed to start the ring builder thread; building the ring on the "
+                                "protocol thread instead: ") +
+                        error.what());
   return false;
 }
 
@@ -225,7 +225,9 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
 /// The last step of a publication, which always runs on the strand.
 void publisher::finish_publication(const batch& done) {
   if (done.error)
-    environment_->log(log_level::error, "The ring stays as it was: " + done.error.message());
+    environment_->log(
+        log_level::error,
+        "Failed to rebuild the ring; continuing with the previous ring: " + done.error.message());
   if (std::exchange(published_services_digest_, done.services_digest) != done.services_digest ||
       done.ring_changes > 0)
     environment_->on_ring(ring_.view(), done.services_digest);

@@ -53,8 +53,8 @@ const published_ring& service_rings::add(std::string_view service) {
   if (const published_ring* const found = find(service)) return *found;
   const std::size_t count = count_.load(std::memory_order_relaxed);
   if (count == rings_max) {
-    throw_if(problem{errc::too_many_rings, "the ring " + base::quoted(service) +
-                                               " is one too many; a member can use " +
+    throw_if(problem{errc::too_many_rings, "cannot create service ring " + base::quoted(service) +
+                                               ": a member can use at most " +
                                                std::to_string(rings_max) + " service rings"});
   }
   if (members != members_) ring->rebuild(members_);

@@ -38,15 +38,16 @@ std::vector<endpoint> peers_file::read() const {
     const bool is_usable = address && address->port != 0 && !address->is_unspecified();
     if (is_usable && found.size() < peers_max) found.push_back(*address);
   }
-  std::string what = std::to_string(found.size()) + " addresses of peers, tried beside the seeds";
+  std::string what =
+      "loaded " + std::to_string(found.size()) + " peer addresses to try in addition to the seeds";
   if (error) {
-    what = "no peers yet: " + error.message();
+    what = "no peers loaded: " + error.message();
   } else if (!is_for_this_cluster) {
-    what = "no peers of this cluster, and is written anew";
+    what = "not a peers file for this cluster; it will be overwritten";
   } else if (line != last_line) {
-    what += "; its end is missing";
+    what += "; the file is truncated";
   }
-  log_(log_level::info, "The file " + base::quoted_path(path_) + " has " + what + '.');
+  log_(log_level::info, "Peers file " + base::quoted_path(path_) + ": " + what + '.');
   return found;
 }
 
@@ -54,9 +55,10 @@ void peers_file::save(std::vector<endpoint> peers) {
   if (const int error = error_.exchange(0); error != 0) {
     written_.clear();  // Makes the next call write again.
     if (!std::exchange(has_logged_error_, true)) {
-      log_(log_level::warning, "Can't keep the addresses of peers in " + base::quoted_path(path_) +
-                                   ": " + std::generic_category().message(error) +
-                                   ". After a restart only the seeds are known.");
+      log_(log_level::warning,
+           "Failed to save peer addresses to " + base::quoted_path(path_) + ": " +
+               std::generic_category().message(error) +
+               ". After a restart, this member may only be able to rejoin through its seeds.");
     }
   }
   const bool may_write = !std::exchange(wrote_in_last_call_, false) && !is_writing_;

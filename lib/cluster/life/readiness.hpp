@@ -76,14 +76,14 @@ inline readiness_inputs inputs_of(std::string_view name, const record_list& publ
 inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const options& config,
                                            bool distrusts_isolation) {
   const bool may_serve_alone = config.serve_alone || inputs.holds_lease;
-  if (inputs.is_stuck) return "stuck: its protocol makes no progress";
+  if (inputs.is_stuck) return "stuck: the protocol thread is not making progress";
   if (!inputs.is_running) return "not running";
   if (!inputs.phase) return "out of the cluster";
-  if (inputs.connectivity == connectivity::refused) return "refused";
+  if (inputs.connectivity == connectivity::refused) return "rejected by its peers";
   if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
   if (inputs.connectivity != connectivity::alone) return {};
-  if (inputs.life.refusal) return "turned away by its seeds: " + inputs.life.refusal.message();
+  if (inputs.life.refusal) return "rejected by its seeds: " + inputs.life.refusal.message();
   // If neither a peer nor a closed port has confirmed a failure, this member may be the one that is
   // isolated, and its peer may have taken over its keys. So unless it is allowed to serve alone, it
   // distrusts its ring until the failure is older than `protocol.missing_time`.
@@ -97,9 +97,9 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
   if (const auto reason = reason_to_distrust_ring(inputs, config, false); !reason.empty())
     return not_ready(reason);
   if (inputs.life.awaits_seeds && inputs.connectivity == connectivity::alone)
-    return not_ready("joining: no seed has answered yet");
+    return not_ready("joining: no seed has responded yet");
   if (!inputs.unavailable_components.empty()) {
-    return not_ready("not able to serve requests: it waits for " +
+    return not_ready("unable to serve requests: waiting for " +
                      base::name_list(inputs.unavailable_components));
   }
   if (inputs.phase == member_phase::joining && inputs.members < config.bootstrap_expect)

@@ -40,49 +40,73 @@ struct metric_table {
 };
 
 void add_gauges(const measurements& now, metric_table& out) {
-  out.gauge("members_alive", "Members that answer, ourselves included.", now.alive);
-  out.gauge("members_suspect", "Members that are suspected.", now.suspect);
-  out.gauge("members_failed", "Tombstones of failed members.", now.failed);
+  out.gauge("members_alive", "Number of members in the alive state, including this member.",
+            now.alive);
+  out.gauge("members_suspect", "Number of members in the suspect state.", now.suspect);
+  out.gauge("members_failed", "Number of failed members that are retained as tombstones.",
+            now.failed);
   out.gauge("members_unreplaced",
-            "Failed members that had keys, and that no new member has replaced.", now.unreplaced);
-  out.gauge("members_left", "Tombstones of members that left.", now.left);
-  out.gauge("view_digest", "Digest of the present members; equal views have equal digests.",
+            "Number of failed members that owned keys and have not been replaced by a new member.",
+            now.unreplaced);
+  out.gauge("members_left",
+            "Number of members that left the cluster and are retained as tombstones.", now.left);
+  out.gauge("view_digest",
+            "Hash of the list of alive and suspect members. Members with the same list report the "
+            "same value.",
             now.view_digest);
-  out.gauge("local_health", "Lifeguard's local health score; 0 is healthy.", now.local_health);
+  out.gauge("local_health",
+            "Local health score of this member (Lifeguard). 0 is healthy; higher values indicate "
+            "degradation.",
+            now.local_health);
   for (const auto state :
        {connectivity::alone, connectivity::joined, connectivity::refused, connectivity::isolated}) {
-    out.add("connectivity", to_string(state), "1 for our current connectivity.", false,
-            now.connectivity == state);
+    out.add("connectivity", to_string(state),
+            "Connectivity state of this member: 1 for the current state, 0 for all other states.",
+            false, now.connectivity == state);
   }
-  out.gauge("streams_open", "Streams open now.", now.transport_gauges.streams_open);
-  out.gauge("stream_bytes_queued", "Bytes of streams that the system has not taken yet.",
+  out.gauge("streams_open", "Number of open TCP connections to and from peers.",
+            now.transport_gauges.streams_open);
+  out.gauge("stream_bytes_queued", "Number of bytes queued for sending over TCP.",
             now.transport_gauges.stream_bytes_queued);
-  out.gauge("datagram_bytes_queued", "Bytes of datagrams that the system has not taken yet.",
+  out.gauge("datagram_bytes_queued", "Number of bytes queued for sending over UDP.",
             now.transport_gauges.datagram_bytes_queued);
-  out.gauge("lookups_waiting", "Names of seeds that are being looked up.",
+  out.gauge("lookups_waiting", "Number of pending DNS lookups for seeds.",
             now.transport_gauges.lookups_waiting);
-  out.gauge("events_queued", "Events that wait for the application.", now.events.queued);
-  out.gauge("message_bytes_queued", "Bytes of messages that wait for the application.",
+  out.gauge("events_queued", "Number of events queued for delivery to the application.",
+            now.events.queued);
+  out.gauge("message_bytes_queued",
+            "Size in bytes of the messages queued for delivery to the application.",
             now.events.message_bytes);
-  out.gauge("unhealthy", "1 while the application is unhealthy.", now.unhealthy);
+  out.gauge("unhealthy", "Whether the application is unhealthy (1) or healthy (0).", now.unhealthy);
 }
 
 /// Adds the metrics that describe the hash ring.
 void add_ring(const ring_table& ring, const ring_agreement& agreement, metric_table& out) {
-  out.gauge("ring_nodes", "Nodes in the ring.", ring.size());
-  out.gauge("ring_points", "Points or segments of the ring.", ring.points());
-  out.gauge("ring_bytes", "Memory of the ring that is published now.", ring.bytes());
-  out.gauge("ring_version", "Rings published so far.", ring.version());
-  out.gauge("ring_fingerprint", "Equal on two members exactly when they place all keys alike.",
+  out.gauge("ring_nodes", "Number of members in the hash ring.", ring.size());
+  out.gauge("ring_points", "Number of points (virtual nodes) or segments in the hash ring.",
+            ring.points());
+  out.gauge("ring_bytes", "Memory used by the current hash ring, in bytes.", ring.bytes());
+  out.gauge("ring_version",
+            "Local version of the hash ring. Increases each time this member publishes a new ring.",
+            ring.version());
+  out.gauge("ring_fingerprint",
+            "Checksum of the hash ring. Members with the same checksum assign every key to the "
+            "same owner.",
             ring.fingerprint());
-  out.gauge("peers_agreeing", "Peers that have our ring.", agreement.agreeing);
-  out.gauge("peers_differing", "Peers that have another ring.", agreement.differing);
-  out.gauge("peers_unheard", "Peers not heard since our ring changed.", agreement.unheard);
+  out.gauge("peers_agreeing", "Number of peers whose ring matches this member's ring.",
+            agreement.agreeing);
+  out.gauge("peers_differing", "Number of peers whose ring differs from this member's ring.",
+            agreement.differing);
+  out.gauge(
+      "peers_unheard",
+      "Number of peers that have not reported their ring since this member's ring last changed.",
+      agreement.unheard);
 }
 
 void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
   const auto queued = [&](std::string_view kind, std::uint64_t value) {
-    out.add("queued_updates", kind, "Updates in the gossip queue, by kind.", false, value);
+    out.add("queued_updates", kind, "Number of membership updates in the gossip queue, by kind.",
+            false, value);
   };
   queued("leave", now.queued_leaves);
   queued("failure", now.queued_failures);
@@ -90,16 +114,18 @@ void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
   queued("refutation", now.queued_refutations);
   queued("join", now.queued_joins);
   queued("metadata", now.queued_metadata);
-  out.gauge("queued_broadcasts", "Broadcasts in the gossip queue.", now.queued_broadcasts);
-  out.gauge("suspicions", "Running suspicion timers.", now.suspicions);
+  out.gauge("queued_broadcasts", "Number of application broadcasts in the gossip queue.",
+            now.queued_broadcasts);
+  out.gauge("suspicions", "Number of active suspicion timers.", now.suspicions);
   out.gauge("exchanges_awaited",
-            "Seeds and peers that have accepted our connection but not yet sent their view.",
+            "Number of seeds and peers that have accepted a connection from this member but have "
+            "not yet sent their member list.",
             now.exchanges_awaited);
-  out.gauge("round_trip_microseconds", "Smoothed round trip of pings, over all peers.",
+  out.gauge("round_trip_microseconds", "Smoothed ping round-trip time across all peers.",
             now.round_trip);
-  out.gauge("round_trip_deviation_microseconds", "Smoothed deviation of round trips.",
+  out.gauge("round_trip_deviation_microseconds", "Smoothed deviation of the ping round-trip time.",
             now.round_trip_deviation);
-  out.gauge("probe_timeout_microseconds", "Current timeout of a direct ping.", now.probe_timeout);
+  out.gauge("probe_timeout_microseconds", "Current timeout for direct probes.", now.probe_timeout);
 }
 
 /// Adds the counters of the network layer and of the protocol.
@@ -118,21 +144,35 @@ void add_counters(const measurements& now, metric_table& out) {
 }
 
 void add_application_counters(const measurements& now, metric_table& out) {
-  out.count("events_delivered", "Events given to the application.", now.events.delivered);
-  out.count("events_merged", "Events merged because listeners were slow.", now.events.merged);
-  out.count("messages_delivered", "Messages given to the application.",
+  out.count("events_delivered", "Total number of events delivered to the application.",
+            now.events.delivered);
+  out.count("events_merged",
+            "Total number of events coalesced because event listeners could not keep up.",
+            now.events.merged);
+  out.count("messages_delivered", "Total number of messages delivered to the application.",
             now.events.messages_delivered);
-  out.count("messages_dropped", "Messages dropped: full queue or no listener.",
-            now.events.messages_dropped);
-  out.count("messages_refused", "Reliable messages refused: full queue or no listener.",
+  out.count(
+      "messages_dropped",
+      "Total number of messages dropped because the queue was full or no listener was registered.",
+      now.events.messages_dropped);
+  out.count("messages_refused",
+            "Total number of reliable messages rejected because the queue was full or no listener "
+            "was registered.",
             now.events.messages_refused);
-  out.count("callbacks_thrown", "Exceptions thrown by callbacks.", now.events.thrown);
-  out.count("log_lines_dropped", "Log lines dropped because the log was too slow.",
+  out.count("callbacks_thrown", "Total number of exceptions thrown by application callbacks.",
+            now.events.thrown);
+  out.count("log_lines_dropped",
+            "Total number of log lines dropped because the log sink could not keep up.",
             now.log_lines_dropped);
-  out.count("evictions", "Times that peers had declared us failed.", now.times_declared_failed);
-  out.count("publications", "Views published.", now.publications.publications);
-  out.count("long_builds", "Rings built on the builder thread.", now.publications.long_builds);
-  out.count("batches_gathered", "Changes whose publication had to wait.",
+  out.count("evictions",
+            "Total number of times this member learned that its peers had declared it failed.",
+            now.times_declared_failed);
+  out.count("publications", "Total number of membership snapshots published to the application.",
+            now.publications.publications);
+  out.count("long_builds", "Total number of hash rings built on the background builder thread.",
+            now.publications.long_builds);
+  out.count("batches_gathered",
+            "Total number of membership changes that were delayed to batch ring rebuilds.",
             now.publications.gathered);
 }
 
@@ -146,7 +186,9 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
   add_protocol_gauges(from.protocol_gauges, table);
   add_counters(from, table);
   add_application_counters(from, table);
-  const char* help = "The versions of lifering and of its gossip protocol on this member.";
+  const char* help =
+      "Library version and gossip protocol version of this member, as labels. The value is always "
+      "1.";
   table.gauge("build_info", help, 1);
   table.rows.back().labels = {{"version", detail::build_version()},
                               {"protocol", std::to_string(wire::protocol_version)}};

@@ -16,13 +16,12 @@ void status_log::member_changed(event_kind kind, const swim::record& subject) co
   // Isolation is logged by connectivity(), so it needs no line here.
   if (kind == event_kind::isolated) return;
   if (kind == event_kind::superseded) {
-    return log_(log_level::error, "Another process runs under our name, at " +
-                                      subject.address.to_string() +
-                                      ", and keeps it; this member stops.");
+    return log_(log_level::error, "Name conflict: the process at " + subject.address.to_string() +
+                                      " is using this member's name. Stopping this member.");
   }
   if (kind == event_kind::declared_failed) {
     return log_(log_level::warning,
-                "Peers had declared this member failed and taken over its keys.");
+                "This member was declared failed by its peers, and its keys were reassigned.");
   }
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "NAME at ADDRESS: failed."
@@ -38,7 +37,7 @@ void status_log::member_updated(const swim::record& before, const swim::record& 
     log_(log_level::info, name_and_address(after.name(), after.address) + ": " + what + '.');
   };
   if (before.epoch != after.epoch)
-    log("restarted, and replaces the process at " + before.address.to_string());
+    log("restarted, replacing the process at " + before.address.to_string());
   if (before.phase != after.phase) log(std::string(to_string(after.phase)));
 }
 
@@ -46,48 +45,48 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   if (result.error == errc::canceled || result.error == errc::busy) return;
   const bool has_joined = !result.error && result.count > 0;
   if (std::exchange(has_logged_join_, has_joined) && has_joined) return;
-  if (has_joined) return log_(log_level::info, "Joined.");
+  if (has_joined) return log_(log_level::info, "Joined the cluster.");
   if (!result.error) {
     // The join has succeeded without contacting anybody. That is right for the first member of a
     // cluster, but it also happens if this member advertises a seed's address by mistake. We log
     // why nobody was contacted, so that the operator can tell the two cases apart.
-    const std::string why = has_seeds ? "Every seed is ourselves" : "No seed was given";
-    return log_(log_level::info,
-                why + (serves_alone ? ". Serving alone." : ". Waiting for the expected members."));
+    const std::string why =
+        has_seeds ? "All seeds resolve to this member" : "No seeds are configured";
+    return log_(log_level::info, why + (serves_alone ? ". Running as a single-member cluster."
+                                                     : ". Waiting for the expected members."));
   }
   const auto why = result.reason.empty() ? result.error.message() : result.reason;
   auto line = result.error == errc::no_seed_responded
-                  ? "No seed has answered yet" + (result.reason.empty() ? "" : " (" + why + ')')
+                  ? "No seed has responded yet" + (result.reason.empty() ? "" : " (" + why + ')')
                   : "Could not join: " + why;
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "Could not join"
   if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
   line += connectivity_ == connectivity::joined ? ". Retrying."
-          : serves_alone                        ? ". Serving alone and retrying."
-                                                : ". Owning no keys and retrying.";
+          : serves_alone ? ". Running as a single-member cluster and retrying."
+                         : ". Retrying; this member owns no keys in the meantime.";
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
-  // Runbook: "Could not join", "No seed has answered yet"
+  // Runbook: "Could not join", "No seed has responded yet"
   log_(log_level::warning, line);
 }
 
 void status_log::left(const outcome& result) const {
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
-  // Runbook: "Left the cluster, although"
-  if (result.error)
-    return log_(log_level::warning, "Left the cluster, although " + result.reason + '.');
-  log_(log_level::info, "Left the cluster, with everything handed over.");
+  // Runbook: "Left the cluster, but"
+  if (result.error) return log_(log_level::warning, "Left the cluster, but " + result.reason + '.');
+  log_(log_level::info, "Left the cluster gracefully; handoff is complete.");
 }
 
 void status_log::join_refused(const swim::join_refused& refusal, base::time_point now) {
   limited_log_(limited_line::join_refused, log_level::warning, now, [&] {
-    return "Refused to admit " + name_and_address(refusal.name, refusal.address) + ": " +
-           refusal.why + '.';
+    return "Rejected a join request from " + name_and_address(refusal.name, refusal.address) +
+           ": " + refusal.why + '.';
   });
 }
 
 void status_log::callback_threw(const std::string& what, base::time_point now) {
   limited_log_(limited_line::callback_threw, log_level::error, now,
-               [&] { return "A callback of the application threw: " + what; });
+               [&] { return "An application callback threw an exception: " + what; });
 }
 
 void status_log::connectivity(lifering::connectivity current, const endpoint& self,
@@ -98,17 +97,17 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
     next_fault_log_at_ = current == connectivity::alone ? now + repeat_interval : now;
   if (current == connectivity::joined || now < next_fault_log_at_) return;
   next_fault_log_at_ = now + repeat_interval;
-  std::string line = "This member is still alone";
-  if (current == connectivity::isolated) line = "This member is isolated: no peer answers";
+  std::string line = "This member is still alone (no live peers)";
+  if (current == connectivity::isolated) line = "This member is isolated: no peers are responding";
   if (current == connectivity::refused) {
-    line =
-        "This member is refused by its peers and owns no keys; it advertises " + self.to_string();
+    line = "This member is rejected by its peers and owns no keys; its advertised address is " +
+           self.to_string();
   }
   for (const auto& each : seeds)
     line += "; seed " + each.seed + ": " + each.why;
   const bool may_be_intended = current == connectivity::alone && seeds.empty();
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
-  // Runbook: "This member is still alone", or isolated, or refused
+  // Runbook: "This member is still alone", or isolated, or rejected
   log_(may_be_intended ? log_level::info : log_level::warning, line + '.');
 }
 
@@ -125,11 +124,11 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
     if (!paths_logged_.try_emplace({std::string(peer->name()), protocol}, now).second) continue;
     const bool is_udp = protocol == swim::transport_protocol::udp;
     const std::string blocked = is_udp ? "UDP" : "TCP";
-    log_(log_level::warning, name_and_address(peer->name(), peer->address) + " answers over " +
+    log_(log_level::warning, name_and_address(peer->name(), peer->address) + " responds over " +
                                  (is_udp ? "TCP" : "UDP") + " but not over " + blocked +
                                  "; check that firewalls allow " + blocked + " port " +
-                                 std::to_string(peer->address.port) + " there and " +
-                                 std::to_string(self.port) + " here.");
+                                 std::to_string(peer->address.port) + " on that host and port " +
+                                 std::to_string(self.port) + " on this host.");
   }
 }
 

@@ -17,7 +17,7 @@ std::string pins_file::content_for(std::string_view encoded_claims) const {
 
 swim::record_ptr pins_file::restore(swim::record_ptr self) {
   const auto ignore = [&](const std::string& reason) {
-    log_(log_level::warning, "Starting without the pins in " +
+    log_(log_level::warning, "Failed to restore pins from " +
                                  base::quoted_path(options_.pins_file) + ": " + reason + '.');
     return self;
   };
@@ -29,7 +29,7 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
   const std::string encoded = text.substr(text.find('\n') + 1);
   claim_map saved;
   if (!text.empty() && (text != content_for(encoded) || !swim::from_text(encoded, saved)))
-    return ignore("the file is damaged, or is not the pins file of this member");
+    return ignore("the file is corrupt or belongs to a different member");
   swim::record_fields record = swim::fields_of(*self);
   for (const auto& [ring, claims] : saved) {
     for (const auto& [key, generation] : claims.pins)
@@ -54,8 +54,8 @@ void pins_file::save(const swim::record& self, std::function<void()> done) {
   // The task has copies of all it needs, because `done` may release the last owner of this object.
   asio::post(writer_.executor(), [text, path = options_.pins_file, log = log_, done] {
     if (const auto error = base::replace_file(path, text)) {
-      log(log_level::warning, "Can't keep our pins in " + base::quoted_path(path) + ": " +
-                                  error.message() + ". A restart will undo changes to them.");
+      log(log_level::warning, "Failed to save pins to " + base::quoted_path(path) + ": " +
+                                  error.message() + ". Pin changes will be lost on restart.");
     }
     done();
   });

@@ -16,8 +16,9 @@ namespace {
 /// Returns an error unless the ring uses the placement `slots`, the only one that supports pins.
 result<> require_slots(const ring_table& ring) {
   if (ring.placement().kind == placement_kind::slots) return {};
-  return {errc::invalid_placement, "the placement is " + ring.placement().text() +
-                                       "; only slots supports pins, claims and dedicated members"};
+  return {errc::invalid_placement,
+          "pins, claims and dedicated members require the slots placement, but the cluster uses " +
+              ring.placement().text()};
 }
 
 /// Lists all keys that are pinned to a member on the ring of that service.
@@ -88,14 +89,14 @@ class pin_change {
   }
 
   result<> check_pin(const std::string& name) const {
-    if (key_.empty()) return {errc::empty_key, "an empty key can't be pinned"};
+    if (key_.empty()) return {errc::empty_key, "cannot pin an empty key"};
     const ring_node pinned{.name = name, .claims = {.pins = {{key_, 0}}}};
     if (const auto found = ring_detail::check_claims(placement_options::slots(), pinned))
       return {found->code, found->text};
     const member_list members = engine_.publisher().members();
     if (const auto* target = members.find(name);
         !ring_.empty() && (target == nullptr || !target->services.contains(ring_))) {
-      return {errc::unknown_member, "no member called " + base::quoted(name) +
+      return {errc::unknown_member, "no member named " + base::quoted(name) +
                                         " offers the service " + base::quoted(ring_)};
     }
     const ring_snapshot ring = engine_.publisher().snapshot(ring_);
@@ -103,7 +104,7 @@ class pin_change {
     for (const pin_status& other : pins_on(engine_, ring_)) {
       if (other.segment != ring.segment(key_) || other.key == key_ || other.member == name)
         continue;
-      return {errc::pin_conflict, base::quoted(key_) + " is in one segment with " +
+      return {errc::pin_conflict, "key " + base::quoted(key_) + " is in the same ring segment as " +
                                       base::quoted(other.key) + ", which is pinned to " +
                                       base::quoted(other.member) + "; unpin that key first"};
     }
@@ -116,15 +117,17 @@ class pin_change {
                   const step_handler& then) const {
     const auto asked = find_member(*engine_.publisher().records(), name);
     if (!asked)
-      return then({errc::unknown_member, "no present member is called " + base::quoted(name)});
+      return then({errc::unknown_member, "no active member is named " + base::quoted(name)});
     const auto take_reply = [=, *this](const result<query_result>& replies) {
       if (!replies) return then({replies.error, replies.message});
       if (replies.value.responses.empty())
-        return then({errc::timed_out, base::quoted(name) + " did not answer in time"});
+        return then({errc::timed_out,
+                     "timed out waiting for a response from member " + base::quoted(name)});
       await_change(asked, replies.value.responses.begin()->second, then);
     };
     if (change.size() + pin_topic.size() > engine_.state().query_payload_max)
-      return then({errc::invalid_claim, "the key is too long for a datagram of limits.datagram"});
+      return then(
+          {errc::invalid_claim, "the key is too long to fit in a datagram (limits.datagram)"});
     const auto time_left = std::chrono::ceil<milliseconds>(deadline_ - steady_now());
     query_request(engine_, {std::string(pin_topic), change, {name}}, time_left)
         .begin(base::continue_with<result<query_result>>(take_reply));
@@ -139,7 +142,7 @@ class pin_change {
     // check_pin() has ruled out all errors except that the member has no room for another pin.
     std::uint64_t incarnation = 0;
     if (!base::parse_number(answer, incarnation))
-      return then({errc::too_many_claims, name + " refuses: " + answer});
+      return then({errc::too_many_claims, "member " + name + " rejected the change: " + answer});
     // Wait until gossip has brought us the version of the member's record that contains the change,
     // or a later one. We compare versions (incarnation numbers) instead of looking for the pin,
     // because somebody may already have removed the pin again.
@@ -153,7 +156,9 @@ class pin_change {
     };
     const auto on_wait_ended = [name, then](bool is_shown) {
       if (is_shown) return then({});
-      then({errc::timed_out, name + " has made the change, but our ring lacks it yet"});
+      then({errc::timed_out,
+            "member " + name +
+                " applied the change, but it did not reach the local ring before the timeout"});
     };
     engine_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }
@@ -170,7 +175,8 @@ class pin_change {
       const auto pins = current_pins();
       if (!pins.empty() && pins.front().member == name) return then({});
       then({errc::pin_conflict,
-            "the pin of " + base::quoted(key_) + " was changed at the same time; it is now " +
+            "the pin for key " + base::quoted(key_) +
+                " was modified concurrently; the key is now " +
                 (pins.empty() ? "not pinned" : "pinned to " + base::quoted(pins.front().member))});
     };
     engine_.await_members(is_stable, deadline_, base::continue_with<bool>(on_wait_ended));
@@ -188,10 +194,10 @@ class pin_change {
     }
     for (const member& gone : engine_.observed().tombstones()) {
       if (gone.state != member_state::failed || !generation_of_pin(gone, ring_, key_)) continue;
-      return then(
-          {errc::unreachable,
-           base::quoted(key_) + " is still pinned to " + base::quoted(gone.name) +
-               ", which has failed; unpin it when that member is back, or force-leave the member"});
+      return then({errc::unreachable, base::quoted(key_) + " is still pinned to " +
+                                          base::quoted(gone.name) +
+                                          ", which has failed; retry when that member recovers, or "
+                                          "remove it with force-leave"});
     }
     then({});
   }

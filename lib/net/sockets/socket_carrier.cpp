@@ -50,7 +50,7 @@ class socket_carrier final : public carrier {
 
   std::string describe() const override {
     return "UDP and TCP; UDP buffers: " + std::to_string(udp_->receive_buffer()) +
-           " bytes to receive, " + std::to_string(udp_->send_buffer()) + " to send";
+           " bytes (receive), " + std::to_string(udp_->send_buffer()) + " bytes (send)";
   }
 
  private:

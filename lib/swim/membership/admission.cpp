@@ -201,13 +201,13 @@ bool admission::validate(const record& subject, bool is_fetched) {
 }
 
 std::string_view admission::address_problem(const endpoint& address) const {
-  if (address.port == 0) return "it has no port";
-  if (address.is_unspecified()) return "the unspecified address leads nowhere";
-  if (address.is_multicast()) return "a multicast address is no single host's";
+  if (address.port == 0) return "the port is 0";
+  if (address.is_unspecified()) return "it is a wildcard address";
+  if (address.is_multicast()) return "it is a multicast address";
   if (address.is_loopback() && spans_hosts_)
-    return "it is a loopback address, and the cluster has members on other hosts";
+    return "it is a loopback address, but the cluster has members on other hosts";
   if (shared_.settings.allows && !shared_.settings.allows(address))
-    return "it lies outside of the allowed networks";
+    return "it is not in the allow list";
   return {};
 }
 
@@ -260,7 +260,8 @@ bool admission::merge_row(const view_row& incoming, const judged_sender& sent_by
 
 std::optional<refusal> admission::check_request(const sender& from,
                                                 const sync_request& request) const {
-  if (!shared_.running()) return refusal{refusal_reason::busy, "this member is leaving"};
+  if (!shared_.running())
+    return refusal{refusal_reason::busy, "the target member is leaving the cluster"};
   const row_id id = shared_.table.find(from.name);
   if (id == no_row) {
     const bool is_full = shared_.table.present() >= shared_.settings.limits.members;
@@ -272,7 +273,8 @@ std::optional<refusal> admission::check_request(const sender& from,
   // tries again later. If both processes answered `name_in_use`, both would stop.
   if (wants_our_name && !shared_.epoch_confirmed &&
       shared_.now - shared_.started < shared_.probe_interval()) {
-    return refusal{refusal_reason::busy, "a process of the same name has just started there"};
+    return refusal{refusal_reason::busy,
+                   "a process with the same name has just started at the target address"};
   }
   if (wants_our_name || (!request.fresh && known.present() && known.subject->epoch > from.epoch)) {
     return refusal{refusal_reason::name_in_use, name_in_use_message(*known.subject)};
@@ -335,7 +337,7 @@ void admission::merge_peer_row(stream_id stream, const endpoint& peer, const rec
   const endpoint& address = subject->address;
   std::string problem(address_problem(address));
   if (address.is_loopback() && !peer.is_loopback()) {
-    problem = "it is a loopback address, and the connection is with " + peer.to_string();
+    problem = "it is a loopback address, but the remote host is " + peer.to_string();
   }
   if (!validate(*subject, !is_accepted(stream)) && problem.empty()) return;
   candidates_.push_back({.subject = subject, .stream = stream, .is_provisional = is_provisional});
@@ -351,7 +353,7 @@ std::string name_in_use_message(const record& incumbent) {
   // The member's name is cut short, because a refusal's text is limited to name_max bytes.
   return "the name \"" + std::string(incumbent.name().substr(0, 64)) +
          "\" is in use by the member at " + incumbent.address.to_string() +
-         "; stop that process first, or give this one another name";
+         "; stop that process first, or choose a different name";
 }
 
 void admission::add_candidate(const record_ptr& subject, const judged_sender& sent_by,
@@ -525,13 +527,14 @@ void admission::refuse(candidate& waiting, refusal reason) {
 
 void admission::refuse_address(candidate& waiting, std::string_view problem) {
   refuse(waiting, {refusal_reason::invalid_member,
-                   "we can't reach " + waiting.subject->address.to_string() + ": " +
+                   "cannot reach member at " + waiting.subject->address.to_string() + ": " +
                        std::string(problem) + "; advertise an address that members can reach"});
 }
 
 refusal admission::cluster_full_refusal() const {
-  return {refusal_reason::too_many_members,
-          "the limit is " + std::to_string(shared_.settings.limits.members) + " members"};
+  return {refusal_reason::too_many_members, "the cluster has reached its limit of " +
+                                                std::to_string(shared_.settings.limits.members) +
+                                                " members (limits.members)"};
 }
 
 const candidate* admission::candidate_on(stream_id stream) const noexcept {
@@ -566,10 +569,11 @@ void admission::advance() {
       send_ping(waiting);
     } else {
       ++shared_.counters.dropped_unanswered;
-      const std::string protocols = waiting.tried_stream ? "by UDP or TCP" : "by UDP";
-      refuse_address(waiting,
-                     is_closed ? "nobody listens there " + protocols + ", or a firewall rejects it"
-                               : "nobody there answers " + protocols + ", or a firewall drops it");
+      const std::string protocols = waiting.tried_stream ? "over UDP or TCP" : "over UDP";
+      refuse_address(
+          waiting,
+          is_closed ? "connection refused " + protocols + " (port closed or rejected by a firewall)"
+                    : "no response " + protocols + " (host down or blocked by a firewall)");
     }
   }
 }

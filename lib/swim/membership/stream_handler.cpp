@@ -102,7 +102,7 @@ void stream_handler::on_accepted(stream_id stream, const endpoint& from) {
   streams_.push_back({stream, purpose::serve, from});
   if (has_room && shared_.active()) return;
   ++shared_.counters.dropped_stream_limit;
-  refuse(streams_.back(), {refusal_reason::busy, "too many streams are open"});
+  refuse(streams_.back(), {refusal_reason::busy, "too many open TCP connections"});
 }
 
 // Frames.
@@ -120,10 +120,9 @@ void stream_handler::on_request(stream_state& state, const packet& content,
   if (from.placement != shared_.settings.placement) {
     refuse_join(state, from,
                 {refusal_reason::wrong_placement,
-                 "all members must place keys alike, and this cluster's placement is " +
-                     shared_.settings.placement_name});
+                 "placement mismatch: the cluster uses " + shared_.settings.placement_name});
   } else if (peer.state == sender_state::invalid) {
-    refuse(state, {refusal_reason::ourselves, "its address leads to ourselves"});
+    refuse(state, {refusal_reason::ourselves, "the target address belongs to the sender itself"});
   } else if (peer.state == sender_state::misdirected) {
     ++shared_.counters.dropped_not_for_us;
     close(state);
@@ -159,7 +158,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     outcome.peer_cluster_age_ms = refused->cluster_age_ms;
     outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self->epoch;
     if (outcome.error == errc::wrong_placement)
-      outcome.detail += "; ours is " + shared_.settings.placement_name;
+      outcome.detail += "; this member uses " + shared_.settings.placement_name;
     close(state, outcome);
   } else if (state.kind == purpose::request) {
     close(state, {.reply = &content});
@@ -225,8 +224,8 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
   const auto& refuses = shared_.settings.refuses;
   if (const auto reason = refuses ? refuses(message.payload.size()) : std::nullopt) {
     return refuse(state, {*reason, *reason == refusal_reason::busy
-                                       ? "the application is behind with its messages"
-                                       : "the application takes no messages"});
+                                       ? "the target member's message queue is full"
+                                       : "the target member has no message listener"});
   }
   shared_.emit(user_received{std::string(peer.name), message.payload, message_kind::reliable});
   shared_.frame(state.stream).body = ack{message.sequence};
@@ -277,7 +276,8 @@ void stream_handler::resume_exchange(stream_state& state) {
   if (is_refused && state.kind == purpose::serve) return refuse(state, peer->refusal);
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
   if (state.kind == purpose::serve) {
-    if (!shared_.running()) return refuse(state, {refusal_reason::busy, "this member is leaving"});
+    if (!shared_.running())
+      return refuse(state, {refusal_reason::busy, "the target member is leaving the cluster"});
     if (!std::exchange(state.has_replied, true)) {
       const row_id id = shared_.table.find(state.peer_name);
       const std::uint64_t remembered = id == no_row ? 0 : shared_.record_of(id).epoch;

@@ -16,41 +16,67 @@ namespace lifering::swim {
 /// exported as a metric.
 struct stats {
   // Probes.
-  base::counter probes{"probes", "Probes of members."};
-  base::counter probes_failed{"probes_failed", "Probes without a direct or indirect ack."};
-  base::counter indirect_probes{"indirect_probes", "Indirect probes requested."};
-  base::counter stream_probes{"stream_probes", "Fallback probes over TCP."};
-  base::counter stream_probes_saved{"stream_probes_saved", "Probes answered over TCP only."};
-  base::counter udp_blocked{"udp_blocked", "Times that a peer answered over TCP but not over UDP."};
-  base::counter tcp_blocked{"tcp_blocked", "Times that a peer answered over UDP but not over TCP."};
+  base::counter probes{"probes", "Total number of failure detection probes started."};
+  base::counter probes_failed{
+      "probes_failed",
+      "Total number of probes that received neither a direct nor an indirect ack."};
+  base::counter indirect_probes{"indirect_probes",
+                                "Total number of indirect probes requested from peers."};
+  base::counter stream_probes{"stream_probes", "Total number of fallback probes sent over TCP."};
+  base::counter stream_probes_saved{"stream_probes_saved",
+                                    "Total number of probes that succeeded only over TCP."};
+  base::counter udp_blocked{"udp_blocked",
+                            "Total number of times a peer responded over TCP but not over UDP."};
+  base::counter tcp_blocked{"tcp_blocked",
+                            "Total number of times a peer responded over UDP but not over TCP."};
   /// A peer that answers with another encryption key is still running, so we don't suspect it.
-  base::counter presumed_acks{"presumed_acks", "Undecryptable packets counted as acks."};
-  base::counter nacks_missed{"nacks_missed", "Indirect probes without an ack or nack."};
-  base::counter round_trips{"round_trips", "Round trips of pings that were measured."};
-  base::counter round_trip_microseconds{"round_trip_sum_microseconds", "Sum of round trips."};
+  base::counter presumed_acks{"presumed_acks",
+                              "Total number of packets from a probed peer that could not be "
+                              "decrypted but were treated as acks."};
+  base::counter nacks_missed{
+      "nacks_missed", "Total number of indirect probes that received neither an ack nor a nack."};
+  base::counter round_trips{"round_trips", "Total number of ping round-trip time samples."};
+  base::counter round_trip_microseconds{"round_trip_sum_microseconds",
+                                        "Sum of all measured ping round-trip times."};
   /// How often our process woke up late, so that we postponed the deadlines of probes and
   /// suspicions rather than blame a peer for the silence.
-  base::counter late_wakes{"late_wakes", "Late wake-ups that postponed probe deadlines."};
-  base::counter stalls{"stalls", "Detected pauses of this process."};
+  base::counter late_wakes{"late_wakes",
+                           "Total number of times probe deadlines were extended because this "
+                           "process was scheduled late."};
+  base::counter stalls{"stalls", "Total number of process pauses detected on this member."};
 
   // Membership.
-  base::counter suspicions_raised{"suspicions_raised", "Suspicions that we raised."};
-  base::counter suspicions_heard{"suspicions_heard", "Suspicions received by gossip."};
+  base::counter suspicions_raised{"suspicions_raised",
+                                  "Total number of times this member marked a peer as suspect."};
+  base::counter suspicions_heard{"suspicions_heard",
+                                 "Total number of suspect messages received through gossip."};
   base::counter suspicions_confirmed{"suspicions_confirmed",
-                                     "Suspicions that another member confirmed."};
-  base::counter refutations{"refutations", "Updates about us that we refuted."};
-  base::counter failures_declared{"failures_declared", "Members that we declared failed."};
-  base::counter isolations{"isolations", "Times that no peer answered any more."};
-  base::counter hold_downs{"flap_dampings", "Times that we stayed out of the ring for flapping."};
+                                     "Total number of suspicions confirmed by another member."};
+  base::counter refutations{
+      "refutations",
+      "Total number of times this member refuted a gossip message about its own state."};
+  base::counter failures_declared{"failures_declared",
+                                  "Total number of times this member declared a peer failed."};
+  base::counter isolations{"isolations",
+                           "Total number of times this member lost contact with all peers."};
+  base::counter hold_downs{"flap_dampings",
+                           "Total number of times flap damping kept this member out of the ring."};
 
   // Views.
-  base::counter syncs_started{"syncs_started", "Push-pull exchanges that we started."};
-  base::counter syncs_served{"syncs_served", "Push-pull exchanges that peers started."};
-  base::counter digest_mismatches{"digest_mismatches", "Contacts with a peer whose view differed."};
+  base::counter syncs_started{"syncs_started",
+                              "Total number of push/pull state syncs initiated by this member."};
+  base::counter syncs_served{"syncs_served",
+                             "Total number of push/pull state syncs initiated by peers."};
+  base::counter digest_mismatches{
+      "digest_mismatches",
+      "Total number of times a peer's member list digest differed from the local digest."};
   /// A view is a member's list of all members, and a row is one entry of it.
-  base::counter compares_started{"compares_started", "Comparisons of views row by row."};
-  base::counter delta_rows_sent{"delta_rows_sent",
-                                "Rows of our view sent because a peer's differed."};
+  base::counter compares_started{
+      "compares_started",
+      "Total number of entry-by-entry member list comparisons started with peers."};
+  base::counter delta_rows_sent{
+      "delta_rows_sent",
+      "Total number of member list entries sent to peers to reconcile differences."};
 
   // Dropped input, by reason.
   /// The sender maps keys to members by another algorithm than we do.
@@ -82,17 +108,26 @@ struct stats {
   base::counter dropped_unexpected_frame = base::dropped("unexpected_frame");
 
   // Gossip.
-  base::counter updates_sent{"updates_sent", "Membership updates sent."};
-  base::counter updates_received{"updates_received", "Membership updates received."};
-  base::counter updates_new{"updates_new", "Received updates that changed our view."};
+  base::counter updates_sent{"updates_sent", "Total number of membership updates sent."};
+  base::counter updates_received{"updates_received",
+                                 "Total number of membership updates received."};
+  base::counter updates_new{
+      "updates_new",
+      "Total number of received membership updates that changed the local member list."};
   /// A tombstone is the entry of a failed or left member. Their number is limited.
-  base::counter tombstones_evicted{"tombstones_evicted", "Tombstones dropped at their limit."};
+  base::counter tombstones_evicted{
+      "tombstones_evicted",
+      "Total number of tombstones evicted because the limit (limits.tombstones) was reached."};
 
   // Broadcasts of applications.
   base::counter broadcasts_delivered{"broadcasts_delivered",
-                                     "Broadcasts of applications that arrived."};
-  base::counter broadcasts_early{"broadcasts_early", "Broadcasts from a member not known yet."};
-  base::counter broadcasts_missed{"broadcasts_missed", "Broadcasts that could not be recovered."};
+                                     "Total number of application broadcasts received."};
+  base::counter broadcasts_early{
+      "broadcasts_early",
+      "Total number of broadcasts received from a sender that was not yet in the member list."};
+  base::counter broadcasts_missed{
+      "broadcasts_missed",
+      "Total number of missed broadcasts that could not be recovered from peers."};
 };
 
 // These count a dropped input, so that a handler can end in one line: `return drop(reason)`, or

@@ -31,27 +31,26 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
     const auto line = trimmed(text.substr(0, end));
     text.remove_prefix(std::min(end + 1, text.size()));
     if (line.empty() || line.front() == '#') continue;
-    const auto where = "in line " + std::to_string(line_number);
+    const auto where = "on line " + std::to_string(line_number);
     auto key = secret_key::from_text(line);
     if (!key) {
-      return file_error(path, "has no key " + where +
-                                  ": a key has 44 characters of base64 or 64 hexadecimal digits");
+      return file_error(path, "contains an invalid encryption key " + where +
+                                  ": expected 44 base64 characters or 64 hexadecimal digits");
     }
     if (std::ranges::count(keys, key->id(), &secret_key::id) > 0)
-      return file_error(path, "repeats the key " + key->id() + " " + where);
+      return file_error(path, "contains the duplicate key " + key->id() + " " + where);
     if (keys.size() == keyring::max_keys) {
       return file_error(path, "has more than " + std::to_string(keyring::max_keys) + " keys");
     }
     keys.push_back(std::move(key));
   }
-  if (keys.empty()) return file_error(path, "holds no key");
+  if (keys.empty()) return file_error(path, "contains no encryption keys");
   return {{}, std::move(keys)};
 }
 
 result<std::vector<key_ptr>> load_keys(const std::string& path) {
   if (secret_key::from_text(path))
-    return {
-        {errc::invalid_option, "this is a key; the path of a file that holds it would be right"}};
+    return {{errc::invalid_option, "expected the path of a key file, but got an encryption key"}};
   base::secret_text text;
   if (auto found = base::read_secret_file(path, key_file_max, text))
     return {{found->code, found->text}};
@@ -59,11 +58,13 @@ result<std::vector<key_ptr>> load_keys(const std::string& path) {
 }
 
 result<> store_keys(const key_set& from, base::replacement mode) {
-  if (from.files.empty()) return {errc::invalid_option, "no key file has been given"};
+  if (from.files.empty()) return {errc::invalid_option, "no key file is configured"};
   const auto& path = from.files.back();
   if (from.files.size() > 1)
-    return file_error(path, "is one of several, which would keep old keys; use one");
-  if (from.keys.empty()) return file_error(path, "would hold no key");
+    return file_error(path,
+                      "cannot be updated because multiple key files are configured and the others "
+                      "would retain old keys; use a single key file");
+  if (from.keys.empty()) return file_error(path, "cannot be updated because the keyring is empty");
   base::secret_text text(key_file_max);
   char* end = text.data();
   for (const auto& key : from.keys) {
@@ -72,9 +73,10 @@ result<> store_keys(const key_set& from, base::replacement mode) {
   }
   const auto error = base::rewrite_file(path, {text.data(), end}, mode);
   if (error == std::errc::too_many_symbolic_link_levels)
-    return file_error(path,
-                      "can't be replaced: it is a symbolic link; give the path of the file itself");
-  if (error) return file_error(path, "can't be replaced: " + error.message());
+    return file_error(
+        path,
+        "cannot be replaced because it is a symbolic link; specify the path of the link's target");
+  if (error) return file_error(path, "cannot be replaced: " + error.message());
   return {};
 }
 

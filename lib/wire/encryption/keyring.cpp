@@ -38,7 +38,7 @@ bool has_key(const std::vector<key_ptr>& keys, std::string_view id) {
 
 /// The position of the key with this id. Throws if there is none.
 auto find_key(auto& keys, std::string_view id) {
-  if (!has_key(keys, id)) reject("no key with the id " + base::quoted(id) + " is held");
+  if (!has_key(keys, id)) reject("encryption key " + base::quoted(id) + " is not in the keyring");
   return std::ranges::find(keys, id, &wire::secret_key::id);
 }
 
@@ -48,8 +48,8 @@ void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more
     if (!has_key(keys, key->id())) keys.push_back(key);
   }
   if (keys.size() > keyring::max_keys)
-    reject(std::to_string(keyring::max_keys) +
-           " keys are held, which is the most; remove one first");
+    reject("the keyring is limited to " + std::to_string(keyring::max_keys) +
+           " encryption keys; remove a key first");
 }
 
 }  // namespace
@@ -87,9 +87,11 @@ void keyring::change(Change apply) {
 
 void keyring::add(std::string_view text) {
   const auto key = wire::secret_key::from_text(text);
-  if (!key) reject("this is not a key; a key has 64 hexadecimal digits or 44 characters of base64");
+  if (!key)
+    reject("invalid encryption key: expected 64 hexadecimal digits or 44 base64 characters");
   change([&](key_set& next) {
-    if (has_key(next.keys, key->id())) reject("the key " + key->id() + " is held already");
+    if (has_key(next.keys, key->id()))
+      reject("encryption key " + key->id() + " is already in the keyring");
     append_missing(next.keys, {key});
   });
 }
@@ -105,7 +107,8 @@ void keyring::remove(std::string_view id) {
   change([&](key_set& next) {
     const auto key = find_key(next.keys, id);
     if (next.encrypts() && key == next.keys.begin())
-      reject("the key " + (*key)->id() + " encrypts; use another one first");
+      reject("cannot remove the primary encryption key " + (*key)->id() +
+             "; make another key primary first");
     if (next.removed.size() == max_keys) next.removed.erase(next.removed.begin());
     next.removed.emplace_back(id);
     next.keys.erase(key);
@@ -116,7 +119,7 @@ void keyring::set_mode(encryption_mode mode) {
   change([&](key_set& next) {
     next.chosen_mode = mode;
     if (mode != encryption_mode::off && next.keys.empty())
-      reject("encryption needs a key, and none is held");
+      reject("cannot enable encryption: the keyring is empty");
   });
 }
 
@@ -151,11 +154,13 @@ result<> keyring::reload() {
       const bool is_gone = !std::filesystem::exists(path, error) && !error;
       if (keys.empty() || !is_gone) append_missing(keys, wire::load_keys(path).or_throw());
     }
-    if (keys.empty()) reject("no key file has been given");
+    if (keys.empty()) reject("no key file is configured");
     change([&](key_set& next) {
       for (const auto& id : next.removed) {
         if (has_key(keys, id) && !has_key(next.keys, id))
-          reject("the key " + id + " was removed, but is still in a key file; delete it there");
+          reject(
+              "encryption key " + id +
+              " was removed from the keyring but is still in a key file; delete it from the file");
       }
       next.keys = keys;
     });

@@ -128,7 +128,8 @@ TEST_CASE("a listener's exception is reported, and the next listener is called",
   test.run();
   CHECK(test.calls == std::vector<std::string>{"e"});
   CHECK(test.exceptions ==
-        std::vector<std::string>{"on purpose", "something that is not a std::exception"});
+        std::vector<std::string>{"on purpose",
+                                 "unknown exception (not derived from std::exception)"});
   CHECK(test.dispatcher->count().thrown == 2);
 }
 

@@ -240,7 +240,7 @@ TEST_CASE("a leave passes through its stages, and waits for the components", "[l
   CHECK(member.life->stage() == life_stage::left);
   CHECK(member.life->ending().cause == end_cause::left);
   CHECK(member.ended.at(first_call).reason ==
-        (ending == "late" ? "\"queue\" had not handed everything over" : ""));
+        (ending == "late" ? "timed out waiting for \"queue\" to complete the handoff" : ""));
   member.life->leave(second_call, 8s, member.now);
   member.settle();
   CHECK(member.ended.at(second_call).error == errc::stopped);

@@ -122,7 +122,7 @@ TEST_CASE("addresses are checked", "[options]") {
       {"empty", bind(""), errc::invalid_address, "\"\""},
       {"host name", bind("localhost:7946"), errc::invalid_address, "localhost:7946"},
       {"port too great", bind("127.0.0.1:65536"), errc::invalid_address,
-       "\"127.0.0.1:65536\", whose port is above 65535"},
+       "\"127.0.0.1:65536\" (port is above 65535)"},
       {"words", bind("nonsense"), errc::invalid_address, "IP:PORT"},
       {"bytes that can't be printed", bind("\x01\xff"), errc::invalid_address, R"("\x01\xff")"},
       {"multicast", bind("224.0.0.1:7946"), errc::invalid_address, "224.0.0.1:7946"},
@@ -226,7 +226,8 @@ TEST_CASE("limits.datagram must hold the member's largest packet, to the byte", 
     config.limits.datagram = datagram;
     CHECK_FALSE(config.validate());
     --config.limits.datagram;
-    CHECK(config.validate().value().text.ends_with(std::to_string(datagram) + " would be right"));
+    CHECK(
+        config.validate().value().text.ends_with("expected at least " + std::to_string(datagram)));
   }
 }
 
@@ -237,15 +238,16 @@ TEST_CASE("named services and pins are checked against their limits", "[options]
        [&](options& o) {
          o.services = {{"a", longest}, {"b", longest}};
        },
-       errc::service_too_long, "take 516 bytes; at most 512"},
+       errc::service_too_long, "total 516 bytes; at most 512"},
       {"ring's name",
        [&](options& o) {
          o.pins = {{"key", longest + 'x'}};
        },
-       errc::invalid_claim, "name of the ring has 256 bytes"},
+       errc::invalid_claim, "ring name has 256 bytes"},
       {"seed", [](options& o) { o.seeds = {"host:65536"}; }, errc::invalid_seed,
-       "is no seed, whose port is above 65535;"},
-      {"IPv6 seed", [](options& o) { o.seeds = {"::1:65536"}; }, errc::invalid_seed, "is no seed;"},
+       "invalid seed \"host:65536\" (port is above 65535):"},
+      {"IPv6 seed", [](options& o) { o.seeds = {"::1:65536"}; }, errc::invalid_seed,
+       "invalid seed \"::1:65536\":"},
   });
 }
 

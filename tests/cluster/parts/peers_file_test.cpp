@@ -43,9 +43,9 @@ TEST_CASE("the next run reads the peers that the last one has kept", "[peers_fil
   test.open().save(some_peers(3));  // The destructor waits for the write.
   CHECK(test.read() == some_peers(3));
   CHECK(test.log.lines().size() == 1);
-  CHECK(test.log.says("3 addresses of peers, tried beside the seeds."));
+  CHECK(test.log.says("loaded 3 peer addresses to try in addition to the seeds."));
   CHECK(test.read("stock").empty());
-  CHECK(test.log.says("no peers of this cluster"));
+  CHECK(test.log.says("not a peers file for this cluster"));
 }
 
 TEST_CASE("peers are written in every second call at most, and an empty list never is",
@@ -70,11 +70,11 @@ TEST_CASE("peers are written in every second call at most, and an empty list nev
 TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]") {
   const peers_file_fixture test;
   CHECK(test.read().empty());
-  CHECK(test.log.says("no peers yet: No such file"));
+  CHECK(test.log.says("no peers loaded: No such file"));
   test.open().save(some_peers(3));
   std::filesystem::resize_file(test.path, test.text().size() - 6);
   CHECK(test.read() == some_peers(2));  // The third address has lost a digit of its port.
-  CHECK(test.log.says("its end is missing"));
+  CHECK(test.log.says("the file is truncated"));
   std::ofstream(test.path) << std::string(100000, '\xff');
   CHECK(test.read().empty());
   test.open().save({*endpoint::parse("0.0.0.0:7946"), *endpoint::parse("10.0.0.1:0")});
@@ -90,7 +90,7 @@ TEST_CASE("a file of peers that can't be written is logged once, and written whe
   auto file = test.open();
   REQUIRE(eventually([&] {
     file.save(some_peers(1));
-    return test.log.says("Can't keep the addresses of peers");
+    return test.log.says("Failed to save peer addresses");
   }));
   for (int i = 0; i < 100; ++i)
     file.save(some_peers(1));

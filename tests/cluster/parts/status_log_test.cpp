@@ -41,12 +41,12 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
   CHECK(lines_after(connectivity::alone, 0s) == 0);
   CHECK(lines_after(connectivity::alone, 59s) == 0);
   CHECK(lines_after(connectivity::alone, 60s) == 1);
-  CHECK(test.log.says("still alone; seed one: no address; seed two: refused."));
+  CHECK(test.log.says("still alone (no live peers); seed one: no address; seed two: refused."));
   CHECK(lines_after(connectivity::alone, 119s) == 1);
   CHECK(lines_after(connectivity::alone, 120s) == 2);
   CHECK(lines_after(connectivity::joined, 200s) == 2);
   CHECK(lines_after(connectivity::refused, 201s) == 3);
-  CHECK(test.log.says("owns no keys; it advertises 10.0.0.1:7946"));
+  CHECK(test.log.says("owns no keys; its advertised address is 10.0.0.1:7946"));
 }
 
 TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts", "[status_log]") {
@@ -64,8 +64,8 @@ TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts"
   CHECK(lines_after(0s, 0s) == 0);
   path.is_certain = true;
   CHECK(lines_after(1s, 1s) == 1);
-  CHECK(test.log.says("\"b\" at 10.0.0.2:7000 answers over TCP but not over UDP"));
-  CHECK(test.log.says("UDP port 7000 there and 7946 here"));
+  CHECK(test.log.says("\"b\" at 10.0.0.2:7000 responds over TCP but not over UDP"));
+  CHECK(test.log.says("UDP port 7000 on that host and port 7946 on this host"));
   CHECK(lines_after(60s, 60s) == 1);
   CHECK(lines_after(60s, 61s) == 2);
   CHECK(lines_after(70s, 121s) == 2);
@@ -75,8 +75,8 @@ TEST_CASE("a flood of refused joins is one line with the cause", "[status_log]")
   logged_status test;
   for (int i = 0; i < 100; ++i)
     test.status.join_refused({"b", test.peer, "the cause"}, test.start);
-  CHECK(test.log.lines() ==
-        std::vector<std::string>{"Refused to admit \"b\" at 10.0.0.2:7000: the cause."});
+  CHECK(test.log.lines() == std::vector<std::string>{
+                                "Rejected a join request from \"b\" at 10.0.0.2:7000: the cause."});
 }
 
 TEST_CASE("the end of a join is logged with what the member does next", "[status_log]") {
@@ -87,9 +87,9 @@ TEST_CASE("the end of a join is logged with what the member does next", "[status
     test.status.join_ended({code, "why"}, true, false);
   test.status.join_ended({}, false, false);
   CHECK(test.log.lines() ==
-        std::vector<std::string>{"Could not join: why. Owning no keys and retrying.",
-                                 "Could not join: why.",
-                                 "No seed was given. Waiting for the expected members."});
+        std::vector<std::string>{
+            "Could not join: why. Retrying; this member owns no keys in the meantime.",
+            "Could not join: why.", "No seeds are configured. Waiting for the expected members."});
 }
 
 TEST_CASE("the last 32 rejected senders are kept, each once", "[status_log]") {
@@ -134,14 +134,14 @@ TEST_CASE("each event is logged with its words and its level", "[status_log]") {
 debug "b" at 10.0.0.2:1: suspected.
 warning "b" at 10.0.0.2:1: failed.
 info "b" at 10.0.0.2:1: left.
-error Another process runs under our name, at 10.0.0.2:1, and keeps it; this member stops.
-warning Peers had declared this member failed and taken over its keys.
-info "b" at 10.0.0.2:1: restarted, and replaces the process at 10.0.0.2:1.
+error Name conflict: the process at 10.0.0.2:1 is using this member's name. Stopping this member.
+warning This member was declared failed by its peers, and its keys were reassigned.
+info "b" at 10.0.0.2:1: restarted, replacing the process at 10.0.0.2:1.
 info "b" at 10.0.0.2:1: draining.
-info Joined.
-warning No seed has answered yet. Retrying.
-warning This member is isolated: no peer answers.
-info This member is still alone.
+info Joined the cluster.
+warning No seed has responded yet. Retrying.
+warning This member is isolated: no peers are responding.
+info This member is still alone (no live peers).
 )");
 }
 

@@ -141,7 +141,7 @@ TEST_CASE("a dead process's host refuses after a round trip", "[sim][streams]") 
   pair.where.stop(2, presence::refusing);
   pair.open();
   pair.run_for(20ms);
-  CHECK(pair.heard() == "1 ended: nobody is reachable there\n");
+  CHECK(pair.heard() == "1 ended: destination unreachable\n");
   CHECK(pair.tcp.open_ends() == 0);
 }
 
