@@ -85,7 +85,7 @@ TEST_CASE("a join is refused when the cluster is full or the seed is leaving", "
 
 TEST_CASE("a newcomer with an unusable address is refused with a reason", "[swim]") {
   const auto [address, why] =
-      GENERATE(table<std::string, std::string>({{"0.0.0.0:7946", "unspecified"},
+      GENERATE(table<std::string, std::string>({{"0.0.0.0:7946", "wildcard"},
                                                 {"[ff02::1]:7946", "multicast"},
                                                 {"127.0.0.1:7946", "loopback"},
                                                 {"[::1]:7946", "loopback"},

@@ -175,7 +175,7 @@ TEST_CASE(
   cluster.run_for(1s);
   REQUIRE(cluster.at(0).done.size() == 4);
   CHECK(cluster.at(0).done[0].error == errc::busy);
-  CHECK(cluster.at(0).done[0].detail.find("application") != std::string::npos);
+  CHECK(cluster.at(0).done[0].detail.find("queue is full") != std::string::npos);
   CHECK(cluster.at(0).done[1].error == errc::busy);
   CHECK_FALSE(cluster.at(0).done[2].error);
   CHECK(cluster.at(0).done[3].error == errc::not_listening);
