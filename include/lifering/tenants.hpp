@@ -33,8 +33,8 @@
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
 //   - A member takes no tenants, and is not ready, if its state store is not the one that its group
 //     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
-//     So does any store in the first seconds after the lease store has been wiped, if its member
-//     starts then.
+//     The lease store and the running members both remember the group's store. If the lease store
+//     is wiped and no such member is reachable, the group is new, and accepts any store.
 //   - A member that alone can't read the state store hands its tenants to the others after about
 //     5 s, or 15 s if its calls hang. One that only can't write reports that, but keeps them.
 //   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
@@ -215,8 +215,9 @@ class LIFERING_API tenants {
  public:
   /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
   /// have been started, and must outlive this object. The member takes tenants while its phase is
-  /// `serving`, and the first request of a new group waits for about one `lease`. Throws what the
-  /// constructor of `ownership` throws, and the error of a port that can't be opened.
+  /// `serving`. The first request of a new group waits until the seeds have responded or timed out,
+  /// and for about one `lease`. Throws what the constructor of `ownership` throws, and the error of
+  /// a port that can't be opened.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 

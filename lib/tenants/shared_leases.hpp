@@ -23,12 +23,14 @@ class shared_leases final : public lease_store {
       : store_(std::move(store)),
         group_("tenants-" + std::to_string(crc32(cluster + ' ' + name))) {}
 
-  /// Returns the id of the group's state store. If there is none, registers `if_none`.
+  /// Returns the id of the group's state store. If there is none, registers `if_none`. If that is
+  /// empty, registers nothing, and returns an empty id.
   result<std::string> state_store_id(const std::string& if_none, milliseconds timeout) {
     result<std::string> id;
     const result<> ran = base::run_catching([&] {
       const std::string key = "state-store";
       auto found = base::value_or_throw(get(group_, {key}, timeout));
+      if (found.empty() && if_none.empty()) return;
       if (found.empty()) {
         base::value_or_throw(write(group_, {key, "", if_none}, timeout));
         found = base::value_or_throw(get(group_, {key}, timeout));

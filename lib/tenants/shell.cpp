@@ -18,7 +18,7 @@ constexpr milliseconds housekeeping_interval{250};
 /// For how long the status mentions an error.
 constexpr milliseconds trouble_shown_for{10'000};
 constexpr const char* stopped_text = "this member has stopped serving tenants";
-constexpr const char* unchecked_text = "the state store has not answered yet";
+constexpr const char* unchecked_text = "the state store has not been verified yet";
 
 thread_local bool is_running_tenant = false;
 

@@ -33,16 +33,26 @@ class store_standing {
   bool must_compare(const state_group& found) const {
     return found.cluster == cluster_ && (found.id != accepted_.id || is_in_doubt_ || !may_serve());
   }
-  /// The id to register if the lease store has none. After the lease store was wiped, that is the
-  /// id that we last saw there, so a member that was rejected never registers its own store.
-  std::string id_to_register(const state_group& found) const {
-    return group_id_.empty() ? std::to_string(found.id) : group_id_;
+  /// The id to register if the lease store has none, or empty to register nothing yet.
+  ///
+  /// The lease store may have been wiped, so the id that this member or a peer last saw there takes
+  /// precedence. A restarted member remembers nothing. So it registers its own store only after its
+  /// join has shown that no peer knows an id. `from_peers` is any id that a peer advertises, and
+  /// `may_bootstrap` is extension::may_bootstrap().
+  std::string id_to_register(const state_group& found, const std::string& from_peers,
+                             bool may_bootstrap) const {
+    if (!group_id_.empty()) return group_id_;
+    if (!from_peers.empty()) return from_peers;
+    return may_bootstrap ? std::to_string(found.id) : "";
   }
+  /// The id to advertise to peers: the one that the lease store last had, or empty.
+  const std::string& group_id() const { return group_id_; }
   /// The lease store has lost writes, and so perhaps the id.
   void doubt() { is_in_doubt_ = true; }
 
   /// Takes what the state store has for the group, and the id from the lease store if
-  /// must_compare(). Returns whether the tenants in memory must be loaded again.
+  /// must_compare(). That id is empty if none is registered yet. Returns whether the tenants in
+  /// memory must be loaded again.
   bool opened(const state_group& found, const std::optional<result<std::string>>& group_id) {
     if (group_id && *group_id) group_id_ = group_id->value;
     if (found.cluster != cluster_) {
@@ -53,6 +63,8 @@ class store_standing {
     } else if (group_id && !*group_id) {
       if (found.id != accepted_.id)
         objection_ = "the state store can't be checked: " + group_id->message;
+    } else if (group_id && group_id->value.empty()) {
+      objection_.clear();  // No store was accepted yet, so this member still waits.
     } else if (group_id && group_id->value != std::to_string(found.id)) {
       objection_ = "the state store is not the one that this group has used: it has the id " +
                    std::to_string(found.id) + " instead of " + base::escaped(group_id->value, "") +

@@ -27,6 +27,7 @@ store_watch::store_watch(cluster& members, std::shared_ptr<state_store> states,
       options_(options),
       on_notice_(std::move(on_notice)),
       topic_("lifering.states." + options.name),
+      id_service_("lifering.store." + options.name),
       standing_(monitor(members).settings().cluster) {}
 
 void store_watch::start(std::shared_ptr<shared_leases> leases, ownership& keys) {
@@ -49,6 +50,7 @@ void store_watch::stop() {
   lock.unlock();
   thread_ = {};
   listener_.remove();
+  advertise("");
 }
 
 void store_watch::run() {
@@ -60,7 +62,9 @@ void store_watch::run() {
     if (!checked) rollbacks_.failed();
     may_serve_ = standing_.may_serve();
     const bool abstains = standing_.abstains(), must_ask = standing_.must_ask_peers(began);
+    const std::string group_id = standing_.group_id();
     lock.unlock();
+    advertise(group_id);
     keys_->abstain(abstains);
 
     const bool does_peer_work = must_ask && has_working_peer();
@@ -91,7 +95,11 @@ void store_watch::check() {
   if (std::exchange(lease_rollbacks_, lease_rollbacks) != lease_rollbacks) standing_.doubt();
   std::optional<result<std::string>> group_id;
   if (standing_.must_compare(found)) {
-    const std::string if_none = standing_.id_to_register(found);
+    lock.unlock();
+    const bool may_bootstrap = extension(cluster_).may_bootstrap();  // Must precede members().
+    const std::string from_peers = id_from_peers();
+    lock.lock();
+    const std::string if_none = standing_.id_to_register(found, from_peers, may_bootstrap);
     lock.unlock();
     group_id = leases_->state_store_id(
         if_none, std::max(options_.store_timeout, std::chrono::milliseconds(1000)));
@@ -114,6 +122,27 @@ void store_watch::check() {
   lock.unlock();
   if (finding == rollback_watch::finding::loss)
     on_notice_({holder::notice::kind::rollback, "", reloads}, expected);
+}
+
+void store_watch::advertise(const std::string& id) {
+  if (std::exchange(advertised_id_, id) == id) return;
+  const result<> updated = base::run_catching([&] {
+    cluster_.update({.services = {{id_service_, id}}});
+  });
+  if (updated || updated.error == errc::stopped || id.empty()) return;
+  extension(cluster_).log(log_level::warning,
+                          options_.name +
+                              ": failed to advertise the state store's id; peers can't learn it "
+                              "from this member if the lease store is wiped: " +
+                              updated.message);
+}
+
+std::string store_watch::id_from_peers() const {
+  for (const member& each : cluster_.members()) {
+    if (const auto id = each.services.find(id_service_); id != each.services.end())
+      return id->second;
+  }
+  return "";
 }
 
 bool store_watch::has_working_peer() {

@@ -49,6 +49,10 @@ class store_watch {
   void run();
   /// One check of the store. Throws the store's errors.
   void check();
+  /// Publishes the id of the group's state store by gossip, or withdraws it if `id` is empty.
+  void advertise(const std::string& id);
+  /// The id that any member advertises, or empty.
+  std::string id_from_peers() const;
   /// Whether one of a few other members says that the store works for it.
   bool has_working_peer();
   void reload_all() LIFERING_REQUIRES(mutex_);
@@ -58,6 +62,9 @@ class store_watch {
   const tenants_options& options_;
   const notice_handler on_notice_;
   const std::string topic_;  ///< Of the question whether the store works.
+  /// The entry of member::services that has store_standing::group_id().
+  const std::string id_service_;
+  std::string advertised_id_;  ///< Used by the thread, and by stop() after it has exited.
   std::shared_ptr<shared_leases> leases_;
   ownership* keys_ = nullptr;
   std::uint64_t lease_rollbacks_ = 0;  ///< ownership_status::store_rollbacks at the last check.

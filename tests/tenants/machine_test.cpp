@@ -391,12 +391,24 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
   CHECK(standing.abstains());
 }
 
-TEST_CASE("After a wipe of the lease store, a member registers the id that it last saw there") {
+TEST_CASE("A member registers its own store only if neither it nor any peer knows an id") {
   store_standing standing("shop");
-  CHECK(standing.id_to_register({"shop", 6}) == "6");
+  CHECK(standing.id_to_register({"shop", 6}, "", true) == "6");
+  CHECK(standing.id_to_register({"shop", 6}, "5", true) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, "5", false) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, "", false) == "");
+
+  // Waiting for the join is no error.
+  standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
+  standing.opened({"shop", 6}, result<std::string>{});
+  CHECK(standing.abstains());
+  CHECK(standing.trouble() == "");
+  CHECK(standing.pause(false, 0ms) == store_standing::retry_interval);
+
   standing.opened({"shop", 6}, result<std::string>{{}, "5"});
   standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
-  CHECK(standing.id_to_register({"shop", 6}) == "5");
+  CHECK(standing.group_id() == "5");
+  CHECK(standing.id_to_register({"shop", 6}, "", true) == "5");
 }
 
 TEST_CASE("Cleanup of a backlog takes a fifth of the time, and doesn't delay the checks") {

@@ -542,6 +542,27 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
   CHECK(b.books->change("acme", "2", patient).or_throw() == "2");
 }
 
+TEST_CASE("A member that starts with the wrong state store after a wipe registers the right one") {
+  group all;
+  const auto leases = std::make_shared<testing::memory_lease_store>();
+  const auto leases_of_a = leases->connect();
+  all.leases = leases_of_a;
+  auto& a = all.add("a");
+  CHECK(a.books->change("acme", "1", patient));
+  REQUIRE(eventually([&] { return a.member.self().services.contains("lifering.store.tenants"); }));
+  leases_of_a->stop();  // So only the new member can register an id.
+  leases->wipe();
+
+  all.leases = leases;
+  all.own_states = std::make_shared<testing::memory_state_store>();
+  tenants& b = *all.add("b").books;
+  REQUIRE(comes_to_fail(b, "the id in its table of groups"));
+  leases_of_a->start();
+  CHECK(b.read("acme", "", patient).or_throw() == "1");
+  a.books.reset();
+  CHECK_FALSE(a.member.self().services.contains("lifering.store.tenants"));
+}
+
 TEST_CASE("A member that alone has lost the state store hands its tenants over", "[long]") {
   struct own_link final : state_store {
     explicit own_link(state_store& to) : shared(to) {}
