@@ -44,7 +44,7 @@ enum class errc {
   unknown_node,         ///< The ring holds no node of that name.
   empty_key,            ///< An empty key has no owner.
   unknown_member,       ///< No member of that name is known.
-  not_found,            ///< The loader of a cache says that the key has no value.
+  not_found,            ///< A cache key has no value, or a tenant's stored response is gone.
 
   // The state of the cluster object.
   not_started,      ///< `start()` has not been called.

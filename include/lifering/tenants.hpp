@@ -66,8 +66,12 @@ class shell;  ///< The implementation of `tenants`.
 /// again to a fresh object. Requests, responses and states are any bytes.
 ///
 /// These functions, the destructor and the factory must not make a request to any `tenants` object,
-/// not even a read. Such a request fails immediately with errc::would_deadlock. To use data from
-/// two tenants, read one of them first, and pass the result in the request to the other:
+/// not even a read. Such a request fails immediately with errc::would_deadlock. If the function
+/// then throws, for example from or_throw(), the outer request is rejected as after any exception:
+/// with std::errc::invalid_argument, and the inner error's message.
+///
+/// To use data from two tenants, read one of them first, and pass the result in the request to the
+/// other:
 ///
 ///     const std::string price = all.read("prices", "anvil").or_throw();
 ///     all.change("acme", "add anvil at " + price);
@@ -163,10 +167,12 @@ struct request_options {
   /// The client's name for this change, up to 255 bytes, or empty. A retry with the same key, for
   /// the same tenant and through any member, changes nothing and gets the first response. That is
   /// how a client retries safely after an error. A rejection by tenant::change() is a response too,
-  /// so a corrected request needs a new key. Reads ignore the key.
+  /// so a corrected request needs a new key. After erase(), a retry with an earlier key still
+  /// changes nothing, but fails with errc::not_found, because the response was erased too. Reads
+  /// ignore the key.
   std::string idempotency_key{};
-  /// The request's time limit, up to 1 h. The default is enough for a failed member's tenants to
-  /// move.
+  /// The request's time limit, from 1 ms to 1 h. The default is enough for a failed member's
+  /// tenants to move.
   std::chrono::milliseconds timeout{15000};
 };
 
@@ -199,6 +205,7 @@ struct tenants_status {
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
+///   - errc::invalid_option: the timeout is out of range.
 ///   - errc::busy: the requests made through this member have reached `queue_max`.
 ///
 /// After these errors it may have been applied, so retry a change only with its idempotency key:
@@ -243,6 +250,10 @@ class LIFERING_API tenants {
   /// Calls tenant::read() on the member that holds the key. For a tenant in memory, the state store
   /// is not called. But the read waits for a save in progress and, if a save has failed, until the
   /// state has been reloaded.
+  ///
+  /// If another member holds the tenant, the response must fit into that member's send buffer:
+  /// 64 MiB plus four times the larger of `request_max` and `state_max`, so 68 MiB by default. A
+  /// larger response fails with errc::message_too_large.
   result<std::string> read(std::string_view key, std::string_view request,
                            const request_options& options = {});
   pending_call read(std::string_view key, std::string_view request,
@@ -255,6 +266,9 @@ class LIFERING_API tenants {
   /// decoded. The tenant's key stays in the store for a minute, and with each idempotency key until
   /// that expires. They prevent a former holder, or a retry of an earlier change, from bringing
   /// the state back.
+  ///
+  /// An erasure with an idempotency key fails with errc::not_found if it is retried after a later
+  /// erasure. That includes the library's own retry after a lost response.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);

@@ -57,7 +57,6 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
   pending_bytes_ += queued_size_of(asked);
   asked.caller = id_;
   asked.number = number;
-  timeout = std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1});
   call& pending =
       calls_.emplace(number, call{std::move(asked), now + timeout, timeout}).first->second;
   make_attempt(pending, now);

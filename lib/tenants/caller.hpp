@@ -25,6 +25,9 @@ using std::chrono::milliseconds;
 /// How often a caller checks whether the tenant of a pending request has moved to another holder.
 inline constexpr milliseconds holder_check_interval{1000};
 
+/// The upper limit of request_options::timeout.
+inline constexpr milliseconds timeout_max = std::chrono::hours{1};
+
 /// Converts the final reply to a request into the result for the application.
 result<std::string> result_of(reply last);
 
@@ -48,7 +51,8 @@ class caller {
   /// No other caller may ever have the same `id`.
   caller(std::uint64_t id, std::size_t queue_max) : id_(id), queue_max_(queue_max) {}
 
-  /// Returns the request's number, and makes its first attempt, which goes to this member.
+  /// Returns the request's number, and makes its first attempt, which goes to this member. The
+  /// timeout must be positive, and at most `timeout_max`.
   std::uint64_t begin(request asked, milliseconds timeout, time_point now);
   /// Handles a reply from `address` to any attempt of that request, however late.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);

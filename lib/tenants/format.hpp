@@ -24,7 +24,7 @@ struct ticket {
 
 /// Converts a time of this member to ticket::steady.
 inline std::uint64_t steady_of(base::time_point time) {
-  return static_cast<std::uint64_t>(time.time_since_epoch() / std::chrono::milliseconds(1));
+  return base::to_milliseconds(time.time_since_epoch());
 }
 
 /// The values are those of tenants.proto. `unknown` stands for the operations of later versions.

@@ -156,6 +156,8 @@ void holder::run(pass& current) {
 reply holder::serve(const request& asked, pass& current) {
   const bool has_key = !asked.idempotency_key.empty();
   if (const auto own = find_response(own_response_name(asked))) {
+    // Only a later erasure blanks this response. So the tenant was erased during this request.
+    if (asked.type == operation::erase && own->bytes.empty()) return {reply_type::succeeded};
     response earlier = decode_response(own->bytes);
     return {earlier.type, std::move(earlier.text)};
   }

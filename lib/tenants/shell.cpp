@@ -419,8 +419,9 @@ void shell::check_workers(time_point now) {
                      std::to_string(options_.threads_max));
   }
   if (const auto key = scheduler_.hung_tenant(now)) {
-    note_trouble(trouble_kind::hung,
-                 "a function of the tenant " + base::quoted(*key) + " has not returned for 30 s");
+    note_trouble(trouble_kind::hung, "a function of the tenant " + base::quoted(*key) +
+                                         " has not returned for " +
+                                         std::to_string(scheduler::hung_after.count()) + " s");
   }
 }
 

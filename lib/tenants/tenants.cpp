@@ -40,6 +40,12 @@ struct arguments {
       return too_large("the request", body.size(), driver.options().request_max);
     if (options.idempotency_key.size() > idempotency_key_max)
       return too_large("the idempotency key", options.idempotency_key.size(), idempotency_key_max);
+    if (options.timeout <= milliseconds::zero() || options.timeout > timeout_max) {
+      return outcome{
+          {errc::invalid_option,
+           "timeout is " + std::to_string(options.timeout.count()) + " ms; expected 1 ms to 1 h"},
+          {}};
+    }
     auto made = type == operation::read ? driver.read_at_once(key, body) : std::nullopt;
     return made ? std::optional(result_of(*std::move(made))) : std::nullopt;
   }

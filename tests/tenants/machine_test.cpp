@@ -236,6 +236,21 @@ TEST_CASE("An erasure removes state and responses, and a repeat doesn't bring th
   CHECK(at.read().text == "new");
 }
 
+TEST_CASE("The retry of an erasure succeeds after a later erasure, and erases nothing more") {
+  holder_fixture at;
+  const request first = at.change("");
+  at.run({first});
+  at.ask("");
+  at.ask("new");
+  CHECK(at.repeat(first).type == reply_type::succeeded);
+  CHECK(at.read().text == "new");
+
+  // An erased response doesn't show what its key was used for, so success can't be assumed.
+  at.ask("a", "k");
+  at.ask("");
+  CHECK(at.ask("", "k").type == reply_type::forgotten);
+}
+
 TEST_CASE("An erased tenant, and one that was only rejected, leave nothing after a minute") {
   for (const bool is_erased : {true, false}) {
     holder_fixture at;

@@ -140,6 +140,11 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK(books.change("k", std::string(65537, 'x')).message ==
         "the request has 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
+  CHECK(books.change("k", "x", {.timeout = 0ms}).message ==
+        "timeout is 0 ms; expected 1 ms to 1 h");
+  CHECK(books.erase("k", {.timeout = 1h + 1ms}).error == errc::invalid_option);
+  CHECK(books.read("k", "", {.timeout = 1h}));
+  CHECK(books.read("k", "", {.timeout = -1ms}).error == errc::invalid_option);
   CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
   CHECK(tenants_options{.advertise = "0.0.0.0:1"}.validate());
   CHECK(
@@ -295,7 +300,9 @@ TEST_CASE("A call from a tenant's function fails immediately") {
     }
     explicit intruder(std::string_view) { intrude(); }
     std::string change(std::string_view) override { return intrude(); }
-    std::string read(std::string_view) const override { return intrude(); }
+    std::string read(std::string_view request) const override {
+      return request == "throw" ? target->read("other", "").or_throw() : intrude();
+    }
     std::string encode() const override { return intrude(); }
   };
   rejected = accepted = 0;
@@ -311,6 +318,10 @@ TEST_CASE("A call from a tenant's function fails immediately") {
   CHECK(nested.get_future().get());
   CHECK(rejected >= 5);
   CHECK(accepted == 0);
+
+  const auto outer = target->read("acme", "throw", patient);
+  CHECK(outer.error == std::errc::invalid_argument);
+  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("must not call lifering::tenants"));
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {

@@ -82,7 +82,7 @@ struct state_write {
 /// Each load and each write must be linearizable. So don't read from a replica that may lag, and
 /// don't acknowledge or show a write that a restart could undo.
 ///
-/// Calls come from several threads at once. They may block, and should return within `timeout`.
+/// Calls are concurrent, on several threads. They may block, and should return within `timeout`.
 /// Write `return {{}, value};` for a success, and `return {{code, message}, {}};` for an error. The
 /// message is logged. An exception counts as an error.
 class LIFERING_API state_store {
