@@ -101,7 +101,8 @@ void caller::make_attempt(call& pending, time_point now) {
   // A live connection loses nothing. Resending on it would only add to an overload.
   if (std::ranges::count(pending.awaited, pending.address) == 0) {
     use_ticket(pending, now);
-    request& sent = out_.attempts.emplace_back(attempt{pending.address, pending.asked}).asked;
+    request& sent =
+        out_.attempts.emplace_back(attempt{pending.address, pending.asked, pending.deadline}).asked;
     if (sent.holder == 0) sent.body.clear();  // Without a ticket, the request can't be executed.
     if (!pending.address.empty()) {
       pending.awaited.push_back(pending.address);

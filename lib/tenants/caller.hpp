@@ -40,6 +40,7 @@ class caller {
     /// holder.
     std::string address;
     request asked;
+    time_point deadline;  ///< When the request times out.
   };
   /// The I/O driver sends these attempts and delivers these results, and then clears them.
   struct effects {

@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "base/bytes.hpp"
+#include "base/check.hpp"
 #include "tenants/envelope.hpp"
 
 namespace lifering::tenants_detail {
@@ -43,12 +44,11 @@ class channel {
     if (is_dialer_) output_ = greeting_;
   }
 
-  /// Adds a message to output(), or holds it back until the peer is authenticated. An empty message
-  /// is a heartbeat, which the peer's receive() does not return.
-  void send(std::string message) {
-    if (is_authenticated()) return seal(message);
-    held_back_bytes_ += message.size();
-    held_back_.push_back(std::move(message));
+  /// Adds a message to output(). The peer must be authenticated. An empty message is a heartbeat,
+  /// which the peer's receive() does not return.
+  void send(std::string_view message) {
+    LIFERING_CHECK(is_authenticated());
+    seal(message);
   }
 
   /// Takes bytes from the peer, and returns the messages that they complete. After an error, the
@@ -75,7 +75,6 @@ class channel {
   bool is_authenticated() const { return received_ > 0; }
   /// The bytes to write. The driver removes those that it takes.
   std::string& output() { return output_; }
-  std::size_t unsent_bytes() const { return output_.size() + held_back_bytes_; }
   /// The size of the frame that has arrived only in part.
   std::size_t partial_frame_bytes() const { return input_.size(); }
 
@@ -122,11 +121,7 @@ class channel {
               "keys and tenants_options::name"};
     }
     if (!message->empty()) messages.push_back(*std::move(message));
-    if (++received_ > 1) return {};
-    if (is_dialer_) seal("");
-    for (const std::string& each : std::exchange(held_back_, {}))
-      seal(each);
-    held_back_bytes_ = 0;
+    if (++received_ == 1 && is_dialer_) seal("");
     return {};
   }
 
@@ -138,8 +133,6 @@ class channel {
   bool is_greeted_ = false;
   std::uint64_t sent_ = 0;      ///< The number of messages that we have sealed.
   std::uint64_t received_ = 0;  ///< The number of messages that we have opened.
-  std::vector<std::string> held_back_;
-  std::size_t held_back_bytes_ = 0;
   std::string input_;
   std::string output_;
 };

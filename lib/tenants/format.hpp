@@ -75,6 +75,8 @@ struct reply {
   /// These two repeat request::caller and request::number, to say which request is answered.
   std::uint64_t caller = 0;
   std::uint64_t number = 0;
+  /// The request::deadline, after which the reply is not worth sending. It is not transmitted.
+  std::uint64_t deadline = UINT64_MAX;
 
   friend bool operator==(const reply&, const reply&) = default;
 };

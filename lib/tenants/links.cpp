@@ -13,6 +13,7 @@
 #include "base/threads/thread.hpp"
 #include "net/stream_port.hpp"
 #include "tenants/channel.hpp"
+#include "tenants/send_buffer.hpp"
 
 namespace lifering::tenants_detail {
 namespace {
@@ -27,8 +28,6 @@ constexpr std::size_t accepted_max = 4096;
 /// messages.
 constexpr std::size_t own_bytes_max = 64 << 10;
 constexpr std::size_t shared_bytes_min = 64 << 20;
-/// A reply with a text up to this size is sent even if the buffers are full.
-constexpr std::size_t small_reply_max = 256;
 
 constexpr base::duration check_interval = 1s;
 /// For how long a peer may leave what we have sent unconfirmed.
@@ -36,7 +35,7 @@ constexpr base::duration silence_max = 3s;
 /// A dialer closes a connection that has brought nothing for this long, and its peer does so after
 /// twice the time.
 constexpr base::duration idle_max = 60s;
-/// The time limit of a write. It also bounds the backlog that a slow link can build up.
+/// The time limit of a write. It also bounds the backlog of small replies.
 constexpr base::duration write_time_max = 20s;
 /// For this long after a connection has failed, requests for its address fail at once.
 constexpr base::duration redial_pause = 50ms;
@@ -54,6 +53,7 @@ class links::driver {
   struct outgoing_request {
     std::string address;
     request asked;
+    base::time_point deadline;
   };
   struct outgoing_reply {
     link_id to;
@@ -125,7 +125,7 @@ class links::driver {
                    envelope::random_bytes(channel::challenge_size)) {}
 
     bool is_dialed() const { return !address.empty(); }
-    std::size_t unsent() const { return protocol.unsent_bytes() + in_flight.size(); }
+    bool is_writing() const { return !in_flight.empty(); }
     std::size_t unparsed() const { return protocol.partial_frame_bytes(); }
 
     void connected(std::error_code error) override {
@@ -152,14 +152,21 @@ class links::driver {
       read();
     }
 
+    /// Writes until nothing is left, or the socket is full.
     void write() {
-      std::string& output = protocol.output();
-      if (output.empty() || !in_flight.empty() || !is_connected || is_closed) return;
-      const std::size_t taken = stream->try_write(as_bytes(output));
-      if (taken == output.size()) return recycle(output);
-      std::swap(output, in_flight);
-      writing_since = base::boot_time();
-      stream->write(as_bytes(in_flight).subspan(taken), shared_from_this());
+      while (!is_writing() && is_connected && !is_closed) {
+        if (protocol.is_authenticated()) owner.seal_next_batch(*this);
+        std::string& output = protocol.output();
+        if (output.empty()) return;
+        const std::size_t taken = stream->try_write(as_bytes(output));
+        if (taken == output.size()) {
+          recycle(output);
+          continue;
+        }
+        std::swap(output, in_flight);
+        writing_since = base::boot_time();
+        stream->write(as_bytes(in_flight).subspan(taken), shared_from_this());
+      }
     }
 
     void write_completed(std::error_code error, std::size_t) override {
@@ -222,7 +229,7 @@ class links::driver {
     for (const std::string& each : messages.value) {
       if (!deliver(from, each)) return reject(from, "it has sent a malformed message");
     }
-    if (!has_room(from, 0, &link::unparsed)) close(from, "our receive buffer is full");
+    if (exceeds_receive_buffer(from)) close(from, "our receive buffer is full");
   }
 
   /// Returns false if the message is malformed.
@@ -245,14 +252,14 @@ class links::driver {
     close(from, reason);
   }
 
-  /// Whether `size` more bytes fit into the buffer whose content `buffered` measures.
-  bool has_room(const link& at, std::size_t size, std::size_t (link::*buffered)() const) const {
-    if ((at.*buffered)() + size <= own_bytes_max) return true;
+  bool exceeds_receive_buffer(const link& checked) const {
+    if (checked.unparsed() <= own_bytes_max) return false;
+    std::size_t total = 0;
     for (const auto& [address, each] : dialed_)
-      size += (*each.*buffered)();
+      total += each->unparsed();
     for (const auto& [id, each] : accepted_)
-      size += (*each.*buffered)();
-    return size <= shared_bytes_max_;
+      total += each->unparsed();
+    return total > shared_bytes_max_;
   }
 
   void empty_outbox() {
@@ -266,35 +273,44 @@ class links::driver {
     }
     for (const link_ptr& each : used)
       each->write();
+    report_dropped_requests();
   }
 
   /// These two return the connection that has something to write, or null.
-  link_ptr enqueue(const outgoing_request& message) {
-    const auto& [address, asked] = message;
+  link_ptr enqueue(outgoing_request& message) {
+    auto& [address, asked, deadline] = message;
     const link_ptr to = find_or_dial(address);
-    if (!to || !has_room(*to, asked.body.size(), &link::unsent)) {
-      events_.on_failure(address, asked.number,
-                         to ? "our send buffer is full" : failures_[address].reason);
-      return to;
+    if (!to) {
+      events_.on_failure(address, asked.number, failures_[address].reason);
+      return nullptr;
     }
-    to->protocol.send(encode(asked));
     to->unanswered.insert(asked.number);
+    unsent_.push(to->id, std::move(asked), deadline, base::boot_time());
     return to;
   }
 
   link_ptr enqueue(outgoing_reply& message) {
     const link_ptr to = find_accepted(message.to);
-    if (!to) return nullptr;  // The caller sees that the connection is closed, and retries.
-    reply& made = message.made;
-    // The substitute is always sent. It is small, and `write_time_max` limits how many pile up.
-    if (made.text.size() > small_reply_max && !has_room(*to, made.text.size(), &link::unsent)) {
-      made.type = made.text.size() > shared_bytes_max_ ? reply_type::too_large : reply_type::retry;
-      made.text = "the response of " + std::to_string(made.text.size()) +
-                  " bytes does not fit into its holder's send buffer of " +
-                  std::to_string(shared_bytes_max_) + " bytes";
-    }
-    to->protocol.send(encode(made));
+    // If the connection is closed, the caller notices that, and retries.
+    if (to) unsent_.push(to->id, std::move(message.made), base::boot_time());
     return to;
+  }
+
+  /// A sealed message has a sequence number and can't be dropped, so we seal as late as possible.
+  void seal_next_batch(link& to) {
+    for (const send_buffer::message& each : unsent_.take(to.id, base::boot_time()))
+      to.protocol.send(std::visit([](const auto& message) { return encode(message); }, each));
+    report_dropped_requests();
+  }
+
+  void report_dropped_requests() {
+    for (const send_buffer::failure& dropped : std::exchange(unsent_.failures(), {})) {
+      for (const auto& [address, each] : dialed_) {
+        if (each->id != dropped.connection) continue;
+        each->unanswered.erase(dropped.number);
+        events_.on_failure(address, dropped.number, dropped.reason);
+      }
+    }
   }
 
   link_ptr find_accepted(link_id id) const {
@@ -313,7 +329,7 @@ class links::driver {
       note_failure(address, error.message());
       return nullptr;
     }
-    const auto made = std::make_shared<link>(*this, std::move(stream), 0, address);
+    const auto made = std::make_shared<link>(*this, std::move(stream), ++last_id_, address);
     dialed_.emplace(address, made);
     made->stream->connect(made);
     return made;
@@ -337,7 +353,7 @@ class links::driver {
   }
 
   /// Why the connection must be closed at `time`, or null.
-  static const char* expiry_of(const link& checked, base::time_point time) {
+  const char* expiry_of(const link& checked, base::time_point time) const {
     using port = net::stream_port;
     const bool is_unresponsive =
         (checked.is_connected ? time - silence_max >= checked.awaited_since
@@ -346,7 +362,9 @@ class links::driver {
          time >= checked.began + port::authentication_timeout) ||
         time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
     if (is_unresponsive) return "it is unresponsive: suspended, partitioned, or behind a firewall";
-    return time - write_time_max >= checked.writing_since ? "the connection is too slow" : nullptr;
+    const bool is_too_slow =
+        time - write_time_max >= checked.writing_since || unsent_.is_blocking_others(checked.id);
+    return is_too_slow ? "the connection is too slow" : nullptr;
   }
 
   /// Sends heartbeats, and closes the connections that have expired. That is judged by the time of
@@ -363,8 +381,8 @@ class links::driver {
       const bool must_confirm = std::exchange(each->owes_receipt, false);
       // Unsent bytes serve as a heartbeat too.
       if ((must_probe || must_confirm) && each->protocol.is_authenticated() &&
-          each->unsent() == 0) {
-        each->protocol.send({});
+          !each->is_writing()) {
+        each->protocol.send("");
         each->write();
       }
     }
@@ -380,6 +398,7 @@ class links::driver {
     if (std::exchange(ending.is_closed, true)) return;
     const link_ptr kept = ending.shared_from_this();
     ending.stream->close();
+    unsent_.close(ending.id);
     if (!ending.is_dialed()) return void(accepted_.erase(ending.id));
     dialed_.erase(ending.address);
     if (ending.unanswered.empty() || is_closing_) return;
@@ -391,7 +410,7 @@ class links::driver {
   void close_port_by(base::time_point deadline) {
     is_closing_ = true;
     timer_.expires_after(1ms);
-    const auto is_writing = [](const auto& each) { return each.second->unsent() != 0; };
+    const auto is_writing = [](const auto& each) { return each.second->is_writing(); };
     if (base::boot_time() < deadline && std::ranges::any_of(accepted_, is_writing))
       return port_.pending().wait(timer_, [this, deadline] { close_port_by(deadline); });
     for (const link_ptr& each : all_links())
@@ -414,6 +433,7 @@ class links::driver {
   std::map<std::string, link_ptr> dialed_;    ///< By address.
   std::map<link_id, link_ptr> accepted_;      ///< The oldest first.
   std::map<std::string, failures> failures_;  ///< By address.
+  send_buffer unsent_{shared_bytes_max_, own_bytes_max};
   link_id last_id_ = 0;
   bool is_closing_ = false;
 
@@ -446,8 +466,8 @@ void links::stop() {
   driver_->stop();
 }
 
-void links::send(std::string address, request asked) {
-  driver_->add(driver::outgoing_request{std::move(address), std::move(asked)});
+void links::send(std::string address, request asked, base::time_point deadline) {
+  driver_->add(driver::outgoing_request{std::move(address), std::move(asked), deadline});
 }
 
 void links::respond(link_id to, reply made) {

@@ -57,10 +57,11 @@ class links {
   /// Gives the last replies a moment, closes everything, and ends the thread.
   void stop();
 
-  /// Ends with listener::on_reply() or listener::on_failure().
-  void send(std::string address, request asked);
-  /// If the send buffer is temporarily too full for the reply, the caller gets reply_type::retry
-  /// instead. If the reply exceeds the size of the whole buffer, it gets reply_type::too_large.
+  /// Ends with listener::on_reply() or listener::on_failure(). The request fails if the connection
+  /// is too slow to send it before `deadline`.
+  void send(std::string address, request asked, base::time_point deadline = base::never);
+  /// If the send buffer is too full or the connection too slow for the reply, the caller gets
+  /// reply_type::retry instead. See `send_buffer`.
   void respond(link_id to, reply made);
 
  private:

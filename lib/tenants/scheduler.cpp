@@ -139,6 +139,7 @@ void scheduler::end_request(resident& tenant, resident::admitted_request& ended,
     out_.served_keys.push_back(tenant.machine.known().key);
   made.caller = ended.asked.caller;
   made.number = ended.asked.number;
+  made.deadline = ended.asked.deadline;
   const auto origins = std::move(tenant.origins.extract({made.caller, made.number}).mapped());
   for (std::size_t i = 1; i < origins.size(); ++i)
     out_.replies.emplace_back(origins[i], made);

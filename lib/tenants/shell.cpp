@@ -99,9 +99,9 @@ void shell::drive(auto input) {
 }
 
 void shell::perform(caller::effects& effects) {
-  for (auto& [address, asked] : effects.attempts)
+  for (auto& [address, asked, deadline] : effects.attempts)
     address.empty() ? serve(this_member, std::move(asked))
-                    : links_->send(std::move(address), std::move(asked));
+                    : links_->send(std::move(address), std::move(asked), deadline);
 }
 
 void shell::perform(scheduler::effects& effects) {

@@ -5,7 +5,7 @@ if(NOT TARGET lifering::tenants)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp scheduler_test.cpp simulator.cpp
+  lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp scheduler_test.cpp send_buffer_test.cpp simulator.cpp
     LAYERS base ring swim wire tenants_machine)
 endif()
 

@@ -126,15 +126,13 @@ TEST_CASE("The bytes of a connection are stable") {
   CHECK(ends.dialer.receive(from_acceptor).or_throw() == messages{"ok"});
 }
 
-TEST_CASE("Messages wait for the handshake, and arrive however the bytes are split") {
+TEST_CASE("Messages arrive however the bytes are split") {
   connection ends;
-  ends.dialer.send("first");
-  CHECK(ends.dialer.unsent_bytes() == 24 + 5);
   CHECK(ends.acceptor.output() == "");
   REQUIRE(ends.acceptor.receive(connection::take_output(ends.dialer)));
   CHECK_FALSE(ends.acceptor.is_authenticated());
   REQUIRE(ends.dialer.receive(connection::take_output(ends.acceptor)));
-  CHECK(ends.dialer.unsent_bytes() == ends.dialer.output().size());
+  ends.dialer.send("first");
   ends.dialer.send("");
   ends.dialer.send(std::string(1000, 'x'));
   CHECK(ends.dialer.output().find("first") == std::string::npos);

@@ -115,10 +115,12 @@ struct raw_end {
     return !error;
   }
   void send(const std::string& message) {
-    protocol.send(message);
-    do {
+    while (!protocol.is_authenticated()) {
       write(std::exchange(protocol.output(), {}));
-    } while (protocol.unsent_bytes() != 0 && read());
+      REQUIRE(read());
+    }
+    protocol.send(message);
+    write(std::exchange(protocol.output(), {}));
   }
   bool comes_to_be_closed() {
     socket.non_blocking(true);
@@ -190,7 +192,7 @@ TEST_CASE("flush() and stop() wait for a running call of the listener") {
 TEST_CASE("A message that doesn't fit into the send buffer is reported to its caller") {
   peer a, b;
   a.port.send(b.port.address(), numbered(1, std::string(too_many_bytes, 'x')));
-  CHECK(a.await_failure(1) == "our send buffer is full");
+  CHECK(a.await_failure(1) == "the send buffer is full");
   a.port.send(b.port.address(), numbered(2));
   b.port.respond(b.await_requests(1),
                  {reply_type::succeeded, std::string(too_many_bytes, 'x'), {}, 1, 2});
@@ -201,6 +203,34 @@ TEST_CASE("A message that doesn't fit into the send buffer is reported to its ca
                                         {},
                                         1,
                                         2});
+}
+
+TEST_CASE("A caller that stops reading doesn't prevent large replies to another") {
+  asio::io_context io;
+  peer healthy, holder;
+  raw_end suspended(io, holder.port.address());
+  suspended.send(encode(numbered(1)));
+  const links::link_id stuck = holder.await_requests(1);
+  const std::string large(1 << 20, 'x');
+  for (std::uint64_t number = 1; number <= 100; ++number)
+    holder.port.respond(stuck, {reply_type::succeeded, large, {}, 1, number});
+  healthy.port.send(holder.port.address(), numbered(1));
+  holder.port.respond(holder.await_requests(2), {reply_type::succeeded, large + large, {}, 1, 1});
+  REQUIRE(eventually([&] { return !healthy.seen().replies.empty(); }));
+  CHECK(healthy.seen().replies.at(0).type == reply_type::succeeded);
+}
+
+TEST_CASE("A request fails unsent if its deadline passes while it waits for the connection") {
+  asio::io_context io;
+  tcp::acceptor door(io, {asio::ip::make_address("127.0.0.1"), 0});
+  const std::string address = "127.0.0.1:" + std::to_string(door.local_endpoint().port());
+  peer a;
+  a.port.send(address, numbered(1), base::time_point{});
+  raw_end holder(door, address);
+  a.port.flush();
+  std::this_thread::sleep_for(std::chrono::milliseconds(20));  // Any message may wait for 10 ms.
+  holder.send("");
+  CHECK(a.await_failure(1) == "the connection is too slow");
 }
 
 TEST_CASE("A recorded connection can't be replayed") {

@@ -63,12 +63,12 @@ TEST_CASE("Each rule is needed", "[long]") {
   }
 }
 
-TEST_CASE("After any fault has ended, the load from before is served again within 45 s", "[long]") {
+TEST_CASE("After any fault has ended, the load from before is served again within 15 s", "[long]") {
   const char* const given = std::getenv("LIFERING_RUNS");
-  const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : fault_count;
+  const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : 2 * fault_count;
   for (std::uint64_t seed = 1; seed <= runs; ++seed) {
     INFO("seed " << seed << ", fault " << seed % fault_count);
-    simulator world({seed});
+    simulator world({.seed = seed, .has_large_responses = seed / fault_count % 2 == 1});
     CHECK(world.run_overload(static_cast<fault>(seed % fault_count)) == "");
     report_trace(world.trace.value(), seed);
   }
@@ -77,6 +77,14 @@ TEST_CASE("After any fault has ended, the load from before is served again withi
 TEST_CASE("An overload outlasts its cause if requests are resent after silence", "[long]") {
   if (is_sanitized) return;
   CHECK(simulator({1, rule::no_resend}).run_overload(fault::slow_links) ==
+        "the overload has outlasted its cause");
+}
+
+TEST_CASE("An overload outlasts its cause if a link carries expired messages", "[long]") {
+  if (is_sanitized) return;
+  const story scenario{.broken = rule::drop_late_messages,
+                       .has_large_responses = GENERATE(true, false)};
+  CHECK(simulator(scenario).run_overload(fault::load_spike) ==
         "the overload has outlasted its cause");
 }
 
@@ -657,7 +665,7 @@ TEST_CASE("A request is allowed to crash two holders, but may be given back by a
   // Each holder lasts until it gets the request with its ticket. The third is the caller itself.
   std::uint64_t current = 11;
   for (time_point now{}; calls.out().results.empty() && current < 20; calls.advance(now)) {
-    for (const auto& [address, asked] : std::exchange(calls.out().attempts, {})) {
+    for (const auto& [address, asked, deadline] : std::exchange(calls.out().attempts, {})) {
       const std::string holder_address = current == 13 ? ""
                                          : crashes     ? "restarting"
                                                        : std::to_string(current);

@@ -8,9 +8,8 @@ namespace lifering_test::tenancy {
 namespace {
 
 constexpr std::uint64_t day = 24 * 3600'000;
-/// As in links.cpp, a connection fails if its peer is silent for `silence_max`, or if a message
-/// can't be written within `write_time_max`.
-constexpr std::uint64_t silence_max = 3000, write_time_max = 20'000;
+/// As in links.cpp, a connection fails if its peer is unresponsive for this long.
+constexpr std::uint64_t silence_max = 3000;
 
 /// The ticket::steady of the member that is running a task, and what each function adds to it.
 std::uint64_t task_clock = 0, function_time = 0;
@@ -25,9 +24,9 @@ struct log_tenant final : tenant {
     if (std::stoul(number) % 7 == 0) throw std::runtime_error("no");
     return std::to_string(std::ranges::count(log, ' '));
   }
-  std::string read(std::string_view) const override {
-    task_clock += function_time;
-    return log;
+  std::string read(std::string_view request) const override {
+    task_clock += function_time / 4;  // So the links limit the reads before the workers do.
+    return request == "large" ? std::string(1000, '.') : log;
   }
   std::string encode() const override { return log; }
   std::string log;
@@ -121,7 +120,7 @@ std::string simulator::run() {
 
 std::string simulator::run_overload(fault injected) {
   const std::uint64_t fault_begins = 10'000, fault_ends = fault_begins + 1000 + rng_.below(39'000);
-  end_ = fault_ends + 70'000;
+  end_ = fault_ends + 45'000;
   send_load();
   after(fault_begins, [=, this] { inject(injected, fault_ends - fault_begins); });
   after(fault_ends, [this] { conditions_ = {}; });
@@ -131,8 +130,8 @@ std::string simulator::run_overload(fault injected) {
     const bool is_quick = is_served && each.ended < each.began + 1000;
     if (each.began < fault_begins - 1000 && !is_quick)
       return "the load is too high without a fault";
-    if ((each.began >= fault_ends + 45'000 && !is_served) ||
-        (each.began >= fault_ends + 65'000 && !is_quick))
+    if ((each.began >= fault_ends + 15'000 && !is_served) ||
+        (each.began >= fault_ends + 40'000 && !is_quick))
       return "the overload has outlasted its cause";
   }
   return "";
@@ -290,10 +289,11 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
 void simulator::send_load() {
   if (now_ > end_) return;
   const std::size_t index = history_.size();
-  history_.push_back({operation::change, now_});
+  const bool is_read = scenario_.has_large_responses;
+  history_.push_back({is_read ? operation::read : operation::change, now_});
   member& through = members_[rng_.below(3)];
-  const request asked{operation::change, std::to_string(rng_.below(300)),
-                      std::to_string(index) + std::string(1000, '.')};
+  const request asked{history_.back().type, std::to_string(rng_.below(300)),
+                      is_read ? "large" : std::to_string(index) + std::string(1000, '.')};
   at_member(through, 0, [=, this, &through] {
     const std::uint64_t number =
         through.calls->begin(asked, request_options().timeout, time_at(through));
@@ -350,10 +350,15 @@ void simulator::send_request(member& from, const caller::attempt& made) {
       from.calls->handle_failure(made.asked.number, made.address, "silence", time_at(from));
     });
   }
-  for (unsigned copies = is_hostile_ && rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
+  if (!is_hostile_) {
+    const bool may_drop = scenario_.broken != rule::drop_late_messages;
+    from.unsent->push(index_of(to), made.asked, may_drop ? made.deadline : base::never,
+                      time_at(from));
+    return transmit_next(from, to);
+  }
+  for (unsigned copies = rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
     const origin_id connection = 3 * copies + index_of(from);
-    transmit(from, to, made.asked.body.size() + 100,
-             [=, this, &to] { serve(to, connection, passed_on(made.asked)); });
+    transmit_unreliably(from, to, [=, this, &to] { serve(to, connection, passed_on(made.asked)); });
   }
 }
 
@@ -366,22 +371,24 @@ void simulator::send_reply(member& from, origin_id origin, reply made) {
         from, 1, [=, this, &from] { from.calls->handle_reply(number, "", made, time_at(from)); });
 
   member& to = members_[origin % 3];
-  if (is_hostile_ && rng_.chance(1, 15)) std::swap(made, last_reply_);
+  if (!is_hostile_) {
+    if (scenario_.broken == rule::drop_late_messages) made.deadline = UINT64_MAX;
+    from.unsent->push(index_of(to), std::move(made), time_at(from));
+    return transmit_next(from, to);
+  }
+  if (rng_.chance(1, 15)) std::swap(made, last_reply_);
   if (scenario_.broken == rule::reply_names_request)
     std::tie(made.caller, made.number) = std::tie(to.id, number);
-  transmit(from, to, made.text.size() + 100, [=, this, &to, index = index_of(from)] {
-    to.unanswered[index].erase(number);
-    to.calls->handle_reply(number, std::to_string(index), passed_on(made), time_at(to));
-  });
+  transmit_unreliably(from, to, [=, this, &from, &to] { deliver_reply(from, to, number, made); });
 }
 
-void simulator::transmit(member& from, member& to, std::size_t size,
-                         std::function<void()> deliver) {
-  if (!is_hostile_) {
-    link& used = links_[index_of(from)][index_of(to)];
-    used.queue.push_back({size, now_, std::move(deliver)});
-    if (!std::exchange(used.is_transmitting, true)) transmit_next(from, to);
-  } else if (rng_.chance(9, 10)) {
+void simulator::deliver_reply(member& from, member& to, std::uint64_t number, const reply& made) {
+  to.unanswered[index_of(from)].erase(number);
+  to.calls->handle_reply(number, std::to_string(index_of(from)), passed_on(made), time_at(to));
+}
+
+void simulator::transmit_unreliably(member& from, member& to, std::function<void()> deliver) {
+  if (rng_.chance(9, 10)) {
     after(some_delay(), [this, &to, deliver = std::move(deliver)] { at_member(to, 0, deliver); });
   } else {
     // The driver notices a lost message, but perhaps much later.
@@ -390,23 +397,42 @@ void simulator::transmit(member& from, member& to, std::size_t size,
 }
 
 void simulator::transmit_next(member& from, member& to) {
-  link& used = links_[index_of(from)][index_of(to)];
-  if (!used.queue.empty() && now_ > used.queue.front().sent_at + write_time_max)
-    disconnect(from, to);
-  used.is_transmitting = !used.queue.empty();
-  if (used.queue.empty()) return;
-  const link::message next = std::move(used.queue.front());
-  used.queue.pop_front();
-  after(next.size / conditions_.link_bytes_per_millisecond, [=, this, &from, &to] {
-    at_member(to, 1, next.deliver);
+  if (from.is_transmitting[index_of(to)]) return;
+  const std::vector<send_buffer::message> batch = from.unsent->take(index_of(to), time_at(from));
+  for (const send_buffer::failure& each : std::exchange(from.unsent->failures(), {})) {
+    from.unanswered.at(each.connection).erase(each.number);
+    at_member(from, 0, [this, &from, each] {
+      from.calls->handle_failure(each.number, std::to_string(each.connection), each.reason,
+                                 time_at(from));
+    });
+  }
+  if (batch.empty()) return;
+
+  const unsigned before = disconnections_[index_of(from)][index_of(to)];
+  std::uint64_t bytes = 0;
+  for (const send_buffer::message& each : batch) {
+    const reply* const made = std::get_if<reply>(&each);
+    bytes += 100 + (made != nullptr ? made->text : std::get<request>(each).body).size();
+    at_member(to, bytes / conditions_.link_bytes_per_millisecond + 1, [=, this, &from, &to] {
+      if (disconnections_[index_of(from)][index_of(to)] != before) return;
+      if (const reply* got = std::get_if<reply>(&each))
+        return deliver_reply(from, to, got->number, *got);
+      serve(to, 3 + index_of(from), passed_on(std::get<request>(each)));
+    });
+  }
+  from.is_transmitting[index_of(to)] = true;
+  after(bytes / conditions_.link_bytes_per_millisecond, [this, &from, &to, life = from.life] {
+    if (from.life != life) return;
+    from.is_transmitting[index_of(to)] = false;
     transmit_next(from, to);
   });
 }
 
-/// Discards the unsent messages between the two, and fails their unanswered requests.
+/// Discards the undelivered messages between the two, and fails their unanswered requests.
 void simulator::disconnect(member& one, member& other) {
   for (const auto& [dialer, acceptor] : {std::pair(&one, &other), std::pair(&other, &one)}) {
-    links_[index_of(*dialer)][index_of(*acceptor)].queue.clear();
+    dialer->unsent->close(index_of(*acceptor));
+    ++disconnections_[index_of(*dialer)][index_of(*acceptor)];
     for (const std::uint64_t number : std::exchange(dialer->unanswered[index_of(*acceptor)], {})) {
       at_member(*dialer, 1,
                 [this, number, at = dialer, address = std::to_string(index_of(*acceptor))] {
@@ -435,7 +461,8 @@ void simulator::serve(member& at, origin_id from, request asked) {
   if (scenario_.broken == rule::deadline) asked.deadline = UINT64_MAX;
 
   const std::shared_ptr<tenure>& held = at.held.at(asked.key);
-  if (asked.type == operation::read && has_valid_ticket(asked, at.id, now_ + at.steady_offset) &&
+  if (is_hostile_ && asked.type == operation::read &&
+      has_valid_ticket(asked, at.id, now_ + at.steady_offset) &&
       at.tenants->begin_read(held->tenant, time_at(at))) {
     member_snapshot seen = seen_by(at);
     seen.is_held = held->is_valid || scenario_.broken == rule::lease_for_reads;

@@ -9,10 +9,10 @@
 //
 // run_overload() checks recovery. Clients send at a constant rate, whether or not they are served.
 // Workers, links and the store have a limited capacity, and one fault interrupts the service.
+// Messages pass through the real `send_buffer`.
 #pragma once
 
 #include <array>
-#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -25,6 +25,7 @@
 #include "support/trace.hpp"
 #include "tenants/caller.hpp"
 #include "tenants/scheduler.hpp"
+#include "tenants/send_buffer.hpp"
 
 namespace lifering_test::tenancy {
 
@@ -43,7 +44,8 @@ enum class rule {
   lease_after_save,
   lease_for_reads,
   reply_names_request,
-  no_resend
+  no_resend,
+  drop_late_messages
 };
 
 /// What run_overload() injects, for 1 to 40 s.
@@ -64,6 +66,8 @@ struct story {
   rule broken = rule::none;
   bool has_two_holders = false;  ///< As after a wipe of the lease store. Reads may then be stale.
   bool has_erasures = false;     ///< The log then shows no order, so less is checked.
+  /// run_overload() then sends reads with large responses, instead of large changes.
+  bool has_large_responses = false;
 };
 
 /// What a client has seen.
@@ -86,7 +90,7 @@ class simulator {
   /// Runs for five minutes of virtual time, and returns the verdict of check().
   std::string run();
   /// Returns a message unless the cluster recovers from the fault. It must serve every request from
-  /// 45 s after the fault's end on, and from 65 s on as quickly as before.
+  /// 15 s after the fault's end on, and from 40 s on as quickly as before.
   std::string run_overload(fault injected);
   std::size_t successes() const;
 
@@ -98,19 +102,11 @@ class simulator {
     bool is_valid = true;
   };
   struct tenure_permit;
-  /// One direction between two members, which transmits one message at a time.
-  struct link {
-    struct message {
-      std::size_t size;
-      std::uint64_t sent_at;
-      std::function<void()> deliver;
-    };
-    std::deque<message> queue;
-    bool is_transmitting = false;
-  };
   struct member {
     std::unique_ptr<caller> calls{};
     std::unique_ptr<scheduler> tenants{};
+    std::unique_ptr<send_buffer> unsent = std::make_unique<send_buffer>(64 << 20, 1000);
+    std::array<bool, 3> is_transmitting{};  ///< To each member.
     std::map<std::uint64_t, std::function<void(result<std::string>)>> open{};
     std::map<std::string, std::shared_ptr<tenure>> held{};
     std::vector<std::shared_ptr<tenure>> ending{};        ///< Tenures that wait for their permits.
@@ -148,7 +144,10 @@ class simulator {
   void drive(member& at);
   void send_request(member& from, const caller::attempt& made);
   void send_reply(member& from, origin_id to, reply made);
-  void transmit(member& from, member& to, std::size_t size, std::function<void()> deliver);
+  void deliver_reply(member& from, member& to, std::uint64_t number, const reply& made);
+  /// The transport of run().
+  void transmit_unreliably(member& from, member& to, std::function<void()> deliver);
+  /// The transport of run_overload(), which transmits one batch of member::unsent at a time.
   void transmit_next(member& from, member& to);
   void disconnect(member& one, member& other);
 
@@ -173,7 +172,8 @@ class simulator {
   std::uint64_t end_ = 0;  ///< When the last request begins.
   std::multimap<std::uint64_t, std::function<void()>> events_;
   std::array<member, 3> members_;
-  std::array<std::array<link, 3>, 3> links_;
+  /// How often the connection from one member to another was closed.
+  std::array<std::array<unsigned, 3>, 3> disconnections_{};
   std::size_t lease_at_ = 0;  ///< The tenant "N" belongs to the member (N + lease_at_) % 3.
   store_time store_clock_ = model_store().time;
   std::map<std::string, model_store> stores_;

@@ -1,0 +1,138 @@
+// Which messages a member sends, and which it drops, when its connections can't keep up.
+#include "tenants/send_buffer.hpp"
+
+#include "support/catch.hpp"
+
+namespace lifering_test::sending {
+namespace {
+
+using namespace lifering;
+using namespace lifering::tenants_detail;
+using namespace std::chrono_literals;
+using base::time_point;
+
+/// A buffer of 100 KB, in which all messages are requests or all are replies.
+struct buffer_fixture {
+  /// Messages are numbered from 1.
+  void push(send_buffer::connection_id to, std::size_t size, base::duration time_left = 1h) {
+    const std::string text(size, 'x');
+    if (has_requests)
+      buffer.push(to, {operation::change, "acme", text, "", 1, ++number}, now + time_left, now);
+    else
+      buffer.push(to, {reply_type::succeeded, text, {}, 1, ++number, steady_of(now + time_left)},
+                  now);
+  }
+  /// The numbers of the next write's messages. A dropped message has a minus sign.
+  std::string take(send_buffer::connection_id from) {
+    std::string sent, dropped;
+    for (const send_buffer::message& each : buffer.take(from, now)) {
+      const reply* made = std::get_if<reply>(&each);
+      if (made != nullptr && made->type == reply_type::retry)
+        dropped += '-' + std::to_string(made->number);
+      else
+        sent += std::to_string(made != nullptr ? made->number : std::get<request>(each).number);
+    }
+    std::erase_if(buffer.failures(), [&](const send_buffer::failure& each) {
+      if (each.connection == from) dropped += '-' + std::to_string(each.number);
+      return each.connection == from;
+    });
+    return dropped + (dropped.empty() || sent.empty() ? "" : " ") + sent;
+  }
+
+  const bool has_requests;
+  send_buffer buffer{100'000, 1000};
+  time_point now{1s};
+  std::uint64_t number = 0;
+};
+
+TEST_CASE("Messages are sent in order, and in batches") {
+  buffer_fixture at{GENERATE(true, false)};
+  for (int i = 0; i < 3; ++i)
+    at.push(1, 600);
+  CHECK(at.take(2) == "");
+  CHECK(at.take(1) == "12");
+  CHECK(at.take(1) == "3");
+  CHECK(at.take(1) == "");
+}
+
+TEST_CASE("A message is dropped after seven eighths of its time, but never on an idle link") {
+  buffer_fixture at{GENERATE(true, false)};
+  at.push(1, 1000, 8s);
+  at.push(1, 1000, 8s);
+  at.push(1, 1000, 9s);
+  at.now += 6999ms;
+  CHECK(at.take(1) == "1");
+  at.now += 1ms;
+  CHECK(at.take(1) == "-2 3");
+  at.push(1, 1000, -1s);
+  at.now += 9ms;
+  CHECK(at.take(1) == "4");
+}
+
+TEST_CASE("A full buffer drops the newest message, and has room again after a write") {
+  buffer_fixture at{GENERATE(true, false)};
+  at.push(1, 60'000);
+  CHECK(at.take(1) == "1");
+  at.push(1, 60'000);
+  CHECK(at.take(1) == "-2");
+  at.push(1, 60'000);
+  at.buffer.close(1);
+  at.push(2, 60'000);
+  CHECK(at.take(2) == "4");
+}
+
+TEST_CASE("Peers that don't read displace only their own messages") {
+  buffer_fixture at{GENERATE(true, false)};
+  const unsigned suspended = GENERATE(1U, 3U, 8U);
+  for (int round = 0; round < 50; ++round) {
+    for (unsigned peer = 1; peer <= suspended; ++peer) {
+      at.push(peer, 5000);
+      if (round == 0) at.take(peer);
+    }
+    at.push(0, 9000);
+    REQUIRE(at.take(0) == std::to_string(at.number));
+    at.take(0);
+  }
+  CHECK(at.take(1).starts_with('-'));
+}
+
+TEST_CASE("A write that leaves no room for another connection may take 3 s") {
+  buffer_fixture at{GENERATE(true, false)};
+  at.push(1, 99'000);
+  CHECK(at.take(1) == "1");
+  at.now += 2999ms;
+  at.push(2, 5000);
+  CHECK(at.take(2) == "-2");
+  CHECK_FALSE(at.buffer.is_blocking_others(1));
+
+  at.now += 1ms;
+  at.push(1, 5000);  // It blocks only itself.
+  at.push(2, 400);   // Each connection may exceed the limit by this much.
+  at.push(3, 700);
+  CHECK(at.take(3) == "5");
+  CHECK(at.take(2) == "4");
+  CHECK(at.take(2) == "");
+  CHECK_FALSE(at.buffer.is_blocking_others(1));
+  at.push(2, 5000);
+  CHECK(at.buffer.is_blocking_others(1));
+  CHECK_FALSE(at.buffer.is_blocking_others(3));
+}
+
+TEST_CASE("A small reply overtakes the queue, and is never dropped") {
+  buffer_fixture at{false};
+  at.push(1, 100'000);
+  at.push(1, 256, 1s);
+  at.now += 1min;
+  CHECK(at.take(1) == "21");
+}
+
+TEST_CASE("The ticket of a reply shows the time at which it leaves the queue") {
+  send_buffer buffer(100'000, 1000);
+  buffer.push(1, {reply_type::succeeded, std::string(1000, 'x'), {7, 1000, store_time(50s)}},
+              time_point(1s));
+  CHECK(std::get<reply>(buffer.take(1, time_point(4s)).at(0)).new_ticket ==
+        ticket{7, 4000, store_time(53s)});
+}
+
+}  // namespace
+}  // namespace lifering_test::sending
