@@ -1,4 +1,5 @@
 // lifering::tenants on its real threads, with members, transport and stores in memory.
+#include <algorithm>
 #include <asio/io_context.hpp>
 #include <asio/use_future.hpp>
 #include <atomic>
@@ -560,16 +561,23 @@ TEST_CASE("A member that starts with the wrong state store after a wipe register
   all.leases = leases_of_a;
   auto& a = all.add("a");
   CHECK(a.books->change("acme", "1", patient));
-  REQUIRE(eventually([&] { return a.member.self().services.contains("lifering.store.tenants"); }));
   leases_of_a->stop();  // So only the new member can register an id.
   leases->wipe();
 
-  all.leases = leases;
+  const auto leases_of_b = leases->connect();
+  leases_of_b->stop();  // Until it has joined, because a join can time out on a busy machine.
+  all.leases = leases_of_b;
   all.own_states = std::make_shared<testing::memory_state_store>();
-  tenants& b = *all.add("b").books;
-  REQUIRE(comes_to_fail(b, "the id in its table of groups"));
+  auto& b = all.add("b");
+  REQUIRE(eventually([&] {
+    return std::ranges::any_of(b.member.members(), [](const member& each) {
+      return each.services.contains("lifering.store.tenants");
+    });
+  }));
+  leases_of_b->start();
+  REQUIRE(comes_to_fail(*b.books, "the id in its table of groups"));
   leases_of_a->start();
-  CHECK(b.read("acme", "", patient).or_throw() == "1");
+  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
   a.books.reset();
   CHECK_FALSE(a.member.self().services.contains("lifering.store.tenants"));
 }
