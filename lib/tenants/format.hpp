@@ -24,7 +24,7 @@ struct ticket {
 
 /// Converts a time of this member to ticket::steady.
 inline std::uint64_t steady_of(base::time_point time) {
-  return static_cast<std::uint64_t>(time.time_since_epoch() / std::chrono::milliseconds(1));
+  return base::to_milliseconds(time.time_since_epoch());
 }
 
 /// The values are those of tenants.proto. `unknown` stands for the operations of later versions.
@@ -75,6 +75,8 @@ struct reply {
   /// These two repeat request::caller and request::number, to say which request is answered.
   std::uint64_t caller = 0;
   std::uint64_t number = 0;
+  /// The request::deadline, after which the reply is not worth sending. It is not transmitted.
+  std::uint64_t deadline = UINT64_MAX;
 
   friend bool operator==(const reply&, const reply&) = default;
 };

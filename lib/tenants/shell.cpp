@@ -18,7 +18,7 @@ constexpr milliseconds housekeeping_interval{250};
 /// For how long the status mentions an error.
 constexpr milliseconds trouble_shown_for{10'000};
 constexpr const char* stopped_text = "this member has stopped serving tenants";
-constexpr const char* unchecked_text = "the state store has not answered yet";
+constexpr const char* unchecked_text = "the state store has not been verified yet";
 
 thread_local bool is_running_tenant = false;
 
@@ -99,9 +99,9 @@ void shell::drive(auto input) {
 }
 
 void shell::perform(caller::effects& effects) {
-  for (auto& [address, asked] : effects.attempts)
+  for (auto& [address, asked, deadline] : effects.attempts)
     address.empty() ? serve(this_member, std::move(asked))
-                    : links_->send(std::move(address), std::move(asked));
+                    : links_->send(std::move(address), std::move(asked), deadline);
 }
 
 void shell::perform(scheduler::effects& effects) {
@@ -419,8 +419,9 @@ void shell::check_workers(time_point now) {
                      std::to_string(options_.threads_max));
   }
   if (const auto key = scheduler_.hung_tenant(now)) {
-    note_trouble(trouble_kind::hung,
-                 "a function of the tenant " + base::quoted(*key) + " has not returned for 30 s");
+    note_trouble(trouble_kind::hung, "a function of the tenant " + base::quoted(*key) +
+                                         " has not returned for " +
+                                         std::to_string(scheduler::hung_after.count()) + " s");
   }
 }
 

@@ -63,12 +63,12 @@ TEST_CASE("Each rule is needed", "[long]") {
   }
 }
 
-TEST_CASE("After any fault has ended, the load from before is served again within 45 s", "[long]") {
+TEST_CASE("After any fault has ended, the load from before is served again within 15 s", "[long]") {
   const char* const given = std::getenv("LIFERING_RUNS");
-  const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : fault_count;
+  const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : 2 * fault_count;
   for (std::uint64_t seed = 1; seed <= runs; ++seed) {
     INFO("seed " << seed << ", fault " << seed % fault_count);
-    simulator world({seed});
+    simulator world({.seed = seed, .has_large_responses = seed / fault_count % 2 == 1});
     CHECK(world.run_overload(static_cast<fault>(seed % fault_count)) == "");
     report_trace(world.trace.value(), seed);
   }
@@ -77,6 +77,14 @@ TEST_CASE("After any fault has ended, the load from before is served again withi
 TEST_CASE("An overload outlasts its cause if requests are resent after silence", "[long]") {
   if (is_sanitized) return;
   CHECK(simulator({1, rule::no_resend}).run_overload(fault::slow_links) ==
+        "the overload has outlasted its cause");
+}
+
+TEST_CASE("An overload outlasts its cause if a link carries expired messages", "[long]") {
+  if (is_sanitized) return;
+  const story scenario{.broken = rule::drop_late_messages,
+                       .has_large_responses = GENERATE(true, false)};
+  CHECK(simulator(scenario).run_overload(fault::load_spike) ==
         "the overload has outlasted its cause");
 }
 
@@ -236,6 +244,21 @@ TEST_CASE("An erasure removes state and responses, and a repeat doesn't bring th
   CHECK(at.read().text == "new");
 }
 
+TEST_CASE("The retry of an erasure succeeds after a later erasure, and erases nothing more") {
+  holder_fixture at;
+  const request first = at.change("");
+  at.run({first});
+  at.ask("");
+  at.ask("new");
+  CHECK(at.repeat(first).type == reply_type::succeeded);
+  CHECK(at.read().text == "new");
+
+  // An erased response doesn't show what its key was used for, so success can't be assumed.
+  at.ask("a", "k");
+  at.ask("");
+  CHECK(at.ask("", "k").type == reply_type::forgotten);
+}
+
 TEST_CASE("An erased tenant, and one that was only rejected, leave nothing after a minute") {
   for (const bool is_erased : {true, false}) {
     holder_fixture at;
@@ -391,12 +414,24 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
   CHECK(standing.abstains());
 }
 
-TEST_CASE("After a wipe of the lease store, a member registers the id that it last saw there") {
+TEST_CASE("A member registers its own store only if neither it nor any peer knows an id") {
   store_standing standing("shop");
-  CHECK(standing.id_to_register({"shop", 6}) == "6");
+  CHECK(standing.id_to_register({"shop", 6}, "", true) == "6");
+  CHECK(standing.id_to_register({"shop", 6}, "5", true) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, "5", false) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, "", false) == "");
+
+  // Waiting for the join is no error.
+  standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
+  standing.opened({"shop", 6}, result<std::string>{});
+  CHECK(standing.abstains());
+  CHECK(standing.trouble() == "");
+  CHECK(standing.pause(false, 0ms) == store_standing::retry_interval);
+
   standing.opened({"shop", 6}, result<std::string>{{}, "5"});
   standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
-  CHECK(standing.id_to_register({"shop", 6}) == "5");
+  CHECK(standing.group_id() == "5");
+  CHECK(standing.id_to_register({"shop", 6}, "", true) == "5");
 }
 
 TEST_CASE("Cleanup of a backlog takes a fifth of the time, and doesn't delay the checks") {
@@ -630,7 +665,7 @@ TEST_CASE("A request is allowed to crash two holders, but may be given back by a
   // Each holder lasts until it gets the request with its ticket. The third is the caller itself.
   std::uint64_t current = 11;
   for (time_point now{}; calls.out().results.empty() && current < 20; calls.advance(now)) {
-    for (const auto& [address, asked] : std::exchange(calls.out().attempts, {})) {
+    for (const auto& [address, asked, deadline] : std::exchange(calls.out().attempts, {})) {
       const std::string holder_address = current == 13 ? ""
                                          : crashes     ? "restarting"
                                                        : std::to_string(current);
