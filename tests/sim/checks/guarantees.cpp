@@ -15,6 +15,7 @@ using namespace std::chrono_literals;
 
 constexpr duration look_interval = 500ms;
 constexpr ppm assumed_loss_max = 100'000;
+constexpr duration assumed_round_trip_max = 200ms;
 
 bool owns_keys(const swim::record_ptr& subject) {
   return share_of(*subject) != 0;
@@ -85,7 +86,12 @@ duration guarantees::time(duration stated) const {
 
 duration guarantees::deadline(duration stated) const {
   if (stated > guaranteed::unresponsive_member) return time(stated);
-  return time(stated) + guaranteed::round_trips * 2 * cluster_.network.options().latency_max;
+  const network_options& network = cluster_.network.options();
+  // A reordered packet can make a round trip much longer than the page assumes.
+  const duration usual = 2 * network.latency_max;
+  const duration longest = network.reorder > 0 ? usual + 10 * network.latency_max : usual;
+  return time(stated) +
+         guaranteed::round_trips * (longest < assumed_round_trip_max ? usual : longest);
 }
 
 time_point guarantees::calm_since() const {
@@ -383,12 +389,17 @@ std::string guarantees::why_not_converged(member_id at) const {
 
 bool guarantees::has_lone_survivor() const {
   if (from_events_.live() != 1) return false;
-  bool has_lost_host = false;
-  cluster_.at(running_members().front())
-      .machine()
-      .for_each_member([&](const swim::record_ptr& peer, std::uint64_t, member_state state) {
-        if (state != member_state::left && cluster_.hosts.at(peer->address) == presence::silent)
-          has_lost_host = true;
+  const simulated_member& survivor = cluster_.at(running_members().front());
+  const auto is_gone = [this](const endpoint& address) {
+    return cluster_.hosts.at(address) == presence::silent;
+  };
+  bool has_lost_host =
+      survivor.life().status().refusal && std::ranges::any_of(seeds_, [&](member_id seed) {
+        return is_gone(cluster_.hosts.address(seed));
+      });
+  survivor.machine().for_each_member(
+      [&](const swim::record_ptr& peer, std::uint64_t, member_state state) {
+        if (state != member_state::left && is_gone(peer->address)) has_lost_host = true;
       });
   return has_lost_host;
 }

@@ -128,7 +128,8 @@ class guarantees final : public observer {
   // Convergence.
   void check_convergence();
   void check_damping(member_id at);
-  /// Whether only one member is running, and the host of one of its peers has disappeared.
+  /// Whether only one member is running, and the host of one of its peers has disappeared, or that
+  /// of a seed while the member was rejected.
   bool has_lone_survivor() const;
   /// What keeps the cluster from being converged. Empty if nothing does.
   std::string why_not_converged() const;

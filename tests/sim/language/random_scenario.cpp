@@ -178,6 +178,8 @@ class drawer {
       const bool is_steady = random_.chance(1, 2);
       if (!masked("latency")) network.latency_max = latency;
       if (!masked("latency") && is_steady) network.latency_min = latency;
+      // Reordering exceeds that limit, so these runs are the ones that check the short deadlines.
+      if (random_.chance(1, 2)) network.reorder = 0;
     }
     result_.start_apart = 50ms * static_cast<std::int64_t>(random_.below(5));
   }
