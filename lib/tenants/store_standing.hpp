@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <chrono>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -37,13 +38,16 @@ class store_standing {
   ///
   /// The lease store may have been wiped, so the id that this member or a peer last saw there takes
   /// precedence. A restarted member remembers nothing. So it registers its own store only after its
-  /// join has shown that no peer knows an id. `from_peers` is any id that a peer advertises, and
+  /// join has shown that no peer knows an id. `from_peers` are the ids that peers advertise, and
   /// `may_bootstrap` is extension::may_bootstrap().
-  std::string id_to_register(const state_group& found, const std::string& from_peers,
+  std::string id_to_register(const state_group& found, const std::set<std::string>& from_peers,
                              bool may_bootstrap) const {
     if (!group_id_.empty()) return group_id_;
-    if (!from_peers.empty()) return from_peers;
-    return may_bootstrap ? std::to_string(found.id) : "";
+    std::string own = std::to_string(found.id);
+    // A peer with the wrong lease store advertises another id, which would shut out the group.
+    if (from_peers.contains(own)) return own;
+    if (!from_peers.empty()) return *from_peers.begin();
+    return may_bootstrap ? own : "";
   }
   /// The id to advertise to peers: the one that the lease store last had, or empty.
   const std::string& group_id() const { return group_id_; }

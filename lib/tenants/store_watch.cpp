@@ -97,7 +97,7 @@ void store_watch::check() {
   if (standing_.must_compare(found)) {
     lock.unlock();
     const bool may_bootstrap = extension(cluster_).may_bootstrap();  // Must precede members().
-    const std::string from_peers = id_from_peers();
+    const std::set<std::string> from_peers = ids_from_peers();
     lock.lock();
     const std::string if_none = standing_.id_to_register(found, from_peers, may_bootstrap);
     lock.unlock();
@@ -137,12 +137,13 @@ void store_watch::advertise(const std::string& id) {
                               updated.message);
 }
 
-std::string store_watch::id_from_peers() const {
+std::set<std::string> store_watch::ids_from_peers() const {
+  std::set<std::string> ids;
   for (const member& each : cluster_.members()) {
     if (const auto id = each.services.find(id_service_); id != each.services.end())
-      return id->second;
+      ids.insert(id->second);
   }
-  return "";
+  return ids;
 }
 
 bool store_watch::has_working_peer() {

@@ -7,6 +7,8 @@
 #include <functional>
 #include <lifering/tenants.hpp>
 #include <memory>
+#include <set>
+#include <string>
 #include <thread>
 
 #include "base/threads/mutex.hpp"
@@ -51,8 +53,8 @@ class store_watch {
   void check();
   /// Publishes the id of the group's state store by gossip, or withdraws it if `id` is empty.
   void advertise(const std::string& id);
-  /// The id that any member advertises, or empty.
-  std::string id_from_peers() const;
+  /// The ids that members advertise.
+  std::set<std::string> ids_from_peers() const;
   /// Whether one of a few other members says that the store works for it.
   bool has_working_peer();
   void reload_all() LIFERING_REQUIRES(mutex_);

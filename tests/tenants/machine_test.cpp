@@ -416,10 +416,10 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
 
 TEST_CASE("A member registers its own store only if neither it nor any peer knows an id") {
   store_standing standing("shop");
-  CHECK(standing.id_to_register({"shop", 6}, "", true) == "6");
-  CHECK(standing.id_to_register({"shop", 6}, "5", true) == "5");
-  CHECK(standing.id_to_register({"shop", 6}, "5", false) == "5");
-  CHECK(standing.id_to_register({"shop", 6}, "", false) == "");
+  CHECK(standing.id_to_register({"shop", 6}, {}, true) == "6");
+  CHECK(standing.id_to_register({"shop", 6}, {"5"}, true) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, {"5"}, false) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, {}, false) == "");
 
   // Waiting for the join is no error.
   standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
@@ -431,7 +431,15 @@ TEST_CASE("A member registers its own store only if neither it nor any peer know
   standing.opened({"shop", 6}, result<std::string>{{}, "5"});
   standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
   CHECK(standing.group_id() == "5");
-  CHECK(standing.id_to_register({"shop", 6}, "", true) == "5");
+  CHECK(standing.id_to_register({"shop", 6}, {}, true) == "5");
+}
+
+TEST_CASE("If peers advertise different ids, a member prefers that of its own store") {
+  const store_standing standing("shop");
+  const std::set<std::string> from_peers{"5", "6", "7"};
+  CHECK(standing.id_to_register({"shop", 6}, from_peers, true) == "6");
+  CHECK(standing.id_to_register({"shop", 6}, from_peers, false) == "6");
+  CHECK(from_peers.contains(standing.id_to_register({"shop", 8}, from_peers, true)));
 }
 
 TEST_CASE("Cleanup of a backlog takes a fifth of the time, and doesn't delay the checks") {
