@@ -124,7 +124,9 @@ struct LIFERING_API tenants_options {
   std::function<void(const std::string& key)> on_request{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
-  /// UTF-8. Services that share a state store need different names.
+  /// UTF-8. Services that share a state store need different names. Each `tenants` object adds
+  /// entries to member::services, which count against its size limit: about 180 bytes plus five
+  /// times the length of the name.
   std::string name = "tenants";
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
