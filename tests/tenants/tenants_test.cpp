@@ -1,4 +1,5 @@
 // lifering::tenants on its real threads, with members, transport and stores in memory.
+#include <algorithm>
 #include <asio/io_context.hpp>
 #include <asio/use_future.hpp>
 #include <atomic>
@@ -140,6 +141,11 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK(books.change("k", std::string(65537, 'x')).message ==
         "the request has 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
+  CHECK(books.change("k", "x", {.timeout = 0ms}).message ==
+        "timeout is 0 ms; expected 1 ms to 1 h");
+  CHECK(books.erase("k", {.timeout = 1h + 1ms}).error == errc::invalid_option);
+  CHECK(books.read("k", "", {.timeout = 1h}));
+  CHECK(books.read("k", "", {.timeout = -1ms}).error == errc::invalid_option);
   CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
   CHECK(tenants_options{.advertise = "0.0.0.0:1"}.validate());
   CHECK(
@@ -298,7 +304,9 @@ TEST_CASE("A call from a tenant's function fails immediately") {
     }
     explicit intruder(std::string_view) { intrude(); }
     std::string change(std::string_view) override { return intrude(); }
-    std::string read(std::string_view) const override { return intrude(); }
+    std::string read(std::string_view request) const override {
+      return request == "throw" ? target->read("other", "").or_throw() : intrude();
+    }
     std::string encode() const override { return intrude(); }
   };
   rejected = accepted = 0;
@@ -314,6 +322,10 @@ TEST_CASE("A call from a tenant's function fails immediately") {
   CHECK(nested.get_future().get());
   CHECK(rejected >= 5);
   CHECK(accepted == 0);
+
+  const auto outer = target->read("acme", "throw", patient);
+  CHECK(outer.error == std::errc::invalid_argument);
+  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("must not call lifering::tenants"));
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
@@ -543,6 +555,34 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
 
   wrong->restore(all.states->memory.backup());
   CHECK(b.books->change("acme", "2", patient).or_throw() == "2");
+}
+
+TEST_CASE("A member that starts with the wrong state store after a wipe registers the right one") {
+  group all;
+  const auto leases = std::make_shared<testing::memory_lease_store>();
+  const auto leases_of_a = leases->connect();
+  all.leases = leases_of_a;
+  auto& a = all.add("a");
+  CHECK(a.books->change("acme", "1", patient));
+  leases_of_a->stop();  // So only the new member can register an id.
+  leases->wipe();
+
+  const auto leases_of_b = leases->connect();
+  leases_of_b->stop();  // Until it has joined, because a join can time out on a busy machine.
+  all.leases = leases_of_b;
+  all.own_states = std::make_shared<testing::memory_state_store>();
+  auto& b = all.add("b");
+  REQUIRE(eventually([&] {
+    return std::ranges::any_of(b.member.members(), [](const member& each) {
+      return each.services.contains("lifering.store.tenants");
+    });
+  }));
+  leases_of_b->start();
+  REQUIRE(comes_to_fail(*b.books, "the id in its table of groups"));
+  leases_of_a->start();
+  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
+  a.books.reset();
+  CHECK_FALSE(a.member.self().services.contains("lifering.store.tenants"));
 }
 
 TEST_CASE("A member that alone has lost the state store hands its tenants over", "[long]") {
