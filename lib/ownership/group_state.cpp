@@ -21,8 +21,8 @@ const char* group_state::read(const std::vector<lease_record>& records) {
   version_ = is_there ? found->version : "";
   if (record_) highest_term_ = std::max(highest_term_, record_->term);
   if (!before || (is_there && !record_)) return nullptr;
-  if (!record_ || record_->store_id != before->store_id) return "it has been wiped or replaced";
-  return record_->term < before->term ? "its counter for fencing tokens has fallen" : nullptr;
+  if (!record_ || record_->store_id != before->store_id) return "the store was wiped or replaced";
+  return record_->term < before->term ? "the fencing token counter decreased" : nullptr;
 }
 
 void group_state::note_crashes(const std::vector<session>& revoked, wall_time now) {

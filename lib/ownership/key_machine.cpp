@@ -130,9 +130,9 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
   stuck_keys_.erase(data.key);
   if (!outcome) {
     ++counters_.failed;
-    log(notice::kind::handler_failed, "The handler " + name_of(*handler_in(tenure.stage)) +
-                                          " has failed for " + base::quoted(data.key) + ": " +
-                                          outcome.message);
+    log(notice::kind::handler_failed, "The " + name_of(*handler_in(tenure.stage)) +
+                                          " handler failed for key " + base::quoted(data.key) +
+                                          ": " + outcome.message);
   }
 
   switch (tenure.stage) {
@@ -230,8 +230,9 @@ void key_machine::follow_lease(time_point now) {
     // compute the destinations again.
     followed_revision_.reset();
     if (counters_.active > 0 && !leases_.held().empty()) {
-      log(notice::kind::lease_ran_out,
-          "Our lease has run out, so " + std::to_string(counters_.active) + " keys are paused.");
+      log(notice::kind::lease_ran_out, "This member's lease expired. Paused " +
+                                           std::to_string(counters_.active) +
+                                           " keys until the lease is renewed.");
     }
     for (shard_state& shard : shards_) {
       visit_keys(shard, now, [this](key_state& key) {
@@ -310,7 +311,7 @@ void key_machine::abandon_unreleased_keys(time_point now) {
   if (counters_.lost == lost_before) return;
   log(notice::kind::keys_abandoned,
       std::to_string(counters_.lost - lost_before) +
-          " keys were not released before the deadline, so they are lost.");
+          " keys were not released before the shutdown deadline. Their in-memory state is lost.");
 }
 
 // Starts handing shards over, but only as many at a time as it takes to keep the `release` handlers
@@ -456,7 +457,8 @@ void key_machine::toggle_gate(shard_state& shard, time_point now) {
 
 void key_machine::defer_move(key_state& key, time_point now) {
   log(notice::kind::move_is_deferred,
-      base::quoted(*key.name) + " can't be released, so its move is deferred.");
+      "Failed to release key " + base::quoted(*key.name) +
+          "; its handoff is deferred until the release handler succeeds.");
   shard_state& shard = shards_[key.shard];
   set_phase(key.shard, shard_phase::deferred, now);
   shard.unreleased_key = &key;
@@ -567,9 +569,9 @@ void key_machine::invalidate_guards(key_state& key) {
   request_stop(*key.tenure);
   if (!data.is_live || leases_.conflict_since()) return;
   log(notice::kind::guards_overdue,
-      "A guard of " + base::quoted(*key.name) +
-          " has outlasted release_timeout, and is now invalid. Let long "
-          "requests watch tenure::stop_token().");
+      "A request for key " + base::quoted(*key.name) +
+          " exceeded release_timeout, so its guard is no longer valid. Long-running requests "
+          "should check tenure::stop_token().");
 }
 
 void key_machine::mark_stuck(key_state& key, time_point now) {
@@ -580,8 +582,8 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
   if (const std::size_t count = calls.running.size() + calls.hung_count;
       count >= std::max<std::size_t>(2, settings_.calls_max / 4)) {
     text += ' ' + std::to_string(count) +
-            " such calls are running at once. If that floods your database, lower "
-            "ownership_options::max_threads from " +
+            " calls to this handler are running concurrently. If they overload your database, "
+            "reduce ownership_options::max_threads from " +
             std::to_string(settings_.calls_max) + '.';
   }
   log(notice::kind::handler_is_stuck, std::move(text));
@@ -589,8 +591,8 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
 
 std::string key_machine::describe_stuck(const key_state& key, time_point now) const {
   const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->since);
-  return "The key " + base::quoted(*key.name) + " is stuck: its handler " +
-         name_of(*handler_in(key.tenure->stage)) + " has been running for " +
+  return "Key " + base::quoted(*key.name) + " is stuck: its " +
+         name_of(*handler_in(key.tenure->stage)) + " handler has been running for " +
          std::to_string(age.count()) + " ms";
 }
 
@@ -679,9 +681,10 @@ void key_machine::note_start_failure(key_state& key, const result<>& error, time
   // that may come from a client's bad key, because `acquire` has worked before and only a request
   // asked for this key.
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
-  const char* const prefix = counters_.acquired > 0
-                                 ? "the job doesn't start for "
-                                 : "acquire has never succeeded here, and fails for ";
+  const char* const prefix =
+      counters_.acquired > 0
+          ? "start handler failed for key "
+          : "acquire handler has never succeeded on this member; it failed for key ";
   trouble_ = {prefix + base::quoted(*key.name) + ": " + error.message, now + trouble_shown_for};
 }
 
@@ -700,7 +703,7 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   retry.note_failure(now, std::max(took, release_pause_min), release_pause_max);
   if (shard.phase == shard_phase::closing) defer_move(key, now);
   if (shard.phase == shard_phase::open)
-    trouble_ = {"release fails for " + base::quoted(*key.name) + ": " + error.message,
+    trouble_ = {"release handler failed for " + base::quoted(*key.name) + ": " + error.message,
                 retry.until + trouble_shown_for};
 }
 
@@ -893,10 +896,11 @@ result<> key_machine::reason_of_timeout(const key_state& key, time_point now) co
   const std::string cause = trouble.empty() ? "" : "; " + trouble;
   if (!has_lease_) return {errc::unreachable, "this member has no lease" + cause};
   if (shards_[key.shard].is_served())
-    return {errc::timed_out, "the key is still being acquired or released"};
+    return {errc::timed_out, "timed out waiting for the key to be acquired or released"};
   if (leases_.sessions().location_of(key.shard).target == nullptr)
-    return {errc::timed_out, "no member takes keys at the moment" + cause};
-  return {errc::timed_out, "the key is moving, or its holder doesn't answer"};
+    return {errc::timed_out, "no member is currently available to hold keys" + cause};
+  return {errc::timed_out,
+          "timed out waiting for the key: a handoff is in progress, or its holder is unresponsive"};
 }
 
 // --- For the operator ---

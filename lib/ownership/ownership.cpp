@@ -19,9 +19,10 @@ bool is_valid_key(std::string_view key) {
 }
 
 result<> bad_key_error(std::string_view key) {
-  if (key.empty()) return {errc::empty_key, "an empty key has no holder"};
-  return {errc::message_too_large, "the key " + base::quoted(key) + " is too long; " +
-                                       std::to_string(key_max) + " bytes are allowed"};
+  if (key.empty()) return {errc::empty_key, "the key must not be empty"};
+  return {errc::message_too_large, "the key " + base::quoted(key) +
+                                       " is too long; the maximum is " + std::to_string(key_max) +
+                                       " bytes"};
 }
 
 /// Sets `entered` and returns true if the request needs no waiting.
@@ -99,13 +100,14 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
   if (!store) {
     throw_if(problem{errc::invalid_option,
                      "the lease store is null; pass postgres_lease_store(), "
-                     "kubernetes_lease_store(), etcd_lease_store(), file_lease_store() or a store "
-                     "of your own"});
+                     "kubernetes_lease_store(), etcd_lease_store(), file_lease_store() or a custom "
+                     "lease_store"});
   }
   using ownership_detail::access;
   if (access::function_of(handlers.start) && !access::function_of(handlers.stop)) {
     throw_if(problem{errc::invalid_option,
-                     "the handler `start` is given without `stop`, so a job would run twice"});
+                     "the `start` handler requires a `stop` handler; without one, a job would keep "
+                     "running after its key moves to another member"});
   }
   shell_ = std::make_shared<ownership_detail::shell>(members, std::move(store), std::move(handlers),
                                                      settings);

@@ -84,13 +84,13 @@ std::string reachability::find_conflict(const session_table& sessions,
   if (store_of_oldest != announced_.store_id) {
     const std::string who = "the older member " + base::quoted(std::get<std::string_view>(oldest));
     if (store_of_oldest != former_store_id_)
-      return who + " keeps its leases in another store; give all members the same store";
-    return "the lease store has been wiped or replaced, and " + who +
-           " still goes by the former one";
+      return who + " uses a different lease store; configure all members to use the same store";
+    return "the lease store was wiped or replaced, and " + who +
+           " is still using a lease from the previous store";
   }
   if (group->shard_bits != sessions.shard_bits() && sessions.has_session_with(group->shard_bits)) {
     return "shard_bits is " + std::to_string(sessions.shard_bits()) +
-           ", but the members in the store have " + std::to_string(group->shard_bits) +
+           ", but the existing members use " + std::to_string(group->shard_bits) +
            "; use that value, or stop all members to change it";
   }
   return {};
@@ -133,8 +133,8 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
   }
   if (!has_found_store_copy_) return {};
   return "the older member " + base::quoted(absent_oldest_holder->contact->name) +
-         " holds keys, but has no lease in our store, so one store is a copy; give all members the "
-         "same store";
+         " holds keys but has no lease in this member's lease store, which indicates that the two "
+         "members use different copies of the store; configure all members to use the same store";
 }
 
 void reachability::count_reached_sessions(const session_table& sessions, time_point now) {

@@ -30,7 +30,7 @@ class host_lookups {
  public:
   /// How often a caller should ask take() whether a lookup has finished.
   static constexpr std::chrono::milliseconds poll_interval{2};
-  static constexpr const char* no_answer = "DNS has not answered for that name in time";
+  static constexpr const char* no_answer = "DNS lookup timed out";
 
   /// Returns nothing while the lookup is running; call it again after `poll_interval`. It never
   /// blocks. Each result is returned only once, so every new connection gets current addresses.
@@ -50,7 +50,8 @@ class host_lookups {
       open = std::move(answer);
       return std::nullopt;
     } catch (const std::system_error& error) {
-      return host_addresses{.error = "there is no thread for DNS: " + error.code().message()};
+      return host_addresses{.error =
+                                "failed to start a DNS lookup thread: " + error.code().message()};
     }
   }
 
@@ -66,7 +67,7 @@ class host_lookups {
     hints.ai_socktype = SOCK_STREAM;
     const int status = ::getaddrinfo(host.c_str(), nullptr, &hints, &first);
     host_addresses found{.expiry = deadline_after(answer_lifetime)};
-    if (status != 0) found.error = std::string("can't look the name up: ") + ::gai_strerror(status);
+    if (status != 0) found.error = std::string("DNS lookup failed: ") + ::gai_strerror(status);
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> list(first, ::freeaddrinfo);
     for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
       char text[NI_MAXHOST] = "";

@@ -21,9 +21,10 @@ namespace lifering::stores {
 inline void check_connection_string(const std::string& text, const std::string& store) {
   // Don't pass on libpq's own error message, which may quote the password.
   if (postgres_options(PQconninfoParse(text.c_str(), nullptr), PQconninfoFree)) return;
-  throw_if(problem{errc::invalid_option,
-                   "libpq can't read the connection string of " + store +
-                       "; write it as \"host=db dbname=shop\" or as \"postgresql://db/shop\""});
+  throw_if(problem{
+      errc::invalid_option,
+      "invalid PostgreSQL connection string for " + store +
+          "; expected a format such as \"host=db dbname=shop\" or \"postgresql://db/shop\""});
 }
 
 /// Throws std::system_error unless the name is safe to use in SQL without quoting.
@@ -36,8 +37,9 @@ inline void check_table_name(std::string_view name, const std::string& store) {
   if (is_identifier(name.substr(0, dot)) &&
       (dot == name.npos || is_identifier(name.substr(dot + 1))))
     return;
-  throw_if(problem{errc::invalid_option, "the table of " + store + " is " + base::quoted(name) +
-                                             "; use a name such as my_table or shop.my_table"});
+  throw_if(
+      problem{errc::invalid_option, "invalid table name " + base::quoted(name) + " for " + store +
+                                        "; expected a name such as my_table or shop.my_table"});
 }
 
 struct postgres_answer {
@@ -187,7 +189,7 @@ class postgres_connection {
     pollfd socket{PQsocket(handle_.get()), events, 0};
     if (socket.fd < 0) fail_connection();
     if (::poll(&socket, 1, milliseconds_until(deadline)) == 0)
-      fail(errc::timed_out, "it has not answered in time");
+      fail(errc::timed_out, "timed out waiting for a response");
     if (PQconsumeInput(handle_.get()) == 0) fail_connection();
   }
 
@@ -225,7 +227,7 @@ class postgres_pool {
         const std::string error = create_table(server).error;
         got = execute(server);
         if (got.state == undefined_table && !error.empty())
-          got.error = "can't create the table " + table_ + ": " + error;
+          got.error = "failed to create table " + table_ + ": " + error;
       }
       // Close the connection after any error, so that the next call looks for the writable server
       // again. After a failover, this server may refuse all writes.

@@ -66,10 +66,12 @@ class postgres_connector {
     }
     for (const attempt& each : running) {
       errors += "; at " + each.name() + ": " +
-                (each.link ? "it has not answered in time" : host_lookups::no_answer);
+                (each.link ? "timed out waiting for a response" : host_lookups::no_answer);
     }
-    throw store_error{running.empty() && waiting.empty() ? errc::unreachable : errc::timed_out,
-                      "PostgreSQL" + (errors.empty() ? ": no time to connect" : errors.substr(1))};
+    throw store_error{
+        running.empty() && waiting.empty() ? errc::unreachable : errc::timed_out,
+        "PostgreSQL" + (errors.empty() ? ": timed out before a connection could be attempted"
+                                       : errors.substr(1))};
   }
 
  private:
@@ -204,7 +206,7 @@ class postgres_connector {
       const postgres_result part(PQgetResult(link), PQclear);
       const bool has_row = PQntuples(part.get()) == 1 && PQnfields(part.get()) == 1;
       if (has_row && PQgetvalue(part.get(), 0, 0) == std::string_view("off")) continue;
-      if (has_row) each.error = "it is read-only";
+      if (has_row) each.error = "the server is read-only";
       each.state = part ? PGRES_POLLING_FAILED : PGRES_POLLING_OK;
     }
   }

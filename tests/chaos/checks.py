@@ -26,7 +26,7 @@ def is_excused(excuses, promises, began, ended):
 
 def busy_machine(timeline):
     """Excuses for a machine on which anything may be slow. State may be lost there only near the traces of a long stall."""
-    traces = re.compile(r"has stalled for \d{4}|Our lease has run out|: failed\.|have served without us")
+    traces = re.compile(r"has stalled for \d{4}|This member's lease expired|: failed\.|continued serving without this node")
     return [Excuse({"speed"}, 0), *(Excuse(FAULT, time - 30, time + 60) for time, _, text in timeline if traces.search(text))]
 
 

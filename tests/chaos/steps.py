@@ -204,7 +204,7 @@ class Operator:
         self.world.database.query("DROP TABLE IF EXISTS copy; CREATE TABLE copy (LIKE leases INCLUDING ALL); "
                                   "INSERT INTO copy SELECT * FROM leases")
         bad = self.create(leases="copy")
-        self.watch_outsiders([bad], 20, "one store is a copy")
+        self.watch_outsiders([bad], 20, "different copies of the store")
         bad.delete()
 
     @step([1, 4])
@@ -214,7 +214,7 @@ class Operator:
         pairs = [(a, b) for a, b in itertools.permutations(ADDRESSES, 2) if (a in old) != (b in old)]
         with self.cutting(pairs):
             bad = [self.create() for _ in range(int(count))]
-            self.watch_outsiders(bad, 25, "gossip doesn't reach it")
+            self.watch_outsiders(bad, 25, "is unreachable through gossip")
             for pod in bad:
                 pod.delete()
             self.wait(lambda: not set(bad) & set(self.world.pods))
@@ -229,7 +229,7 @@ class Operator:
             self.world.secret.write_text("ab" * 32 + "\n")
             bad = [self.create() for _ in old[:4]]
             self.world.secret.write_text(key)
-        self.watch_outsiders(bad, 15, "gossip doesn't reach it")
+        self.watch_outsiders(bad, 15, "is unreachable through gossip")
         for pod in bad:
             pod.delete()
 
@@ -450,7 +450,7 @@ class Operator:
             self.wait_until_ready(self.fill())
             time.sleep(12)
             if how == "down":
-                self.expect_status_to_name("release fails for", self.world.ready())
+                self.expect_status_to_name("release handler failed for", self.world.ready())
 
     @step(excuses={"requests"})
     def demote_database(self):

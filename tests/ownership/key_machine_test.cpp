@@ -112,7 +112,7 @@ TEST_CASE("when a leave floods a slow database, the warning about stuck keys nam
   const auto warning =
       std::ranges::find(only.notices, notice::kind::handler_is_stuck, &notice::type);
   REQUIRE(warning != only.notices.end());
-  CHECK(warning->text.ends_with("lower ownership_options::max_threads from 256.") == (keys > 1));
+  CHECK(warning->text.ends_with("reduce ownership_options::max_threads from 256.") == (keys > 1));
 }
 
 TEST_CASE("a leave makes max_threads calls at once, however uneven they are") {
@@ -427,7 +427,8 @@ TEST_CASE("a key that is deactivated is served until its release succeeds, and i
   world.start_clients({"job-0"}, 100ms);
   world.run_for(100s);
   CHECK(only.keys.list_keys(1, world.clock_of(only)).at(0).stage == "unreleased");
-  CHECK(only.keys.trouble(world.clock_of(only)).starts_with("release fails for \"job-0\""));
+  CHECK(
+      only.keys.trouble(world.clock_of(only)).starts_with("release handler failed for \"job-0\""));
   world.application = {};
   world.run_for(21s);
   CHECK(only.keys.statistics().released == 1);
@@ -446,7 +447,7 @@ TEST_CASE("a job whose start fails is stopped, named and started again, and keep
   world.stores[0].is_down = false;
   world.run_for(30s);
   CHECK(only.keys.trouble(world.clock_of(only)) ==
-        "the job doesn't start for \"job-0\": the database is down");
+        "start handler failed for key \"job-0\": the database is down");
   world.request(only, "job-0");
   world.run_for(20ms);
   CHECK(world.clients.errors == std::vector<std::string>{"the database is down"});

@@ -130,9 +130,9 @@ TEST_CASE("the group record shows a wipe or a rollback, and the highest term is 
   CHECK(evidence_in({stored_group(1, 10)}) == " 10");
   CHECK(evidence_in({stored_group(1, 11)}) == " 11");
   CHECK(evidence_in({{group_record_name, "v", "format=2"}}) == " 10");
-  CHECK(evidence_in({stored_group(1, 9)}) == "its counter for fencing tokens has fallen 10");
-  CHECK(evidence_in({stored_group(2, 10)}) == "it has been wiped or replaced 10");
-  CHECK(evidence_in({}) == "it has been wiped or replaced 10");
+  CHECK(evidence_in({stored_group(1, 9)}) == "the fencing token counter decreased 10");
+  CHECK(evidence_in({stored_group(2, 10)}) == "the store was wiped or replaced 10");
+  CHECK(evidence_in({}) == "the store was wiped or replaced 10");
 }
 
 TEST_CASE("a new term is the wall clock, unless that is behind or absurd") {

@@ -64,7 +64,7 @@ class StoreTest(unittest.TestCase):
         self.assertTrue(any(attempt() for _ in range(5)))
 
 
-TIMED_OUT, UNREACHABLE = "the deadline passed", "nobody is reachable there"  # The texts of error codes.
+TIMED_OUT, UNREACHABLE = "deadline exceeded", "destination unreachable"  # The texts of error codes.
 
 
 def timed(ask, command):
@@ -82,7 +82,7 @@ class Connections:
         relay = servers.Relay(self.cleanup, self.start_server())
         ask = self.connect_at(("silent.test", relay.port))
         for _ in range(2):
-            self.assertRegex(ask("write"), "silent.test.*: DNS has not answered")
+            self.assertRegex(ask("write"), "silent.test.*: DNS lookup timed out")
         self.assertEqual(ask("code"), TIMED_OUT)
         self.assertEqual(len(os.listdir(f"/proc/{ask.process.pid}/task")), 2, "one lookup is running")
         ask.process.stdin.close()
@@ -92,7 +92,7 @@ class Connections:
     def test_names_a_host_that_does_not_exist(self):
         self.start_server()
         ask = self.connect_at(("unknown.test", 1))
-        self.assertRegex(ask("list"), "unknown.test.*: can't look the name up: ")
+        self.assertRegex(ask("list"), "unknown.test.*: DNS lookup failed: ")
         self.assertEqual(ask("code"), UNREACHABLE)
 
     def test_connecting_counts_against_the_timeout(self):
@@ -104,7 +104,7 @@ class Connections:
         watchdog = threading.Timer(servers.PATIENCE, ask.process.kill)
         watchdog.start()
         self.cleanup.callback(watchdog.cancel)
-        self.assertRegex(ask("put a - x"), "in time|no time to connect|timed out|Timeout|timeout")
+        self.assertRegex(ask("put a - x"), "timed out|Timeout|timeout")
 
     def test_address_that_accepts_but_is_silent_costs_at_most_one_call(self):
         server = self.start_server()
@@ -174,10 +174,10 @@ class Postgres(PostgresTest):
 
     def test_names_each_server_that_it_cannot_use(self):
         answer = self.connect_at(("/nowhere", 1), ("127.0.0.1", 1), ("unknown.test", 1))("list")
-        self.assertRegex(answer, "^PostgreSQL at /nowhere port 1: .*; at 127.0.0.1 port 1: .*; at unknown.test: can't look")
+        self.assertRegex(answer, "^PostgreSQL at /nowhere port 1: .*; at 127.0.0.1 port 1: .*; at unknown.test: DNS lookup failed")
         read_only = "target_session_attrs=any options=--default_transaction_read_only=on"
         ask = self.connect(f"postgres:{self.server.address_in(f'{self.server.folder},/nowhere')} {read_only}")
-        self.await_answer(ask, f"at {self.server.folder} port 5432: it is read-only; at /nowhere")
+        self.await_answer(ask, f"at {self.server.folder} port 5432: the server is read-only; at /nowhere")
 
     def test_reports_a_connection_that_breaks_and_then_connects_again(self):
         relay = self.relay()
@@ -196,19 +196,19 @@ class Postgres(PostgresTest):
         self.assertEqual(self.server.query("SELECT DISTINCT value FROM shop.leases"), "value")
         for table in "", "1st", "Leases", "a.b.c", "shop.", "leases; DROP TABLE users":
             self.assertEqual(self.connect(both, STORE_TABLE=table)("write"),
-                             f'the table of the lease store is "{table}"; use a name such as my_table or shop.my_table')
+                             f'invalid table name "{table}" for the lease store; expected a name such as my_table or shop.my_table')
 
     def test_does_not_connect_without_time(self):
         ask = self.connect(f"postgres:{self.server.address}", CALL_TIMEOUT="0")
-        self.assertEqual([ask("list"), ask("code")], ["PostgreSQL: no time to connect", TIMED_OUT])
+        self.assertEqual([ask("list"), ask("code")], ["PostgreSQL: timed out before a connection could be attempted", TIMED_OUT])
 
     def test_says_what_is_wrong_but_not_the_password(self):
         self.server.query("CREATE ROLE guest LOGIN")
         guest = self.connect("postgres:" + self.server.address_in(self.server.folder, user="guest"))
-        self.await_answer(guest, "can't create the table lifering_leases: ERROR:  permission denied")
+        self.await_answer(guest, "failed to create table lifering_leases: ERROR:  permission denied")
         self.assertEqual(self.connect("postgres:password=two secrets")("write"),
-                         "libpq can't read the connection string of the lease store; "
-                         'write it as "host=db dbname=shop" or as "postgresql://db/shop"')
+                         "invalid PostgreSQL connection string for the lease store; "
+                         'expected a format such as "host=db dbname=shop" or "postgresql://db/shop"')
 
 
 class PostgresTimeouts(PostgresTest, SeveralServers):
@@ -229,7 +229,7 @@ class PostgresTimeouts(PostgresTest, SeveralServers):
         self.assert_once(lambda: attempt("postgres:user=test dbname=postgres", PGHOST="127.0.0.1,127.0.0.1", PGPORT=ports))
         first.freeze(True)
         answer = self.connect(f"postgres:postgresql://test@127.0.0.1:{first.port},127.0.0.1:1/postgres")("write")
-        self.assertIn(f"127.0.0.1 port {first.port}: it has not answered in time", answer)
+        self.assertIn(f"127.0.0.1 port {first.port}: timed out waiting for a response", answer)
 
 
 class PostgresServers(PostgresTest):
@@ -277,7 +277,7 @@ class PostgresServers(PostgresTest):
         backend = int(self.server.query("SELECT pid FROM pg_stat_activity WHERE application_name = 'lifering' "
                                         "ORDER BY backend_start DESC LIMIT 1"))
         os.kill(backend, signal.SIGSTOP)
-        self.assertIn("not answered in time", self.ask("write"))
+        self.assertIn("timed out waiting for a response", self.ask("write"))
         os.kill(backend, signal.SIGCONT)
         self.server.query("DROP TABLE lifering_leases")
         self.await_answer(self.ask, "ok")
@@ -432,7 +432,7 @@ class Kubernetes(KubernetesTest):
         server.answer, server.retry_after = (429, "wait"), 30
         self.assertEqual(ask("list"), prefix + 'status 429, "wait"')
         server.requests.clear()
-        self.assertEqual(ask("write"), prefix + "it has too many requests (status 429), and has asked us to wait")
+        self.assertEqual(ask("write"), prefix + "too many requests (status 429); backing off before the next request")
         self.assertEqual(server.requests, [])
         self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="", KUBERNETES_SERVICE_PORT="1")("write"))
 
@@ -473,7 +473,7 @@ class Kubernetes(KubernetesTest):
                 ((200, "<html>"), "unreadable"), ((200, {}), "unreadable")]:
             self.assert_once(lambda: expected in ask("write"))
         server.answer = 404, about("leases")
-        self.assert_once(lambda: "no Lease objects" in ask("count"))
+        self.assert_once(lambda: "the Lease resource (coordination.k8s.io/v1) was not found" in ask("count"))
 
     def test_keeps_its_connection_until_the_server_fails(self):
         server, ask = self.connect_to_double()
@@ -496,12 +496,12 @@ class Kubernetes(KubernetesTest):
         self.assertIn("/namespaces/shop/", server.requests[-1].path)
         self.assertIn("https://[::1]:1", self.connect_to_double(KUBERNETES_SERVICE_HOST="::1", KUBERNETES_SERVICE_PORT="1")[1]("write"))
         self.assertEqual(self.connect_to_double(STORE_SERVER=server.url)[1]("write"),
-                         f'the Kubernetes API server is "{server.url}"; run in a pod, or set kubernetes_options::server to https://HOST:PORT')
+                         f'invalid Kubernetes API server address "{server.url}"; run in a pod, or set kubernetes_options::server to https://HOST:PORT')
         (server.folder / "token").unlink()
         self.assertEqual(ask("list"), f"the Kubernetes API at https://127.0.0.1:{server.server_port}: "
-                                      f"there is no token in {server.folder}/token; set automountServiceAccountToken")
+                                      f"no service account token found in {server.folder}/token; set automountServiceAccountToken to true")
         self.assertEqual(self.connect("kubernetes:/nowhere", **server.environment)("write"),
-                         "there is no namespace in /nowhere/namespace; mount the service account, or set kubernetes_options::lease_namespace")
+                         "failed to read the namespace from /nowhere/namespace; mount the service account, or set kubernetes_options::lease_namespace")
 
     def test_does_not_wait_for_a_server_that_shuts_down(self):
         server, ask = self.connect_to_double()
@@ -590,12 +590,12 @@ class Etcd(EtcdTest):
                 (500, "odd", ""), (404, "odd", "; set enable-grpc-gateway in etcd's configuration"),
                 (400, "user name is empty", "; set etcd_options::user"),
                 (400, "CommonName is set", "; use a certificate without a common name"),
-                (403, "permission denied", '; let the user read and write the prefix "/lifering/"'),
+                (403, "permission denied", '; grant the etcd user read and write permission on the prefix "/lifering/"'),
                 (429, "database space exceeded", "; compact and defragment etcd, disarm its alarm, and set auto-compaction-retention")]:
             gateway.answer = status, {"message": message}
             self.assertEqual([ask("list"), ask("code")], [f"etcd at {gateway.url}: status {status}, {message}{advice}", UNREACHABLE])
         gateway.answer = 200, "<html>"
-        self.assertIn("etcd: its answer is unreadable: ", ask("list"))
+        self.assertIn("etcd: failed to parse the response: ", ask("list"))
         both = self.connect_to(["http://127.0.0.1:1", "http://unknown.test"])("list")
         self.assertRegex(both, "^etcd at http://[^;]*; at http://[^;]*$")
 
@@ -610,7 +610,7 @@ class Etcd(EtcdTest):
         gateway = Double(self.cleanup)
         password = pathlib.Path(self.cleanup.enter_context(tempfile.TemporaryDirectory()), "password")
         from_file = lambda: self.connect_to([gateway.url], STORE_USER="shop", PASSWORD_FILE=password)
-        self.assertIn(f'can\'t read the password of etcd from "{password}": ', from_file()("list"))
+        self.assertIn(f'failed to read the etcd password from "{password}": ', from_file()("list"))
         password.write_text("secret\nof another line")
         for ask, login, authorization in [
                 (self.connect_to([gateway.url], STORE_USER="shop", STORE_PASSWORD="secret"), (200, {"token": "t"}), "t"),
@@ -639,7 +639,7 @@ class Etcd(EtcdTest):
         ask = self.connect_at(("127.0.0.1", relay.port))
         self.assertEqual(ask("list"), "")
         relay.cuts_next_answer = True
-        self.assertIn("the connection was closed before the answer came", ask("put a - x"))
+        self.assertIn("connection closed before a response was received", ask("put a - x"))
         self.assertEqual(len(gateway.requests), 2)
 
     def test_leaves_a_server_that_answers_with_errors(self):
@@ -667,20 +667,20 @@ class Etcd(EtcdTest):
         self.assert_once(lambda: requests_for("count") == 1)
 
     def test_says_which_option_is_wrong(self):
-        not_one_url = 'endpoints has "%s"; give each server as one http://HOST:PORT'
-        not_tls = 'endpoints has "http://etcd"; with files for TLS, write https://HOST:PORT'
-        no_user = "user is empty; name the user whose password you have given"
-        not_one_password = 'user is "shop"; set either password or password_file'
+        not_one_url = 'endpoints contains the invalid URL "%s"; expected one http://HOST:PORT or https://HOST:PORT per entry'
+        not_tls = 'endpoints contains "http://etcd"; expected https://HOST:PORT because TLS files are configured'
+        no_user = "user is required when password or password_file is set"
+        not_one_password = 'user is "shop"; set exactly one of password and password_file'
         for urls, environment, message in [
-                ([], {}, "endpoints is empty; name each server as http://HOST:PORT"),
+                ([], {}, "endpoints is empty; specify each server as http://HOST:PORT"),
                 (["http://etcd", "etcd:2379"], {}, not_one_url % "etcd:2379"),
                 (["http://one http://two"], {}, not_one_url % "http://one http://two"),
-                (["http://shop:secret@etcd"], {}, "endpoints has a URL with a user; set user and password instead"),
-                (["http://etcd"], {"STORE_PREFIX": ""}, 'prefix is empty; use one such as "/lifering/"'),
+                (["http://shop:secret@etcd"], {}, "endpoints must not contain credentials; set user and password instead"),
+                (["http://etcd"], {"STORE_PREFIX": ""}, 'prefix is empty; specify a key prefix such as "/lifering/"'),
                 (["http://etcd"], {"CA_FILE": "ca.crt"}, not_tls),
                 (["http://etcd"], {"CERTIFICATE_FILE": "shop.crt"}, not_tls),
                 (["http://etcd"], {"KEY_FILE": "key"}, not_tls),
-                (["https://etcd"], {"KEY_FILE": "key"}, "key_file is set; set certificate_file too"),
+                (["https://etcd"], {"KEY_FILE": "key"}, "key_file requires certificate_file to be set"),
                 (["http://etcd"], {"PASSWORD_FILE": "file"}, no_user),
                 (["http://etcd"], {"STORE_PASSWORD": "secret"}, no_user),
                 (["http://etcd"], {"STORE_USER": "shop"}, not_one_password),
@@ -783,7 +783,7 @@ class EtcdServers(EtcdTest):
             self.assertNotEqual(written, "refused")
             between = ask("count")
             relay.cuts_next_answer = True
-            return "closed before the answer" in written and before.isdigit() and between == ask("count") == str(int(before) + 1)
+            return "closed before a response" in written and before.isdigit() and between == ask("count") == str(int(before) + 1)
         self.assert_once(attempt)
 
     def test_uses_certificates_and_passwords(self):
@@ -796,7 +796,7 @@ class EtcdServers(EtcdTest):
 
         password = etcd.folder / "password"
         ask = connect(STORE_USER="shop", PASSWORD_FILE=password)
-        self.await_answer(ask, "can't read the password")
+        self.await_answer(ask, "failed to read the etcd password")
         password.write_text("first secret\n")
         self.await_answer(ask, "ok")  # Authentication is not enabled yet.
         etcd.add_user("root", "root")
@@ -817,7 +817,7 @@ class EtcdServers(EtcdTest):
         self.await_answer(ask, "ok")
 
         self.await_answer(connect(), "set etcd_options::user")
-        self.await_answer(connect(STORE_USER="guest", STORE_PASSWORD="guest"), 'let the user read and write the prefix "/lifering/"')
+        self.await_answer(connect(STORE_USER="guest", STORE_PASSWORD="guest"), 'grant the etcd user read and write permission on the prefix "/lifering/"')
         self.await_answer(connect(STORE_USER="shop", PASSWORD_FILE=password, **files("server")), "use a certificate without a common name")
 
 

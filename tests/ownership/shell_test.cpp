@@ -122,7 +122,8 @@ TEST_CASE("a member is degraded while a job doesn't start") {
   CHECK(a.keys->keep_active("job"));
   CHECK(eventually([&] {
     const lifering::component_report report = a.report();
-    return report.degraded && report.summary.ends_with("doesn't start for \"job\": no queue");
+    return report.degraded &&
+           report.summary.ends_with("start handler failed for key \"job\": no queue");
   }));
   fails = false;
 }
@@ -254,7 +255,7 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
   CHECK(comes_to_hold(b, "key"));
   CHECK(!last->valid());
   CHECK(eventually([&] { return b.keys->status().members == 1; }));
-  CHECK(eventually([&] { return here.log.says("info ownership: The lease of"); }));
+  CHECK(eventually([&] { return here.log.says("info ownership: Revoked the expired lease of"); }));
   link_of_a->start();
 }
 
@@ -292,7 +293,8 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   REQUIRE(comes_to_pin(a, "a"));
   REQUIRE(comes_to_hold(a, "key"));
   a.member.drain();
-  CHECK(eventually([&] { return a.report().summary.ends_with("release fails for \"key\""); }));
+  CHECK(eventually(
+      [&] { return a.report().summary.ends_with("release handler failed for \"key\""); }));
   CHECK(!a.report().settled_in);
   CHECK(eventually([&] {
     return a.metric("shards_moving") == 1 && b.metric("shards_moving") == 1 &&
@@ -315,9 +317,9 @@ TEST_CASE("a member on a copy of the store learns that from the answers of the h
   here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
   REQUIRE(here.store_of_next->write(group_in_store, {"head", "", head.value[0].value}, patience));
   test_member b(here, "b", {});
-  CHECK(
-      eventually([&] { return b.keys->status().error_message.find("a copy") != std::string::npos; },
-                 patience));
+  CHECK(eventually(
+      [&] { return b.keys->status().error_message.find("different copies") != std::string::npos; },
+      patience));
 }
 
 TEST_CASE("a member gives way three probe intervals after the outage that gossip tolerates",
@@ -376,7 +378,8 @@ TEST_CASE("an announcement that has outgrown the member's services is logged") {
   test_member a(here, "a", {});
   fill_services(a.member);
   here.store->start();
-  CHECK(eventually([&] { return here.log.says("error ownership: The other members can't be"); }));
+  CHECK(eventually(
+      [&] { return here.log.says("error ownership: Failed to advertise this member"); }));
 }
 
 // The driver also polls four times a second. If it waited for that, ten steps would take 2.5 s.

@@ -145,7 +145,7 @@ TEST_CASE("the store in a file passes the conformance test, and leaves no old fi
   }
   CHECK(thrown_by([] { return lifering::file_lease_store(""); }) == errc::invalid_option);
   const auto refused = lifering::file_lease_store("/dev/null/leases")->list("g", 1s);
-  CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring("can't use /dev/null/leases"));
+  CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring("cannot use /dev/null/leases"));
 }
 
 TEST_CASE("the store in a file removes the drafts of crashed writers, and doesn't guess") {
@@ -168,7 +168,7 @@ TEST_CASE("the store in a file reports a folder that it can't read, and leaves n
   const auto store = lifering::file_lease_store(folder.path);
   const auto names_the_cause = [&](const char* group, std::errc cause) {
     const auto listed = store->list(group, patience);
-    return listed.error == cause && listed.message.starts_with("can't use " + (folder / group));
+    return listed.error == cause && listed.message.starts_with("cannot use " + (folder / group));
   };
   std::ofstream(folder / "file") << "";
   CHECK(names_the_cause("file", std::errc::not_a_directory));
@@ -185,7 +185,8 @@ TEST_CASE("a store that always refuses is reported, and a refused erasure is rep
   store->refuses_writes = store->refuses_next_erase = true;
   here.store_of_next = store;
   test_member a(here, "a", {});
-  CHECK(eventually([&] { return here.log.says("fails: it refuses writes whose condition"); }));
+  CHECK(
+      eventually([&] { return here.log.says("failed: the store rejected a conditional write"); }));
   store->refuses_writes = false;
   REQUIRE(a.keys->wait_balanced(patience));
   CHECK(a.member.leave(patience));
@@ -209,12 +210,13 @@ TEST_CASE("the name and shard_bits reach the ring and the store, which gets a ti
   CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, patience));
   CHECK(lifering::extension(a.member).default_ring().empty());
   CHECK(a.metric("store_errors_total") == 2);
-  for (const char* line : {"warning jobs: The lease store fails: thrown by the store",
-                           "info jobs: The lease store answers", "info jobs: We have a lease"})
+  for (const char* line :
+       {"warning jobs: Lease store request failed: thrown by the store",
+        "info jobs: The lease store is available again", "info jobs: Lease acquired"})
     CHECK(eventually([&] { return here.log.says(line); }));
 
   store->inner.wipe();
-  CHECK(eventually([&] { return here.log.says("error jobs: The lease store has"); }, patience));
+  CHECK(eventually([&] { return here.log.says("error jobs: The lease store lost"); }, patience));
   CHECK(a.metric("store_rollbacks_total") > 0);
   CHECK(a.keys->enter("key", patience));
   a.keys.reset();

@@ -38,7 +38,7 @@ with contextlib.ExitStack() as cleanup:
     server = servers.Postgres(cleanup, "--default_transaction_isolation=serializable", "--synchronous_commit=off")
     server.query("CREATE ROLE guest LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     guest = server.address_in(server.folder, user="guest")
-    expect("can't create the table lifering_tenants", guest, "a")
+    expect("failed to create table lifering_tenants", guest, "a")
 
     addresses = list(filter(None, [server.address, server.start_pgbouncer()]))
     for address in addresses:

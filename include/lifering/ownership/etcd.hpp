@@ -9,7 +9,7 @@
 //   - `auto-compaction-retention: 1h`. Otherwise each member adds 30 MB a day, until the quota is
 //     full and no key is served.
 //   - `enable-grpc-gateway: true`, the default except in a configuration file.
-//   - `pre-vote: true`, the default from 3.5 on. Otherwise elections can outlast the lease.
+//   - `pre-vote: true`, the default from 3.5 on. Otherwise elections can exceed the lease duration.
 #pragma once
 
 #include <lifering/detail/config.hpp>
@@ -31,15 +31,16 @@ struct etcd_options {
   /// not be empty.
   std::string prefix = "/lifering/";
 
-  /// A PEM file with the trusted certificate authorities. Empty: the system's. This file and the
-  /// next two need `https`.
+  /// A PEM file with the trusted certificate authorities. If empty, the system's trust store is
+  /// used. `ca_file`, `certificate_file` and `key_file` require `https` endpoints.
   std::string ca_file{};
 
-  /// A PEM file with the client certificate. If etcd has users, its gateway refuses a certificate
+  /// A PEM file with the client certificate. If etcd has users, its gateway rejects a certificate
   /// with a common name (CN).
   std::string certificate_file{};
 
-  /// A PEM file with the certificate's unencrypted private key. Empty: `certificate_file` has it.
+  /// A PEM file with the certificate's unencrypted private key. If empty, the key is read from
+  /// `certificate_file`.
   std::string key_file{};
 
   /// The user, if etcd's authentication is enabled or is going to be. It needs this permission:
@@ -54,7 +55,7 @@ struct etcd_options {
   std::string password_file{};
 };
 
-/// Makes a thread-safe store that keeps each record in one key of etcd, through its JSON gateway.
+/// Creates a thread-safe store that keeps each record in one key of etcd, through its JSON gateway.
 /// It uses the first server that can reach a majority, so a dead server costs one failed call.
 /// Restoring a snapshot undoes acknowledged writes; see <lifering/ownership.hpp>.
 ///

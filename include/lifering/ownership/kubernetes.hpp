@@ -17,24 +17,24 @@
 
 namespace lifering {
 
-/// The API server's address and credentials. The defaults are right inside a pod.
+/// The API server's address and credentials. The defaults work inside a pod.
 struct kubernetes_options {
-  /// The API server, as `https://HOST:PORT`. Empty: from KUBERNETES_SERVICE_HOST and
+  /// The API server, as `https://HOST:PORT`. If empty, it is read from KUBERNETES_SERVICE_HOST and
   /// KUBERNETES_SERVICE_PORT. No HTTP proxy is used.
   std::string server{};
 
-  /// The folder with the service account's files `token`, `ca.crt` and `namespace`. The first two
-  /// may be rotated at run time.
+  /// The directory that contains the service account's files `token`, `ca.crt` and `namespace`. The
+  /// first two may be rotated at run time.
   std::string service_account_dir = "/var/run/secrets/kubernetes.io/serviceaccount";
 
   /// The namespace of the Lease objects. If empty, it is that of the service account.
   std::string lease_namespace{};
 };
 
-/// Makes a thread-safe store that keeps each record in a Lease object. To list these objects, run
+/// Creates a thread-safe store that keeps each record in a Lease object. To list these objects, run
 /// `kubectl get leases -l lifering/group`.
 ///
-/// An idle member makes nine requests in each lease period, so give large clusters a longer lease.
+/// An idle member makes nine requests per lease duration, so give large clusters a longer lease.
 /// After status 429 the store obeys `Retry-After`, and leases may expire meanwhile. On a busy
 /// control plane, add a FlowSchema with the priority level `leader-election`.
 ///

@@ -26,7 +26,8 @@ struct lease_record {
   std::string key;
 
   /// Any text that the store chooses; empty means "no such record". A record name must never get
-  /// the same version twice, even after an erase or a restore. A random 64-bit number will do.
+  /// the same version twice, even after an erase or a restore. A random 64-bit number is
+  /// sufficient.
   std::string version;
 
   /// 1 to 65,536 printable ASCII characters, usually about 400. Every write changes it.
@@ -51,11 +52,11 @@ struct lease_record {
 /// take effect later, if its condition then holds. Don't retry it.
 ///
 /// Time. A call may block, and should return within `timeout`, which is at least a second. An idle
-/// member calls write() and get() three times each in a lease period. While shards move, it calls
+/// member calls write() and get() three times each per lease duration. While shards move, it calls
 /// list() up to 100 times a second.
 ///
-/// Threads. An `ownership` object makes one call at a time. A store that several share must be
-/// thread-safe.
+/// Threads. An `ownership` object makes one call at a time. A store that is shared by several
+/// objects must be thread-safe.
 class LIFERING_API lease_store {
  public:
   /// Closes the store's connection.
@@ -74,13 +75,13 @@ class LIFERING_API lease_store {
   /// Compare-and-swap: stores `record.value` if the stored version equals `record.version`, and
   /// returns the new version. An empty `record.version` means "create the record if it doesn't
   /// exist". With any other version, never create a record. If the condition fails, returns an
-  /// empty optional, which is no error.
+  /// empty optional, which is not an error.
   virtual result<std::optional<std::string>> write(const std::string& group,
                                                    const lease_record& record,
                                                    std::chrono::milliseconds timeout) = 0;
 
   /// Erases the record if it has that version, which is never empty. Returns whether it has done
-  /// so. Another version, or a record that doesn't exist, is no error.
+  /// so. A version mismatch or a missing record is not an error.
   virtual result<bool> erase(const std::string& group, const std::string& key,
                              const std::string& version, std::chrono::milliseconds timeout) = 0;
 };

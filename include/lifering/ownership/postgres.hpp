@@ -10,18 +10,18 @@
 
 namespace lifering {
 
-/// Makes a store that keeps leases in one table of PostgreSQL 13 or later. It is thread-safe.
+/// Creates a store that keeps leases in one table of PostgreSQL 13 or later. It is thread-safe.
 ///
-/// `connection` is a libpq connection string or URI. Of several hosts, the first that answers and
-/// accepts writes is chosen. `connect_timeout` has no effect. To rotate the password without a
-/// restart, use `passfile=PATH`, which is read for every new connection.
+/// `connection` is a libpq connection string or URI. If it lists several hosts, the store uses the
+/// first one that responds and accepts writes. `connect_timeout` has no effect. To rotate the
+/// password without a restart, use `passfile=PATH`, which is read for every new connection.
 ///
 /// PgBouncer works, also in transaction mode. Give the leases their own pool, so that renewals
 /// don't wait behind slow queries. A failover to an asynchronous replica can undo acknowledged
 /// writes; see <lifering/ownership.hpp>.
 ///
-/// The table is created if it doesn't exist. If the role may not do that, create it yourself, and
-/// grant SELECT, INSERT, UPDATE and DELETE on it:
+/// The table is created if it doesn't exist. If the role lacks that privilege, create it yourself,
+/// and grant SELECT, INSERT, UPDATE and DELETE on it:
 ///
 ///     CREATE TABLE lifering_leases (lease_group text, key text, version text NOT NULL,
 ///                                   value text NOT NULL, PRIMARY KEY (lease_group, key));

@@ -75,7 +75,7 @@ std::string password_of(const etcd_options& settings) {
   if (!settings.password.empty()) return settings.password;
   std::string text;
   if (const std::error_code error = base::read_file(settings.password_file, text)) {
-    throw store_error{error, "can't read the password of etcd from " +
+    throw store_error{error, "failed to read the etcd password from " +
                                  base::quoted_path(settings.password_file) + ": " +
                                  error.message()};
   }
@@ -205,7 +205,8 @@ class etcd_store final : public lease_store {
     if (mentions(response, "user name is empty")) return "; set etcd_options::user";
     if (mentions(response, "CommonName")) return "; use a certificate without a common name";
     if (mentions(response, "permission denied"))
-      return "; let the user read and write the prefix " + base::quoted(settings_.prefix);
+      return "; grant the etcd user read and write permission on the prefix " +
+             base::quoted(settings_.prefix);
     if (mentions(response, "space exceeded"))
       return "; compact and defragment etcd, disarm its alarm, and set auto-compaction-retention";
     return "";
@@ -227,25 +228,27 @@ class etcd_store final : public lease_store {
 
 /// What is wrong with the options, or the empty text.
 std::string error_in_options(const etcd_options& given) {
-  if (given.endpoints.empty()) return "endpoints is empty; name each server as http://HOST:PORT";
+  if (given.endpoints.empty()) return "endpoints is empty; specify each server as http://HOST:PORT";
   const bool has_files = !(given.ca_file + given.certificate_file + given.key_file).empty();
   for (const std::string& each : given.endpoints) {
     if (each.find('@') != std::string::npos)
-      return "endpoints has a URL with a user; set user and password instead";
+      return "endpoints must not contain credentials; set user and password instead";
     if (!each.starts_with("https://") && has_files)
-      return "endpoints has " + base::quoted(each) +
-             "; with files for TLS, write https://HOST:PORT";
+      return "endpoints contains " + base::quoted(each) +
+             "; expected https://HOST:PORT because TLS files are configured";
     if ((!each.starts_with("https://") && !each.starts_with("http://")) ||
         each.find_first_of(", ") != std::string::npos)
-      return "endpoints has " + base::quoted(each) + "; give each server as one http://HOST:PORT";
+      return "endpoints contains the invalid URL " + base::quoted(each) +
+             "; expected one http://HOST:PORT or https://HOST:PORT per entry";
   }
-  if (given.prefix.empty()) return "prefix is empty; use one such as \"/lifering/\"";
+  if (given.prefix.empty()) return "prefix is empty; specify a key prefix such as \"/lifering/\"";
   if (given.certificate_file.empty() && !given.key_file.empty())
-    return "key_file is set; set certificate_file too";
+    return "key_file requires certificate_file to be set";
   if (given.user.empty() && !(given.password + given.password_file).empty())
-    return "user is empty; name the user whose password you have given";
+    return "user is required when password or password_file is set";
   if (!given.user.empty() && given.password.empty() == given.password_file.empty())
-    return "user is " + base::quoted(given.user) + "; set either password or password_file";
+    return "user is " + base::quoted(given.user) +
+           "; set exactly one of password and password_file";
   return "";
 }
 

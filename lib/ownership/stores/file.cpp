@@ -68,8 +68,8 @@ class file_store final : public lease_store {
   };
 
   [[noreturn]] static void fail(const fs::path& path, std::error_code error) {
-    throw store_error{error, "can't use " + path.string() + " for leases: " + error.message() +
-                                 "; name a folder that this user may create or write"};
+    throw store_error{error, "cannot use " + path.string() + " for leases: " + error.message() +
+                                 "; specify a directory that this user can create or write to"};
   }
 
   static std::uint64_t number_of(std::string_view name) {
@@ -123,8 +123,8 @@ class file_store final : public lease_store {
         return found;
     } while (milliseconds_until(deadline) > 0);
     throw store_error{errc::timed_out, folder.string() +
-                                           " has no single file \"current.*\"; stop "
-                                           "all members, and delete that folder"};
+                                           " must contain exactly one \"current.*\" file; stop all "
+                                           "members and delete the directory"};
   }
 
   /// Replaces the record by `next`, or erases it if that is null, provided that it has `version`.
@@ -139,7 +139,8 @@ class file_store final : public lease_store {
       if (next != nullptr) state.records.push_back(*next);
       if (commit(folder, state)) return true;
     } while (milliseconds_until(deadline) > 0);
-    throw store_error{errc::timed_out, "other members have kept changing " + folder.string()};
+    throw store_error{errc::timed_out,
+                      "timed out because other members repeatedly modified " + folder.string()};
   }
 
   /// Makes these records current, unless the file that they were read from has been replaced.
@@ -175,6 +176,6 @@ class file_store final : public lease_store {
 
 std::shared_ptr<lifering::lease_store> lifering::file_lease_store(const std::string& path) {
   if (path.empty())
-    throw_if(problem{errc::invalid_option, "the path of the lease store is empty; name a folder"});
+    throw_if(problem{errc::invalid_option, "the lease store path is empty; specify a directory"});
   return std::make_shared<ownership_detail::file_store>(std::filesystem::absolute(path));
 }

@@ -202,7 +202,7 @@ class http_connection {
         curl_easy_getinfo(handle_, CURLINFO_RETRY_AFTER, &seconds);
         response_.retry_after = std::chrono::seconds(seconds);
       } else if (outcome == CURLE_SEND_FAIL_REWIND) {
-        response_.body = "the connection was closed before the answer came";
+        response_.body = "connection closed before a response was received";
       } else {
         response_.body = *error_ != '\0' ? error_ : curl_easy_strerror(outcome);
       }
@@ -295,7 +295,7 @@ template <class Work>
 auto as_json_result(const std::string& server, Work work) -> result<decltype(work())> try {
   return as_result(work);
 } catch (const nlohmann::json::exception& error) {
-  return {{errc::unreachable, server + ": its answer is unreadable: " + error.what()}, {}};
+  return {{errc::unreachable, server + ": failed to parse the response: " + error.what()}, {}};
 }
 
 }  // namespace lifering::ownership_detail
