@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Five processes on loopback agree on who owns every key; one is killed, one leaves, the killed one comes back.
-# Then three others raise a durable counter, and its holder is killed.
+# Five processes on loopback agree on who owns every key; one is killed, one leaves, and the killed one restarts.
+# Then three other processes increment a durable counter, and its holder is killed.
 #
 #   bash examples/demo.sh [--stay]
 #
 # Installs what is missing, builds two programs, runs the demo in under a minute and checks each step against the processes' own reports.
-# Exits with 0 only if all checks pass. With --stay, the cluster then runs on until Ctrl-C, with a status page and the `lifering` program to
+# Exits with 0 only if all checks pass. With --stay, the cluster then keeps running until Ctrl-C, with a status page and the `lifering` program to
 # control it.
 #
-# To be ready sooner, it builds with little optimisation, in build/demo. For real use and for measurements, build the release preset.
+# To shorten the build, it uses minimal optimization, in build/demo. For real use and for measurements, build the release preset.
 set -euo pipefail
 export LC_ALL=C
 
@@ -29,7 +29,7 @@ if (($# > 1)) || [[ -n $stay && $stay != --stay ]]; then
   exit 2
 fi
 
-# --- Driving the agents: commands go into a pipe, answers and events come out in a file of $work ---
+# --- Driving the agents: commands are written to a pipe; responses and events are read from a file in $work ---
 
 declare -A pid=() input=() address=() control=() counter_pid=() http_port=()
 
@@ -40,7 +40,7 @@ cleanup() {
   if ((status == 0)); then
     rm -rf "$work"
   else
-    echo "What the processes wrote is kept in $work."
+    echo "Process logs are saved in $work."
   fi
 }
 
@@ -74,7 +74,7 @@ start() {
   disown
   within 10 is_ready_or_ended "$name" || true
   if has_ended "${pid[$name]}" || ! is_ready "$name"; then
-    echo "$name did not start. It said:"
+    echo "$name failed to start:"
     cat "$work/$name.err"
     exit 1
   fi
@@ -89,11 +89,11 @@ remove_agent() {
 
 running_agents() { printf '%s\n' "${!pid[@]}" | sort; }
 
-# answers_after NAME LINES: the agent's answers, without events, that follow the first LINES lines of its output.
-answers_after() { tail -n +$(($2 + 1)) "$work/$1.out" | grep -v '^{"event"' || true; }
-has_answers() { (($(answers_after "$1" "$2" | wc -l) >= $3)); }
+# responses_after NAME LINES: the agent's responses, without events, that follow the first LINES lines of its output.
+responses_after() { tail -n +$(($2 + 1)) "$work/$1.out" | grep -v '^{"event"' || true; }
+has_responses() { (($(responses_after "$1" "$2" | wc -l) >= $3)); }
 
-# ask NAME < COMMANDS: sends the commands to the agent, and prints one answer for each, in order.
+# ask NAME < COMMANDS: sends the commands to the agent, and prints one response for each, in order.
 ask() {
   local name=$1 commands=$work/commands before wanted writer
   cat >"$commands"
@@ -101,9 +101,9 @@ ask() {
   wanted=$(wc -l <"$commands")
   cat "$commands" >&"${input[$name]}" &
   writer=$!
-  within 10 has_answers "$name" "$before" "$wanted" || kill "$writer" 2>/dev/null || true
+  within 10 has_responses "$name" "$before" "$wanted" || kill "$writer" 2>/dev/null || true
   wait "$writer" || true
-  answers_after "$name" "$before"
+  responses_after "$name" "$before"
 }
 
 fingerprint() { ask "$1" <<<fingerprint | sed -E 's/.*"fingerprint":"([0-9a-f]{16})".*/\1/'; }
@@ -117,14 +117,14 @@ event_delay() {
 
 # --- Driving the counters: each acknowledged step is a line "COUNT HOLDER" in $work/steps ---
 
-# step NAME KEY: asks that process to raise the counter, with the idempotency key KEY.
+# step NAME KEY: asks that process to increment the counter, with the idempotency key KEY.
 step() (
   exec 3<>"/dev/tcp/127.0.0.1/${http_port[$1]}" || exit
   printf 'POST /steps/%s HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n' "$2" >&3
   grep -E '^[0-9]+ counter-[0-9]$' <&3 >>"$work/steps"
 ) 2>/dev/null
 
-# client NAME: raises the counter through that process until $work/enough exists. A step that fails is repeated through a random process.
+# client NAME: increments the counter through that process until $work/enough exists. A step that fails is retried through a random process.
 client() {
   local number=0 through
   while [[ ! -e $work/enough ]] && ((++number && SECONDS < deadline)); do
@@ -155,7 +155,7 @@ check() {
   local message=$1
   shift
   if "$@"; then
-    echo "  held:    $message"
+    echo "  PASSED:  $message"
   else
     echo "  FAILED:  $message"
     failures+=("$chapter: $message")
@@ -224,7 +224,7 @@ show_event_delays() { # EVENT MEMBER
   for name in $(running_agents); do echo "  $name reported $2 as $1 after $(event_delay "$name" "$1" "$2") s"; done
 }
 
-# first_free_port: the first of ten ports in a row that nothing on this machine holds.
+# first_free_port: prints the first of ten consecutive unused ports.
 first_free_port() {
   local first port
   while true; do
@@ -249,7 +249,7 @@ five_form_a_cluster() {
   [[ -z $stay ]] || echo "  Watch it at http://${control[cache-1]}/"
   check "every process sees five live members" within 15 every_agent sees_alive 5
   check "all fingerprints agree" within 5 fingerprints_agree
-  check "all five name the same owner for each of $keys keys" look_up_owners "$work/five"
+  check "all five report the same owner for each of $keys keys" look_up_owners "$work/five"
   show_members "$work/five"
   show_fingerprints
 }
@@ -262,9 +262,9 @@ one_is_killed() {
   check "every survivor reported it as failed" within 15 every_agent has_reported failed cache-3
   show_event_delays failed cache-3
   check "all fingerprints agree again" within 5 fingerprints_agree
-  check "the survivors name the same owner for each key" look_up_owners "$work/killed"
-  check "only the dead one's keys moved" moved_only_from "$work/five" "$work/killed" cache-3
-  check "the dead one owns none" owns_none "$work/killed" cache-3
+  check "the survivors report the same owner for each key" look_up_owners "$work/killed"
+  check "only the keys of cache-3 moved" moved_only_from "$work/five" "$work/killed" cache-3
+  check "cache-3 owns no keys" owns_none "$work/killed" cache-3
   echo "  $(count_moved "$work/five" "$work/killed" 1) of $keys keys moved"
   show_fingerprints
 }
@@ -274,31 +274,31 @@ one_leaves() {
   local process=${pid[cache-5]}
   since=$EPOCHREALTIME
   echo leave >&"${input[cache-5]}"
-  check "it ended by itself" within 10 has_ended "$process"
+  check "the process exited" within 10 has_ended "$process"
   remove_agent cache-5
   check "every survivor reported it as left" within 10 every_agent has_reported left cache-5
   show_event_delays left cache-5
   check "none reported it as failed" every_agent has_not_reported failed cache-5
   check "all fingerprints agree again" within 5 fingerprints_agree
-  check "the survivors name the same owner for each key" look_up_owners "$work/left"
+  check "the survivors report the same owner for each key" look_up_owners "$work/left"
   check "only its keys moved" moved_only_from "$work/killed" "$work/left" cache-5
 }
 
 the_killed_one_returns() {
-  begin_chapter "cache-3 starts again under its name"
+  begin_chapter "cache-3 restarts with the same name"
   since=$EPOCHREALTIME
   start cache-3
   check "every process sees four live members" within 15 every_agent sees_alive 4
   check "all fingerprints agree again" within 5 fingerprints_agree
-  check "all four name the same owner for each key" look_up_owners "$work/returned"
-  check "keys moved to it alone" moved_only_to "$work/left" "$work/returned" cache-3
-  check "all keys that it had are its own again" owns_all_it_had "$work/five" "$work/returned" cache-3
+  check "all four report the same owner for each key" look_up_owners "$work/returned"
+  check "keys moved only to cache-3" moved_only_to "$work/left" "$work/returned" cache-3
+  check "cache-3 owns all of its previous keys again" owns_all_it_had "$work/five" "$work/returned" cache-3
   show_members "$work/returned"
   show_fingerprints
 }
 
 a_counter_loses_nothing() {
-  begin_chapter "Three other processes raise a durable counter, and its holder is killed"
+  begin_chapter "Three other processes increment a durable counter, and its holder is killed"
   local port name holder before clients=()
   port=$(first_free_port)
   deadline=$((SECONDS + 55))
@@ -314,17 +314,17 @@ a_counter_loses_nothing() {
     client "$name" &
     clients+=($!)
   done
-  check "three clients take steps, each through another process" within 25 has_steps 200
+  check "three clients increment the counter, each through a different process" within 25 has_steps 200
   holder=$(tail -n 1 "$work/steps" | cut -d ' ' -f 2)
   kill -KILL "${counter_pid[${holder:=counter-1}]}"
   unset "counter_pid[$holder]"
   before=$(steps)
-  echo "  $holder held the counter, and was killed after $before steps"
-  check "the steps go on" within 25 has_steps $((before + 200))
+  echo "  $holder held the counter, and was killed after $before increments"
+  check "increments continue after the crash" within 25 has_steps $((before + 200))
   touch "$work/enough"
   wait "${clients[@]}"
   echo "  $(tail -n 1 "$work/steps" | cut -d ' ' -f 2) holds it now"
-  check "the $(steps) answers count from 1 to $(steps), so no step was lost or taken twice" counts_without_gaps
+  check "the $(steps) responses count from 1 to $(steps), so no increment was lost or applied twice" counts_without_gaps
   kill -KILL "${counter_pid[@]}" || true
   counter_pid=()
 }
@@ -388,5 +388,5 @@ if ((${#failures[@]} > 0)); then
   printf '  %s\n' "${failures[@]}"
   exit 1
 fi
-echo "Everything held."
+echo "All checks passed."
 [[ -z $stay ]] || stay_up

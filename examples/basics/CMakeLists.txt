@@ -1,4 +1,4 @@
-# Programs of one file. tests/guide runs those that a page of the guide shows, and compares their output with the page.
+# Single-file examples. tests/guide runs those that a page of the guide shows, and compares their output with the page.
 
 # guide_program(<name> [LINKS <target>...]): <name>.cpp becomes the program <name> and the test guide.<name>.
 function(guide_program name)

@@ -1,4 +1,5 @@
-// Computes to which cache nginx's consistent hashing sends a URL, so that a purge goes only there.
+// Computes which cache server nginx's consistent hashing selects for a URL, so that a purge request
+// needs to go to only that server.
 #include <iostream>
 #include <lifering/compat.hpp>
 #include <lifering/ring.hpp>

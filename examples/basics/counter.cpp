@@ -1,46 +1,121 @@
-// Durable counters on several members on one host; guide/tenants.md explains it, and demo.sh ends
-// with it. Any member takes `POST /COUNTER/IDEMPOTENCY_KEY`, and answers with the new count and the
-// name of the counter's holder. `GET /COUNTER` shows the count.
+// Durable counters, served by several members on one host. See guide/tenants.md.
 //
-//     counter NAME GOSSIP_ADDRESS SEED HTTP_PORT FOLDER
+//     counter NAME GOSSIP_ADDRESS SEED HTTP_PORT DATA_DIR
+//
+// Any member accepts these requests:
+//
+//     POST /COUNTER/IDEMPOTENCY_KEY   increments the counter; returns the count and its holder
+//     GET /COUNTER                    returns the count
+//
+// On SIGTERM or SIGINT, the member hands off its counters, leaves the cluster and exits.
 #include <httplib.h>
 
+#include <chrono>
+#include <csignal>
 #include <iostream>
+#include <lifering/cluster.hpp>
 #include <lifering/tenants.hpp>
 #include <lifering/tenants/sqlite.hpp>
+#include <memory>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <utility>
 
-std::string own_name;
+namespace {
 
-struct counter final : lifering::tenant {
-  explicit counter(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
-  std::string change(std::string_view) override { return std::to_string(++count) + ' ' + own_name; }
-  std::string read(std::string_view) const override { return encode(); }
-  std::string encode() const override { return std::to_string(count); }
-  long count;
+class counter final : public lifering::tenant {
+ public:
+  // `stored` is the last result of encode(). It is empty for a new counter.
+  counter(std::string holder_name, std::string_view stored) : holder_name_(std::move(holder_name)) {
+    if (!stored.empty()) count_ = std::stol(std::string(stored));
+  }
+
+  std::string change(std::string_view /*request*/) override {
+    ++count_;
+    return std::to_string(count_) + ' ' + holder_name_;
+  }
+
+  std::string read(std::string_view /*request*/) const override { return std::to_string(count_); }
+
+  std::string encode() const override { return std::to_string(count_); }
+
+ private:
+  std::string holder_name_;
+  long count_ = 0;
 };
 
-void respond(httplib::Response& out, const lifering::result<std::string>& answer) {
-  out.status = answer ? 200 : 503;
-  out.body = (answer ? answer.value : answer.message) + '\n';
+void respond(httplib::Response& response, const lifering::result<std::string>& result) {
+  if (result) {
+    response.set_content(result.value + '\n', "text/plain");
+  } else {
+    response.status = 503;
+    response.set_content(result.message + '\n', "text/plain");
+  }
 }
 
+void add_routes(httplib::Server& server, lifering::tenants& counters) {
+  server.Post(R"(/(\w+)/(.+))", [&](const httplib::Request& request, httplib::Response& response) {
+    const std::string key = request.matches[1];
+    const std::string idempotency_key = request.matches[2];
+    respond(response, counters.change(key, "increment", {.idempotency_key = idempotency_key}));
+  });
+  server.Get(R"(/(\w+))", [&](const httplib::Request& request, httplib::Response& response) {
+    const std::string key = request.matches[1];
+    respond(response, counters.read(key, "get"));
+  });
+}
+
+}  // namespace
+
 int main(int argc, char** argv) try {
-  if (argc != 6) throw std::invalid_argument("give NAME GOSSIP_ADDRESS SEED HTTP_PORT FOLDER");
-  const std::string port = argv[4], folder = argv[5];
-  lifering::cluster cluster(
-      {.name = own_name = argv[1], .cluster = "counter", .bind = argv[2], .seeds = {argv[3]}});
-  lifering::tenants counters(cluster.start(), lifering::file_lease_store(folder + "/leases"),
-                             lifering::sqlite_state_store(folder + "/counters.db"),
-                             lifering::make_tenant<counter>, {.lease = std::chrono::seconds(2)});
+  if (argc != 6) {
+    std::cerr << "usage: counter NAME GOSSIP_ADDRESS SEED HTTP_PORT DATA_DIR\n";
+    return 2;
+  }
+  const std::string name = argv[1];
+  const std::string gossip_address = argv[2];
+  const std::string seed = argv[3];
+  const int http_port = std::stoi(argv[4]);
+  const std::string data_dir = argv[5];
+
+  // The cluster is static so that the signal handler can access it.
+  static lifering::cluster cluster({
+      .name = name,
+      .cluster = "counter",
+      .bind = gossip_address,
+      .seeds = {seed},
+      .phase = lifering::member_phase::joining,  // Own no keys until serve_when_joined().
+  });
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
+  cluster.start();
+
+  const auto make_counter = [name](const std::string& /*key*/, std::string_view stored) {
+    return std::make_unique<counter>(name, stored);
+  };
+  lifering::tenants counters(cluster, lifering::file_lease_store(data_dir + "/leases"),
+                             lifering::sqlite_state_store(data_dir + "/counters.db"), make_counter,
+                             {.lease = std::chrono::seconds(2)});
 
   httplib::Server server;
-  server.Post("/(\\w+)/(.+)", [&](const httplib::Request& in, httplib::Response& out) {
-    respond(out, counters.change(in.matches.str(1), "", {.idempotency_key = in.matches[2]}));
-  });
-  server.Get("/(\\w+)", [&](const httplib::Request& in, httplib::Response& out) {
-    respond(out, counters.read(in.matches.str(1), ""));
-  });
-  if (!server.listen("127.0.0.1", std::stoi(port))) throw std::runtime_error("can't open " + port);
+  add_routes(server, counters);
+  if (!server.bind_to_port("127.0.0.1", http_port))
+    throw std::runtime_error("failed to listen on HTTP port " + std::to_string(http_port));
+  std::thread server_thread([&] { server.listen_after_bind(); });
+  // Wait for the server to start, because stop() has no effect before then.
+  while (!server.is_running())
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+
+  cluster.serve_when_joined();
+
+  // After a signal, keep serving requests until the handoff is complete.
+  const auto outcome = cluster.wait_for_termination();
+  server.stop();
+  server_thread.join();
+  outcome.or_throw();
+  return 0;
 } catch (const std::exception& error) {
   std::cerr << "counter: " << error.what() << '\n';
   return 2;

@@ -31,7 +31,7 @@ int main() {
   intruder.start();
 
   const bool b_joined = lifering::testing::eventually([&] { return a.ring().size() == 2; });
-  std::cout << "b was " << (b_joined ? "admitted" : "refused") << '\n';
+  std::cout << "b was " << (b_joined ? "admitted" : "rejected") << '\n';
   const auto attempt = intruder.join({}, std::chrono::seconds(2));
-  std::cout << "the intruder was " << (attempt ? "admitted" : "refused") << '\n';
+  std::cout << "the intruder was " << (attempt ? "admitted" : "rejected") << '\n';
 }

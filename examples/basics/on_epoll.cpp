@@ -1,4 +1,4 @@
-// Uses lifering from an event loop of your own: each callback posts its result to the loop.
+// Uses lifering with an existing event loop. Each callback posts its result to the loop.
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 
@@ -12,10 +12,10 @@
 #include <utility>
 #include <vector>
 
-// Stands for your loop. With libuv, post() would use a uv_async_t.
+// A placeholder for your event loop. With libuv, post() would use a uv_async_t.
 class event_loop {
  public:
-  // Makes the loop's thread call this function. Any thread may call post().
+  // Schedules a function to run on the loop's thread. Thread-safe.
   void post(std::function<void()> function) {
     const std::lock_guard lock(mutex_);
     posted_.push_back(std::move(function));
@@ -28,7 +28,8 @@ class event_loop {
     const int epoll = ::epoll_create1(EPOLL_CLOEXEC);
     epoll_event event{.events = EPOLLIN, .data = {}};
     ::epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup_, &event);
-    for (eventfd_t count = 0; is_running_;) {
+    while (is_running_) {
+      eventfd_t count = 0;
       if (::epoll_wait(epoll, &event, 1, -1) == 1) ::eventfd_read(wakeup_, &count);
       for (const auto& function : take_posted())
         function();
@@ -54,20 +55,26 @@ int main() {
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.wait_for_termination([](const lifering::result<>& outcome) {
     loop.post([outcome] {
-      std::cout << "the member has ended: " << outcome << '\n';
+      std::cout << "the member terminated: " << outcome << '\n';
       loop.stop();
     });
   });
   lifering::ownership tenants(cluster.start(), lifering::file_lease_store("leases"), {});
 
-  // This stands for a client's request. The callback may run on another thread, so it only passes
-  // the answer to the loop.
-  tenants.enter("acme", std::chrono::minutes(1), [](lifering::result<lifering::entry> answer) {
-    loop.post([entered = std::make_shared<decltype(answer)>(std::move(answer))] {
-      std::cout << (entered->value.guard ? "acme is held here" : entered->message) << '\n';
+  // Simulate a client request. The callback may run on another thread, so it only posts the result
+  // to the loop.
+  tenants.enter("acme", std::chrono::minutes(1), [](lifering::result<lifering::entry> result) {
+    // A guard is move-only, but std::function requires a copyable lambda.
+    const auto entered = std::make_shared<lifering::result<lifering::entry>>(std::move(result));
+    loop.post([entered] {
+      if (entered->value.guard) {
+        std::cout << "this member holds acme\n";
+      } else {
+        std::cout << entered->message << '\n';
+      }
       std::raise(SIGTERM);  // In production, systemd or Kubernetes sends this.
     });
   });
-  std::cout << "the request waits for the lease, and the loop runs\n";
+  std::cout << "the loop runs while the request waits for the lease\n";
   loop.run();
 }

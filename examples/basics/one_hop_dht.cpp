@@ -23,17 +23,17 @@ class dht_member {
   }
 
   std::size_t member_count() const { return cluster_.ring().size(); }
-  std::string get(const std::string& key) { return ask_owner(key, "get", key); }
+  std::string get(const std::string& key) { return query_owner(key, "get", key); }
   std::string put(const std::string& key, const std::string& value) {
-    return ask_owner(key, "put", key + '=' + value);
+    return query_owner(key, "put", key + '=' + value);
   }
 
  private:
-  // The one hop: the owner is computed locally, and asked directly.
-  std::string ask_owner(const std::string& key, std::string topic, std::string payload) {
+  // The one hop: the owner is computed locally, and queried directly.
+  std::string query_owner(const std::string& key, std::string topic, std::string payload) {
     const std::string owner = cluster_.owner(key).value().name;
     auto replies = messages_.query({topic, payload, {owner}}).or_throw();
-    return replies.responses.contains(owner) ? replies.responses[owner] : "no answer";
+    return replies.responses.contains(owner) ? replies.responses[owner] : "no response";
   }
 
   std::map<std::string, std::string> table_;
@@ -49,9 +49,13 @@ int main() {
     options.protocol.tolerated_outage = std::chrono::minutes(1);
     return options;
   };
-  dht_member a(options_for("a")), b(options_for("b")), c(options_for("c"));
-  const auto all_met = [&] { return a.member_count() + b.member_count() + c.member_count() == 9; };
-  if (!lifering::testing::eventually(all_met)) return 1;
+  dht_member a(options_for("a"));
+  dht_member b(options_for("b"));
+  dht_member c(options_for("c"));
+  const auto all_joined = [&] {
+    return a.member_count() == 3 && b.member_count() == 3 && c.member_count() == 3;
+  };
+  if (!lifering::testing::eventually(all_joined)) return 1;
 
   std::cout << "a puts apple: " << a.put("apple", "red") << '\n';
   std::cout << "b gets apple: " << b.get("apple") << '\n';

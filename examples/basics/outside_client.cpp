@@ -1,4 +1,4 @@
-// Finds the owners of keys from a process that is no member, by following the cluster's ring table.
+// Looks up key owners from a process outside the cluster, by watching the cluster's ring table.
 #include <unistd.h>
 
 #include <iostream>
@@ -20,15 +20,17 @@ int main() {
     options.service = name + ".example:8080";
     options.control = "/tmp/shop-" + std::to_string(::getpid()) + name + ".sock";
     options.control_read_token = read_token;
-    members.try_emplace(name, options).first->second.start();
+    members.try_emplace(name, options);
+    members.at(name).start();
     control_addresses.push_back(options.control.text());
   }
   // The client will download the ring from one member, so wait until each knows all three.
-  for (const auto& each : members) {
-    if (!lifering::testing::eventually([&] { return each.second.ring().size() == 3; })) return 1;
+  for (const auto& entry : members) {
+    const lifering::cluster& member = entry.second;
+    if (!lifering::testing::eventually([&] { return member.ring().size() == 3; })) return 1;
   }
 
-  // The front-end, which is no member.
+  // The front end, which is not a cluster member.
   const lifering::ring_client client(
       {.members = control_addresses, .token = read_token, .cluster = "test"});
   client.wait_for_table(std::chrono::seconds(30)).or_throw();
@@ -45,7 +47,7 @@ int main() {
   };
   if (!show_ring_of(3)) return 1;
 
-  std::cout << "The member a crashes.\n";
+  std::cout << "Member a crashes.\n";
   members.erase("a");
   return show_ring_of(2) ? 0 : 1;
 }

@@ -1,21 +1,21 @@
-// Keeps a proxy's list of servers equal to the cluster's members. It writes nginx's upstream or
+// Keeps a proxy's server list in sync with the cluster's members. It writes nginx's upstream or
 // HAProxy's backend, and makes the proxy reload it whenever the members change.
 //
 //     proxy_upstreams nginx|haproxy NAME GOSSIP_IP:PORT CLUSTER FILE RELOAD_COMMAND [SEED...]
 //
 // Each member is named after the address at which the proxy reaches it, such as "10.0.0.1:8080",
 // and uses the placement `nginx` or `haproxy:number=name`. The proxy then sends each key to the
-// member that lifering names as its owner, so no member has to forward a request. This program
+// member that lifering computes as its owner, so no member has to forward a request. This program
 // joins as an observer, which owns no keys. The proxy's own configuration includes FILE (nginx, in
-// its http block) or is given it as one more -f (HAProxy), and sends requests to "lifering"; the
-// key is the header X-Key. If the cluster is encrypted, set LIFERING_KEY_FILE. The program ends
-// when its stdin ends.
+// its http block) or loads it with an additional -f (HAProxy), and sends requests to "lifering";
+// the key is the header X-Key. If the cluster is encrypted, set LIFERING_KEY_FILE. The program
+// leaves the cluster and exits when stdin is closed.
 //
 // RELOAD_COMMAND must return only when the reload is complete. HAProxy ignores SIGUSR2 while it
 // starts or reloads, so with a bare `kill` it can miss the second of two quick changes.
 //
-// A member whose name or weight the proxy can't take is reported and left out. The proxy sends its
-// keys to the other members, whose own keys stay where they are.
+// If the proxy does not support a member's name or weight, that member is logged and omitted. The
+// proxy sends its keys to the remaining members. No other keys move.
 #include <cstdio>
 #include <cstdlib>
 #include <iostream>
@@ -32,15 +32,15 @@ using server_list = std::vector<lifering::ring_node>;
 
 /// Returns why the proxy can't use this server, or nothing if it can. A member chooses its own
 /// name, so the name must be exactly an address. Anything else could add directives to the proxy's
-/// configuration, or make the proxy refuse the whole file.
-std::optional<std::string> refusal_reason(const lifering::ring_node& server,
-                                          const lifering::placement_options& placement) {
+/// configuration, or make the proxy reject the whole file.
+std::optional<std::string> rejection_reason(const lifering::ring_node& server,
+                                            const lifering::placement_options& placement) {
   const auto address = lifering::endpoint::parse(server.name);
   if (!address || address->to_string() != server.name || address->port == 0 ||
       address->scope != 0 || address->is_unspecified()) {
-    return "its name isn't an address such as 10.0.0.1:8080 or [2001:db8::1]:8080";
+    return "its name is not an address such as 10.0.0.1:8080 or [2001:db8::1]:8080";
   }
-  if (const auto refused = placement.validate({&server, 1})) return refused->text;
+  if (const auto problem = placement.validate({&server, 1})) return problem->text;
   return std::nullopt;
 }
 
@@ -52,14 +52,14 @@ struct selection {
 };
 
 /// Chooses the servers for the proxy. This reads the member list instead of the ring, because one
-/// member with a weight that the placement refuses would stop all updates of the ring.
+/// member with a weight that the placement rejects would stop all updates of the ring.
 selection select_servers(const lifering::member_list& members,
                          const lifering::placement_options& placement) {
   selection result;
   for (const auto& member : members) {
     if (!member.takes_keys()) continue;
     const lifering::ring_node server{member.name, member.weight};
-    if (const auto reason = refusal_reason(server, placement)) {
+    if (const auto reason = rejection_reason(server, placement)) {
       result.left_out += "proxy_upstreams: the member at " + member.address.to_string() +
                          " is left out: " + *reason + '\n';
     } else {
@@ -77,7 +77,7 @@ std::string nginx_upstream(const server_list& servers) {
   return text + "}\n";
 }
 
-/// HAProxy hashes each server's `id`, so we write the same numbers that our placement uses.
+/// HAProxy hashes each server's `id`, so the ids must match the numbers that the placement uses.
 std::string haproxy_backend(const server_list& servers,
                             const lifering::placement_options& placement) {
   std::string text = "backend lifering\n  balance hdr(X-Key)\n  hash-type consistent\n";
@@ -95,7 +95,7 @@ std::string haproxy_backend(const server_list& servers,
 bool replace_file(const std::string& file, const std::string& text) {
   const std::string next = file + ".next";
   std::remove(next.c_str());
-  // With "x", fopen() follows no symbolic link that an attacker has put there.
+  // With "x", fopen() does not follow a symbolic link planted by an attacker.
   std::FILE* out = std::fopen(next.c_str(), "wx");
   if (out == nullptr) return false;
   const bool is_complete = std::fputs(text.c_str(), out) >= 0;
@@ -112,6 +112,9 @@ int main(int argc, char** argv) try {
     return 2;
   }
   const bool is_nginx = arguments[0] == "nginx";
+  const std::string& config_file = arguments[4];
+  const std::string& reload_command = arguments[5];
+
   auto options = lifering::options::local();
   options.name = arguments[1];
   options.bind = arguments[2];
@@ -127,25 +130,30 @@ int main(int argc, char** argv) try {
   lifering::cluster cluster(lifering::options_from_environment(options));
   cluster.on_event([&](const lifering::member_event&) {
     const auto [servers, left_out] = select_servers(cluster.members(), options.placement);
-    if (left_out != reported) std::cerr << (reported = left_out);
+    if (left_out != reported) {
+      std::cerr << left_out;
+      reported = left_out;
+    }
     const std::string text =
         is_nginx ? nginx_upstream(servers) : haproxy_backend(servers, options.placement);
-    // A proxy refuses an empty list of servers, so in that case it keeps the previous list.
+    // A proxy rejects an empty list of servers, so in that case it keeps the previous list.
     if (servers.empty() || text == written) return;
-    if (!replace_file(arguments[4], text)) {
-      std::cerr << "proxy_upstreams: " << arguments[4] << " can't be written\n";
+    if (!replace_file(config_file, text)) {
+      std::cerr << "proxy_upstreams: failed to write " << config_file << '\n';
       return;
     }
     written = text;
-    if (std::system(arguments[5].c_str()) != 0) std::cerr << "proxy_upstreams: reload failed\n";
+    if (std::system(reload_command.c_str()) != 0) std::cerr << "proxy_upstreams: reload failed\n";
     for (const auto& warning : options.placement.warnings(servers)) {
       std::cerr << "proxy_upstreams: " << warning << '\n';
     }
     std::cout << servers.size() << " servers" << std::endl;
   });
-  cluster.start().serve_when_joined();
+  cluster.start();
+  cluster.serve_when_joined();
+  // If the member is still joining, a seed rejected it. Report the reason.
   if (cluster.self().phase == lifering::member_phase::joining)
-    cluster.wait_for_termination().or_throw();  // A seed has refused us; this throws the reason.
+    cluster.wait_for_termination().or_throw();
 
   std::cin.ignore(std::numeric_limits<std::streamsize>::max());  // Waits for the end of stdin.
   if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';

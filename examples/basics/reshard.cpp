@@ -1,6 +1,6 @@
 // Shards a table over four SQLite files, adds a fifth file, and moves exactly the rows that diff()
-// names. Each row is stored with its key's hash, so a range of hashes is a range of an index.
-// Writes the files shard-1.db to shard-5.db in the current folder, and replaces their rows.
+// reports. Each row is stored with its key's hash, so a range of hashes is a range of an index.
+// Writes the files shard-1.db to shard-5.db in the current directory, and replaces their rows.
 #include <sqlite3.h>
 
 #include <cstdint>
@@ -21,7 +21,7 @@ struct user {
   std::uint32_t hash;
 };
 
-/// One SQLite file. All changes are one transaction, which commit() ends.
+/// One SQLite file. Writes are batched in a transaction until commit() is called.
 class shard {
  public:
   explicit shard(const std::string& name) {
@@ -47,7 +47,7 @@ class shard {
     check(sqlite3_step(query.get()));
   }
 
-  /// Calls `visit` for the rows whose hashes are from `from` to `to`, both included.
+  /// Calls `visit` for the rows whose hashes are in the inclusive range [from, to].
   void select(std::uint32_t from, std::uint32_t to, const std::function<void(const user&)>& visit) {
     const auto query = prepare("SELECT id, hash FROM users" + where_hash(from, to));
     while (check(sqlite3_step(query.get())) == SQLITE_ROW) {
@@ -90,8 +90,8 @@ void commit_all(shard_map& shards) {
     file.commit();
 }
 
-/// Prints how many rows each file has. Throws unless every row is where the ring says, and only
-/// there.
+/// Prints how many rows each file has. Throws unless every row is stored on its owner and nowhere
+/// else.
 void verify(shard_map& shards, const lifering::hash_ring& ring) {
   int total = 0;
   for (auto& entry : shards) {
@@ -105,7 +105,7 @@ void verify(shard_map& shards, const lifering::hash_ring& ring) {
     total += rows;
   }
   if (total != user_count) throw std::runtime_error("rows are missing");
-  std::cout << "  all " << total << " rows are where the ring says\n";
+  std::cout << "  all " << total << " rows are on the correct shard\n";
 }
 
 /// Adds a shard to the ring, and moves the rows that it now owns into its file.
@@ -114,7 +114,8 @@ void add_shard(shard_map& shards, lifering::hash_ring& ring, const std::string& 
   const auto before = ring.snapshot();
   const auto moves = diff(before, before.with({name}));
 
-  // Copy first, switch the ring second, delete last. A reader finds its row at every moment.
+  // Copy first, switch the ring second, delete last. This order keeps every row readable
+  // throughout.
   int moved = 0;
   for (const auto& range : moves.ranges()) {
     shards.at(range.old_owner->name).select(range.from, range.to, [&](const user& row) {
@@ -135,7 +136,7 @@ void add_shard(shard_map& shards, lifering::hash_ring& ring, const std::string& 
 }  // namespace
 
 int main() try {
-  // Cut the ring into only 2^10 segments. Each range of hashes that moves costs SQL queries.
+  // Use only 2^10 segments, because each hash range that moves requires separate SQL queries.
   lifering::hash_ring ring({.segments = 10});
   shard_map shards;
   for (const char* name : {"shard-1", "shard-2", "shard-3", "shard-4"}) {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Finds the owner of a key from outside a lifering cluster, with Python's standard library alone.
+"""Finds the owner of a key from outside a lifering cluster, using only the Python standard library.
 
     client = RingClient(["10.0.0.1:7947", "10.0.0.2:7947"], token=read_token, cluster="shop")
     client.wait_for_table(10)
@@ -32,7 +32,7 @@ Member = collections.namedtuple("Member", "name address service services")
 
 BODY_BYTES_MAX = 16 << 20
 ENTRIES_MAX = 1 << 18  # Limits named services and sharers, which take far more room in memory than in a table.
-MINORITY_ANSWERS = 16  # After this many answers from a partition's minority, we assume that no larger side can be reached.
+MINORITY_RESPONSES = 16  # After this many responses from a minority partition, assume that no larger partition is reachable.
 
 
 def hash_of(key):
@@ -43,7 +43,7 @@ def hash_of(key):
 
 
 class Reader(io.BytesIO):
-    """Takes the fields of a table from the front of its bytes."""
+    """Reads the fields of a serialized table in order."""
 
     entries = 0
 
@@ -70,7 +70,7 @@ class Reader(io.BytesIO):
 
 def require(condition, reason):
     if not condition:
-        raise ValueError("the table is refused: " + reason)
+        raise ValueError("invalid ring table: " + reason)
 
 
 class Table:
@@ -79,7 +79,7 @@ class Table:
     def __init__(self, data, base=None, cluster=b""):
         self.cluster = cluster
         require(len(data) >= 8 and data[:4] == b"LRT1", 'it does not begin with "LRT1"')
-        require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "its checksum is wrong, so it is truncated or damaged")
+        require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "checksum mismatch; the data is truncated or corrupted")
         source = Reader(data[4:-4])
         self.tag, self.fingerprint = source.take(8).hex(), source.take(8).hex()
         flags, self.bits = source.number(1), source.number(1)
@@ -109,13 +109,13 @@ class Table:
         return owners
 
     def _read_changes(self, source, base):
-        require(base and source.take(8).hex() == base.tag and self.bits == base.bits, "it holds the changes to another table than ours")
+        require(base and source.take(8).hex() == base.tag and self.bits == base.bits, "the delta is based on another table version")
         # A segment that is not listed keeps its owner, whose number may have changed.
         numbers = {name: number for number, name in enumerate(self._names, 1)}
         renumbered = [0] + [numbers.get(name, 0) for name in base._names]
         owners = array.array("H", map(renumbered.__getitem__, base._owners))
         for segment, owner in struct.iter_unpack(">IH", source.take(6 * source.number(4))):
-            require(segment < len(owners), "it names a segment that does not exist")
+            require(segment < len(owners), "it refers to a segment that does not exist")
             owners[segment] = owner
         return owners
 
@@ -137,7 +137,7 @@ class Table:
 
 @contextlib.contextmanager
 def time_limit(connection, seconds):
-    """Limits a whole exchange. A socket's own timeout starts anew with every byte that arrives."""
+    """Limits a whole exchange. A socket's own timeout restarts with every byte that arrives."""
     expired = threading.Event()
 
     def cut_off():
@@ -154,11 +154,11 @@ def time_limit(connection, seconds):
     finally:
         timer.cancel()
         if expired.is_set():
-            raise TimeoutError(f"the answer was not complete after {seconds} s")
+            raise TimeoutError(f"timed out waiting for a complete response after {seconds} s")
 
 
 class RingClient:
-    """Keeps `table` current on a background thread. It is None until the first table has come.
+    """Keeps `table` current on a background thread. It is None until the first table is received.
 
     `members` are control addresses, as HOST:PORT. The other arguments mean what they do in
     <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address or bearer token.
@@ -171,11 +171,11 @@ class RingClient:
         for address in self._members:
             if not re.fullmatch(r"([\w.-]+|\[[\w:.%]+\]):\d{1,5}", address) or not 0 < int(address.rpartition(":")[2]) < 65536:
                 shown = re.sub(r"(?s).*@", "...@", address)  # A URL may have a bearer token before its @.
-                raise ValueError(f"{shown!r} is no control address; write HOST:PORT")
+                raise ValueError(f"{shown!r} is not a valid control address; expected HOST:PORT")
         if not self._members:
-            raise ValueError("members is empty; give the control address of a member")
+            raise ValueError("members is empty; specify the control address of at least one member")
         if not re.fullmatch(r"[!-~]*", token):
-            raise ValueError("the bearer token may have only visible ASCII characters, and no line break")
+            raise ValueError("the bearer token must contain only visible ASCII characters, without line breaks")
         self._token = token
         self._query = {"format": 1, "changes": 1, "ring": ring, "cluster": cluster}
         self._latest = None  # The table that we received last. It is `table`, unless it came from a partition's minority.
@@ -186,26 +186,26 @@ class RingClient:
 
     def wait_for_table(self, timeout):
         if not self._has_table.wait(timeout):
-            raise TimeoutError(self.last_error or "no member has sent a table")
+            raise TimeoutError(self.last_error or "timed out waiting for a ring table")
 
     def age(self):
         """The seconds since a member last sent or confirmed the table."""
         return time.monotonic() - self._confirmed_at
 
     def close(self):
-        """Ends the thread when its current request has ended."""
+        """Stops the background thread after its current request completes."""
         self._closed.set()
 
     def _run(self):
-        """A member that is alone or in a minority may be cut off. So its table is accepted only at the end of a round
-        in which no member has answered for a majority."""
+        """A member that is alone or in a minority may be partitioned. So its table is accepted only at the end of a round
+        in which no member has responded with a majority table."""
         while not self._closed.is_set():
             next_round = time.monotonic() + 0.5
             self._has_seen_majority, self._best_minority = False, None
             for address in self._members:
                 endpoints = self._resolve(address)
                 for endpoint in endpoints:
-                    self._follow(address, endpoint, MINORITY_ANSWERS / (len(self._members) * len(endpoints)))
+                    self._follow(address, endpoint, MINORITY_RESPONSES / (len(self._members) * len(endpoints)))
             if self._best_minority and not self._has_seen_majority:
                 self._accept(self._best_minority)
             self._closed.wait(next_round - time.monotonic())
@@ -220,35 +220,35 @@ class RingClient:
             return []
         return [(family, socket_address) for family, _, _, _, socket_address in found]
 
-    def _follow(self, address, endpoint, minority_answers_max):
+    def _follow(self, address, endpoint, minority_responses_max):
         """Keeps asking one address for as long as its tables come from a majority. A load balancer may hide many members
-        behind the address, so after a table from a minority we ask it again, up to `minority_answers_max` times."""
-        # A sidecar accepts connections for a dead member too, so we long-poll only an address that has answered.
-        minority_answers, has_answered = 0, False
-        # The pause keeps a faulty server from making us spin.
-        while minority_answers < minority_answers_max and not self._closed.wait(0.02):
+        behind the address, so after a table from a minority we ask it again, up to `minority_responses_max` times."""
+        # A sidecar accepts connections for a dead member too, so long-poll only an address that has responded.
+        minority_responses, has_responded = 0, False
+        # The pause keeps a faulty server from causing a busy loop.
+        while minority_responses < minority_responses_max and not self._closed.wait(0.02):
             best = self._best_minority
             is_current = self.table and self._latest is self.table and not best
-            table, has_answered = self._ask(address, endpoint, self._heartbeat if is_current and has_answered else 0)
+            table, has_responded = self._ask(address, endpoint, self._heartbeat if is_current and has_responded else 0)
             if table and not table.minority:
                 self._accept(table)
-                self._has_seen_majority, self._best_minority, minority_answers = True, None, 0
+                self._has_seen_majority, self._best_minority, minority_responses = True, None, 0
                 continue
-            if not table and not (has_answered and minority_answers):
+            if not table and not (has_responded and minority_responses):
                 return
             if table and not (best and table.is_smaller_than(best)):
                 self._best_minority = table
-            minority_answers += 1
+            minority_responses += 1
 
     def _accept(self, table):
-        # An address may later belong to another cluster. We send our cluster's id, so that its members refuse us.
+        # An address may later belong to another cluster. Send the cluster id, so that members of other clusters reject the request.
         self._query["cluster"] = self._query["cluster"] or table.cluster
         self.table = self._latest = table
         self._confirmed_at, self.last_error = time.monotonic(), None
         self._has_table.set()
 
     def _ask(self, address, endpoint, wait):
-        """Returns the member's table, or None after an error; and whether it has answered at all."""
+        """Returns the member's table, or None after an error; and whether the member responded at all."""
         status = None
         try:
             status, body, cluster = self._exchange(address, endpoint, wait)
@@ -257,9 +257,9 @@ class RingClient:
             elif status != 204 or not self._latest:
                 raise ValueError(f"status {status} {body[:4096].decode(errors='replace')}")
             return self._latest, True
-        except Exception as error:  # http.client raises many kinds for hostile bytes, and none may end our thread.
-            message = ("the answer is not HTTP" if type(error) is http.client.BadStatusLine else str(error)) or repr(error)
-            # A server may repeat our request in its answer.
+        except Exception as error:  # http.client raises many kinds for hostile bytes, and none may terminate this thread.
+            message = ("the response is not HTTP" if type(error) is http.client.BadStatusLine else str(error)) or repr(error)
+            # A server may echo the request, including the token, in its response.
             message = message.replace(self._token, "[token]") if self._token else message
             self.last_error = f"no table from {address}: " + re.sub(r"[^ -~]", "?", message[:300].strip())
             return None, status is not None
@@ -279,7 +279,7 @@ class RingClient:
                 while part := response.read1(1 << 16):
                     body += part
                     if len(body) > BODY_BYTES_MAX:
-                        raise ValueError("the answer is larger than 16 MiB")
+                        raise ValueError("the response is larger than 16 MiB")
         cluster = re.search(r"; cluster=([\w.~%-]{1,192})", response.getheader("Content-Type", ""))
         return response.status, bytes(body), urllib.parse.unquote_to_bytes(cluster[1] if cluster else "")
 
@@ -296,7 +296,7 @@ def main():
     except (TimeoutError, ValueError) as error:
         sys.exit(str(error))
     if not client.table.members:
-        print("The ring has no members at the moment. Is its name right?", file=sys.stderr)
+        print("The ring has no members. Check the ring name.", file=sys.stderr)
     for line in sys.stdin.buffer:
         owner = client.table.owner(line.rstrip(b"\n"))
         if owner is None:

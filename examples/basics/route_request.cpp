@@ -1,4 +1,4 @@
-// The first example of the README, with the code around it that it needs to run.
+// Joins a cluster, routes each request to the owner of its key, and leaves gracefully on SIGTERM.
 #include <csignal>
 #include <iostream>
 #include <lifering/cluster.hpp>
@@ -19,16 +19,16 @@ void forward_once(const std::string& key, const std::string& address) {
 void handle(const lifering::cluster& cluster, const std::string& key, bool was_forwarded) {
   const auto owner = cluster.owner(key);
   if (!owner) {
-    reject_for_now();  // No member takes keys at the moment.
+    reject_for_now();  // No member currently owns keys.
   } else if (owner->name == cluster.name() || was_forwarded) {
     serve(key);
   } else {
-    forward_once(key, owner->service);  // Mark the request, and don't block this thread.
+    forward_once(key, owner->service);  // Mark it as forwarded. Do not block.
   }
 }
 
-// Stands in for a server. One request comes before this member serves, one afterwards, and then
-// the process is told to stop.
+// A placeholder for your server. It handles one request before this member is ready and one
+// afterwards, and then sends SIGTERM to the process.
 std::jthread start_your_server(const lifering::cluster& cluster) {
   handle(cluster, "user:42", false);
   return std::jthread([&cluster] {
@@ -44,17 +44,17 @@ int main() {
   const std::vector<std::string> seeds;
 
   static lifering::cluster cluster({
-      .name = "shop-1",  // Unique, and the same after a restart.
+      .name = "shop-1",  // Unique, and stable across restarts.
       .cluster = "shop",
       .bind = gossip_address,
       .seeds = seeds,  // Addresses or DNS names of other members.
       .service = "10.0.0.1:8080",
-      .phase = lifering::member_phase::joining,  // It owns no keys at first.
+      .phase = lifering::member_phase::joining,  // Own no keys until serve_when_joined().
   });
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.start();  // Joins in the background.
   const auto server = start_your_server(cluster);
-  cluster.serve_when_joined();                // Takes its share of the keys.
-  cluster.wait_for_termination().or_throw();  // Returns when the others have taken them over.
+  cluster.serve_when_joined();                // Starts owning keys.
+  cluster.wait_for_termination().or_throw();  // Returns after the keys are handed off.
   std::cout << "left\n";
 }

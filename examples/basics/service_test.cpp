@@ -1,4 +1,5 @@
-// Tests an application through a partition and a crash, on a network in memory.
+// Tests an application through a partition and a crash, on an in-memory network.
+#include <functional>
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/testing.hpp>
@@ -6,7 +7,8 @@
 #include <stdexcept>
 #include <string>
 
-// The application under test. It takes its options from outside, so that a test can supply them.
+// The application under test. Its options are a constructor parameter, so that a test can inject
+// them.
 class shop {
  public:
   explicit shop(const lifering::options& options) : cluster_(options) { cluster_.start(); }
@@ -29,7 +31,8 @@ void expect(const std::string& what, const std::function<bool()>& condition) {
 
 int main() {
   lifering::testing::network network;
-  const shop a(network.options("a")), b(network.options("b"));
+  const shop a(network.options("a"));
+  const shop b(network.options("b"));
   auto c = std::make_unique<shop>(network.options("c"));
 
   // The ring depends only on the members' names, so this customer belongs to c in every run.
@@ -43,7 +46,7 @@ int main() {
   expect("all members route the customer to c", all_route_to_c);
 
   network.partition({"c"});
-  expect("a and b take over while c is cut off", a_and_b_take_over);
+  expect("a and b take over while c is partitioned", a_and_b_take_over);
   network.heal();
   expect("c gets the customer back after the partition", all_route_to_c);
 

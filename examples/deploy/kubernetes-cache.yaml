@@ -1,12 +1,12 @@
 # Three members of lifering-cache, which act as one memcached at lifering-cache:11211. Build the image with the Containerfile beside
-# this file, put its name below, and then:
+# this file, set the image name below, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic lifering-cache --from-file=cluster.key=/dev/stdin
 #   kubectl apply -f kubernetes-cache.yaml
 #   kubectl exec lifering-cache-0 -- lifering status
 #
-# Give the pods of its clients the label lifering-cache-client: "true".
-# What clients connect to. Any member answers for any key.
+# Label client pods with lifering-cache-client: "true".
+# The Service for clients. Any member accepts requests for any key.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ metadata:
   name: lifering-cache-peers
 spec:
   clusterIP: None
-  # Pods become ready by joining, so they must find each other before that.
+  # Pods become ready by joining, so they must be able to discover each other before they are ready.
   publishNotReadyAddresses: true
   selector: {app: lifering-cache}
   ports:
@@ -32,7 +32,7 @@ spec:
     - {name: control, port: 7947}
     - {name: peers, port: 8946}
 ---
-# A pod of a StatefulSet keeps its name when it is replaced, and so its keys.
+# A StatefulSet pod keeps its name when it is replaced, so it owns the same keys afterwards.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -40,7 +40,7 @@ metadata:
 spec:
   serviceName: lifering-cache-peers
   replicas: 3
-  # Pods start together, and updates go one by one.
+  # Pods start in parallel and are updated one at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -48,14 +48,14 @@ spec:
   template:
     metadata:
       labels: {app: lifering-cache, app.kubernetes.io/part-of: lifering}
-      # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      # Traffic between members must bypass the sidecar, which may exit before the handoff is complete.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "7946,8946"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7946,8946"
         config.linkerd.io/skip-inbound-ports: "7946,8946"
         config.linkerd.io/skip-outbound-ports: "7946,8946"
     spec:
-      # 5 s for preStop, and up to 70 s after SIGTERM, of which 60 s are for handing the entries over.
+      # 5 s for preStop, and up to 70 s after SIGTERM, of which 60 s are for handing off cache entries.
       terminationGracePeriodSeconds: 80
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -92,7 +92,7 @@ spec:
             - --clients=[::]:11211
             - --replicas=2
             - --memory=256
-            # The default follows the host's cores, not the pod's share of them.
+            # The default is based on the host's CPU count, not on the pod's CPU allocation.
             - --threads=2
             - --key-file=/etc/lifering/cluster.key
             - --encryption=require
@@ -104,7 +104,7 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            # Empty, which means no zone, unless the cluster copies this label from the node (PodTopologyLabelsAdmission).
+            # The zone is empty unless Kubernetes copies this label from the node (PodTopologyLabelsAdmission).
             - {name: LIFERING_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
           ports:
@@ -113,7 +113,7 @@ spec:
             - {name: control, containerPort: 7947}
             - {name: peers, containerPort: 8946}
             - {name: memcached, containerPort: 11211}
-          # No liveness probe on /ready: a restart does not end a partition.
+          # No liveness probe on /ready: restarting a pod does not fix a network partition.
           readinessProbe:
             httpGet: {path: /ready, port: control}
             periodSeconds: 2
@@ -121,7 +121,7 @@ spec:
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
           # No CPU limit: a throttled member misses probes.
-          # The process takes up to twice its --memory.
+          # The process can use up to twice the value of --memory.
           resources:
             requests: {cpu: 500m, memory: 576Mi}
             limits: {memory: 576Mi}
@@ -160,12 +160,12 @@ spec:
         - {port: 7946, protocol: UDP}
         - {port: 7946, protocol: TCP}
         - {port: 8946}
-    # Clients are not authenticated, so this label is all that keeps others out.
+    # Clients are not authenticated, so this label is the only access control.
     - from:
         - podSelector: {matchLabels: {lifering-cache-client: "true"}}
       ports:
         - {port: 11211}
-    # Name the namespace of your Prometheus here. The kubelet's probes need no rule.
+    # Set this to your Prometheus namespace. The kubelet's probes need no rule.
     - from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
       ports:

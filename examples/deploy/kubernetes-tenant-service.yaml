@@ -1,5 +1,6 @@
-# Three members of tenant_service, at tenant-service:9000. It is the pattern for a service of your own that uses ownership. Build the
-# image with ../services/tenant_service/Containerfile, put its name below, load ../services/tenant_service/schema.sql into a PostgreSQL database, and then:
+# Three members of tenant_service, at tenant-service:9000. Use it as a template for a service that uses ownership. Build the
+# image with ../services/tenant_service/Containerfile, set the image name below, load ../services/tenant_service/schema.sql
+# into a PostgreSQL database, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic tenant-service --from-file=cluster.key=/dev/stdin \
 #     --from-file=control-token=<(openssl rand -hex 16) --from-file=read-token=<(openssl rand -hex 16)
@@ -7,9 +8,9 @@
 #   kubectl apply -f kubernetes-tenant-service.yaml
 #   kubectl exec tenant-service-0 -- lifering status
 #
-# database.env sets PGHOST, PGDATABASE, PGUSER and PGPASSWORD. Give the pods of clients the label tenant-service-client: "true".
+# database.env sets PGHOST, PGDATABASE, PGUSER and PGPASSWORD. Label client pods with tenant-service-client: "true".
 # The leases are in that database. A service that keeps them in Kubernetes instead needs kubernetes-leases.yaml too.
-# What clients connect to. Any member answers for any key.
+# The Service for clients. Any member accepts requests for any key.
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,7 +27,7 @@ metadata:
   name: tenant-service-peers
 spec:
   clusterIP: None
-  # Pods become ready by joining, so they must find each other before that.
+  # Pods become ready by joining, so they must be able to discover each other before they are ready.
   publishNotReadyAddresses: true
   selector: {app: tenant-service}
   ports:
@@ -35,7 +36,7 @@ spec:
     - {name: control, port: 7947}
     - {name: grpc, port: 9000}
 ---
-# A pod of a StatefulSet keeps its name when it is replaced, and so its keys.
+# A StatefulSet pod keeps its name when it is replaced, so it owns the same keys afterwards.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -43,7 +44,7 @@ metadata:
 spec:
   serviceName: tenant-service-peers
   replicas: 3
-  # Pods start together, and updates go one by one.
+  # Pods start in parallel and are updated one at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -51,7 +52,7 @@ spec:
   template:
     metadata:
       labels: {app: tenant-service, app.kubernetes.io/part-of: lifering}
-      # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      # Traffic between members must bypass the sidecar, which may exit before the handoff is complete.
       # With lifering::tenants, add its port 9946 here and in the NetworkPolicy.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "7946"
@@ -87,7 +88,7 @@ spec:
             # Gossip and gRPC. [::] covers IPv4 too.
             - "[::]:7946"
             - "[::]:9000"
-            # libpq takes the rest from the variables of the secret, so the password isn't on the command line.
+            # libpq reads the other settings from the secret's environment variables, so the password isn't on the command line.
             - dbname=$(PGDATABASE)
             - tenant-service-peers
             # Pod addresses are reused, so installations that share a network need different ids.
@@ -104,7 +105,7 @@ spec:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: LIFERING_KEY_FILE, value: /etc/lifering/cluster.key}
-            # Behind a sidecar all clients arrive from loopback, so that proves nothing. `lifering` reads the first file too.
+            # Behind a sidecar, all clients connect from loopback, so tokens are required. `lifering` reads the first file too.
             - {name: LIFERING_CONTROL_TOKEN_FILE, value: /etc/lifering/control-token}
             - {name: LIFERING_CONTROL_READ_TOKEN_FILE, value: /etc/lifering/read-token}
             - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
@@ -113,7 +114,7 @@ spec:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: control, containerPort: 7947}
             - {name: grpc, containerPort: 9000}
-          # No liveness probe on /ready: a restart does not end a partition.
+          # No liveness probe on /ready: restarting a pod does not fix a network partition.
           readinessProbe:
             httpGet: {path: /ready, port: control}
             periodSeconds: 2
@@ -159,12 +160,12 @@ spec:
         - {port: 7946, protocol: UDP}
         - {port: 7946, protocol: TCP}
         - {port: 9000}  # A member forwards calls to their holders.
-    # Clients are not authenticated, so this label is all that keeps others out.
+    # Clients are not authenticated, so this label is the only access control.
     - from:
         - podSelector: {matchLabels: {tenant-service-client: "true"}}
       ports:
         - {port: 9000}
-    # Name the namespace of your Prometheus here. The kubelet's probes need no rule.
+    # Set this to your Prometheus namespace. The kubelet's probes need no rule.
     - from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
       ports:

@@ -1,4 +1,5 @@
-# Five members that are only lifering-agent. Build the image with the Containerfile beside this file, put its name below, and then:
+# A five-member cluster of standalone lifering-agent processes.
+# Build the image with the Containerfile in this directory, set the image name below, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic lifering --from-file=cluster.key=/dev/stdin
 #   kubectl apply -f kubernetes.yaml
@@ -9,7 +10,7 @@ metadata:
   name: lifering
 spec:
   clusterIP: None
-  # Pods become ready by joining, so they must find each other before that.
+  # Pods become ready by joining, so they must be able to discover each other before they are ready.
   publishNotReadyAddresses: true
   selector: {app: lifering}
   ports:
@@ -17,7 +18,7 @@ spec:
     - {name: gossip-tcp, port: 7946, protocol: TCP}
     - {name: control, port: 7947}
 ---
-# A pod of a StatefulSet keeps its name when it is replaced, and so its keys.
+# A StatefulSet pod keeps its name when it is replaced, so it owns the same keys afterwards.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -25,7 +26,7 @@ metadata:
 spec:
   serviceName: lifering
   replicas: 5
-  # Pods start together, and updates go one by one. If you know your size, add --bootstrap-expect.
+  # Pods start in parallel and are updated one at a time. If the cluster size is fixed, add --bootstrap-expect.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -33,7 +34,7 @@ spec:
   template:
     metadata:
       labels: {app: lifering, app.kubernetes.io/part-of: lifering}
-      # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      # Traffic between members must bypass the sidecar, which may exit before the handoff is complete.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "7946"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7946"
@@ -82,14 +83,14 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            # Empty, which means no zone, unless the cluster copies this label from the node (PodTopologyLabelsAdmission).
+            # The zone is empty unless Kubernetes copies this label from the node (PodTopologyLabelsAdmission).
             - {name: LIFERING_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
           ports:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: control, containerPort: 7947}
-          # No liveness probe on /ready: a restart does not end a partition.
+          # No liveness probe on /ready: restarting a pod does not fix a network partition.
           readinessProbe:
             httpGet: {path: /ready, port: control}
             periodSeconds: 2
@@ -131,7 +132,7 @@ spec:
       ports:
         - {port: 7946, protocol: UDP}
         - {port: 7946, protocol: TCP}
-    # Name the namespace of your Prometheus here. The kubelet's probes need no rule.
+    # Set this to your Prometheus namespace. The kubelet's probes need no rule.
     - from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
       ports:

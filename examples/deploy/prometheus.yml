@@ -1,4 +1,4 @@
-# What a Prometheus in Kubernetes needs for the pods of the manifests beside this file. It must be allowed to list and watch pods.
+# Prometheus configuration for the Kubernetes manifests in this directory. Prometheus needs permission to list and watch pods.
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: lifering
@@ -9,7 +9,7 @@ scrape_configs:
       - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_part_of, __meta_kubernetes_pod_container_port_name]
         regex: lifering;control
         action: keep
-      # The alerts and the dashboard compare the members of a job, so each cluster must be a job of its own.
+      # The alerts and the dashboard compare the members of a job, so each cluster must be a separate job.
       - source_labels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_label_app]
         separator: /
         target_label: job

@@ -1,4 +1,4 @@
-# The tutorial's project adds this folder with add_subdirectory(). lifering's own build lists the programs in ../CMakeLists.txt.
+# The tutorial's project adds this directory with add_subdirectory(). lifering's own build lists the programs in ../CMakeLists.txt.
 find_package(Boost 1.74 CONFIG REQUIRED)
 find_package(PostgreSQL REQUIRED)
 

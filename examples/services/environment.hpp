@@ -1,5 +1,4 @@
-// What these examples share: reading their own environment variables, their ports and their exit
-// codes.
+// Helpers shared by the example services: environment variables, default ports and exit codes.
 #pragma once
 
 #include <charconv>
@@ -17,32 +16,34 @@ inline std::string variable(const std::string& name, std::optional<std::string> 
   return *fallback;
 }
 
-// Reads the value of the option or variable `name` as a whole number that is at least `min`.
+// Parses the value of the option or variable `name` as an integer that is at least `min`.
 inline unsigned parse_number(const std::string& name, const std::string& text, unsigned min = 0) {
   unsigned number = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
   if (error == std::errc{} && *end == '\0' && number >= min) return number;
-  throw std::invalid_argument(name + " takes a whole number from " + std::to_string(min) +
-                              ", not \"" + text + '"');
+  throw std::invalid_argument(name + " must be an integer of at least " + std::to_string(min) +
+                              ", but is \"" + text + '"');
 }
 
-// The value of an environment variable as a whole number, or `fallback` if it is not set.
+// The value of an environment variable as an integer, or `fallback` if it is not set.
 inline unsigned number_variable(const std::string& name, unsigned fallback) {
   return parse_number(name, variable(name, std::to_string(fallback)));
 }
 
 // The defaults for LIFERING_BIND, LIFERING_SERVICE and LIFERING_CONTROL, on the IP address in
-// INSTANCE_IP. The cache takes port 8946, and tenants take 9946.
+// INSTANCE_IP. The cache uses port 8946, and tenants use port 9946.
 inline lifering::options default_addresses() {
   const std::string ip = variable("INSTANCE_IP");
   const std::string host = ip.find(':') == ip.npos ? ip : '[' + ip + ']';
   return {.bind = host + ":7946", .service = host + ":8080", .control = host + ":7947"};
 }
 
-// The exit code for the way in which the member has ended: 1 if keys were lost or not handed over
-// in time, and 2 if the member was refused or replaced.
-inline int exit_code(const lifering::result<>& end) {
-  if (end) return 0;
-  std::cerr << end.message << '\n';
-  return end.error == lifering::errc::keys_lost || end.error == lifering::errc::timed_out ? 1 : 2;
+// Maps the result of wait_for_termination() to an exit code: 0 after a graceful leave, 1 if keys
+// were lost or the handoff timed out, and 2 if the member was rejected or replaced.
+inline int exit_code(const lifering::result<>& outcome) {
+  if (outcome) return 0;
+  std::cerr << outcome.message << '\n';
+  const bool handoff_failed =
+      outcome.error == lifering::errc::keys_lost || outcome.error == lifering::errc::timed_out;
+  return handoff_failed ? 1 : 2;
 }

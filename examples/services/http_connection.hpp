@@ -1,8 +1,9 @@
 // One connection of http_server.hpp, with limits for every size and every wait. Only the server and
 // the proxy of tenant_router need this header.
 //
-// Header values are never decoded, and bodies are never decompressed. We write the length of each
-// message ourselves, so the client and the backend agree with us on where it ends.
+// Header values are never decoded, and bodies are never decompressed. The server computes the
+// length of each outgoing message itself, so the client and the backend cannot disagree on where it
+// ends.
 #pragma once
 
 #include <algorithm>
@@ -92,7 +93,7 @@ struct client : connection {
   using connection::connection;
 
   /// Reads a whole request, and passes its body to `append` piece by piece. The header then has no
-  /// hop-by-hop fields. Throws bad_message, which the server answers.
+  /// hop-by-hop fields. Throws bad_message, which the server turns into an error response.
   awaitable<void> read_request(http::request_header<>& header, std::size_t body_max,
                                std::function<void(std::string_view)> append);
 
@@ -103,7 +104,8 @@ struct client : connection {
   awaitable<void> send(std::string bytes);
   awaitable<void> reply(response answer);
 
-  /// Notes that we now wait for the client to send or read, and allows it `timeout` for that.
+  /// Records that the server is waiting for the client to send or read, and allows it `timeout` for
+  /// that.
   void start_waiting(steady_clock::duration timeout);
   void stop_waiting() { waiting_since = steady_clock::time_point::max(); }
 
@@ -112,7 +114,7 @@ struct client : connection {
   /// as stalled. The deadline of the stream doesn't change.
   void count_progress(std::size_t bytes);
 
-  /// Since when we have been waiting for this client, or max() if we aren't.
+  /// When the server started waiting for this client, or max() if it is not waiting.
   steady_clock::time_point waiting_since = steady_clock::now();
   unsigned version = 11;  ///< The request's HTTP version: 11 is HTTP/1.1.
   bool is_head = false;   ///< The request's method is HEAD, so the response has no body.

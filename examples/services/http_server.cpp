@@ -82,7 +82,7 @@ bool matches(std::string_view pattern, request& incoming) {
   return pattern.empty() && path.empty();
 }
 
-/// Reads one request from the client, and answers it by the first route that matches.
+/// Reads one request from the client, and dispatches it to the first matching route.
 awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
   request incoming;
   co_await peer.read_request(incoming, 64 << 10, [&](auto piece) { incoming.body() += piece; });
@@ -92,7 +92,7 @@ awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
   response answer;
   try {
     if (found == routes.end()) {
-      answer = text_response("no route has this method and path", status::not_found);
+      answer = text_response("no route matches this method and path", status::not_found);
     } else {
       answer = co_await found->handle(incoming);
     }
@@ -291,7 +291,7 @@ class server::worker {
     peer->stream.socket().non_blocking(true);
     peer->must_close = is_shutting_down_;
     clients_.push_back(peer.get());
-    // An exception means that the connection is broken or has timed out. It just ends.
+    // An exception means that the connection is broken or has timed out. Close it.
     asio::co_spawn(io_, serve_connection(*peer),
                    [this, peer](const std::exception_ptr&) { std::erase(clients_, peer.get()); });
   }
@@ -348,7 +348,7 @@ server::server(const std::string& address, handler handle, server_options option
   while (workers_.size() < options.threads)
     workers_.push_back(std::make_unique<worker>(listening, handle, options));
 } catch (const system_error& error) {
-  throw std::runtime_error("can't listen on " + address +
+  throw std::runtime_error("failed to listen on " + address +
                            " (options.service): " + error.code().message());
 }
 

@@ -1,6 +1,6 @@
 // An HTTP server on Boost.Beast, in which every request is a coroutine. A few threads serve
-// thousands of keep-alive connections, and a shutdown fails no request. Nothing here has to do
-// with lifering, so replace it with the server that you already use.
+// thousands of keep-alive connections, and shutdown is graceful. This code is independent of
+// lifering, so you can replace it with the server that you already use.
 #pragma once
 
 #include <chrono>
@@ -33,15 +33,15 @@ struct request : http::request<http::string_body> {
   std::vector<std::string> values;
 };
 
-/// Makes a plain-text response, and appends a line feed to the text.
+/// Creates a plain-text response, and appends a line feed to the text.
 response text_response(std::string text, status code = status::ok);
 
 /// Whether the text has 1 to 64 letters, digits, _ or -.
 bool is_name(std::string_view text);
 
-/// Says which coroutine answers which requests. In the pattern, `{name}` stands for a text that
-/// is_name() accepts, and `{number}` for 1 to 6 digits. A handler must not block its thread, which
-/// also serves other requests. If it throws, the client gets 503 with the exception's text.
+/// Maps requests to a handler coroutine. In the pattern, `{name}` matches a string that is_name()
+/// accepts, and `{number}` matches 1 to 6 digits. A handler must not block its thread, which also
+/// serves other requests. If it throws, the client gets 503 with the exception's text.
 struct route {
   verb method;
   std::string_view pattern;
@@ -49,14 +49,14 @@ struct route {
 };
 
 struct server_options {
-  /// Each thread runs an io_context of its own, for the connections that it has accepted.
+  /// Each thread runs a separate io_context for the connections that it has accepted.
   unsigned threads = 2;
-  /// The most clients at once; clients_allowed() may lower it. Beyond this number, a new client
-  /// takes the place of one that is idle or has stalled, or else it waits.
+  /// The maximum number of concurrent clients; clients_allowed() may lower it. Beyond this number,
+  /// a new client takes the place of one that is idle or has stalled, or else it waits.
   std::size_t clients_max = 16384;
   /// How long a client may take to send a request's header, including the idle time before it. A
-  /// proxy in front must close an idle connection sooner, or it may send a request on one that we
-  /// are just closing.
+  /// proxy in front must close an idle connection sooner, or it may send a request on a connection
+  /// that the server is closing.
   std::chrono::seconds header_timeout{75};
 };
 
@@ -73,18 +73,17 @@ class server {
   /// Reads one request from the client, and sends one response.
   using handler = std::function<awaitable<void>(client&)>;
 
-  /// The address is IP:PORT or [IPV6]:PORT. Throws std::runtime_error if it can't be bound. The
-  /// body of a request may have 64 KiB.
+  /// The address is IP:PORT or [IPV6]:PORT. Throws std::runtime_error if it can't be bound. Request
+  /// bodies are limited to 64 KiB.
   server(const std::string& address, std::vector<route> routes, server_options options = {});
 
-  /// For a proxy, which passes bodies of any size on piece by piece.
+  /// For a proxy, which streams bodies of any size.
   server(const std::string& address, handler handle, server_options options);
 
-  /// Keeps serving for a second, to answer the requests that proxies and peers sent before they
-  /// learned of the leave. Then it closes the port, and every further response says "Connection:
-  /// close". So a busy connection ends after a response, when its client knows that it must not
-  /// send more. An idle connection is closed after 2 s, and one whose request doesn't end after 20
-  /// s.
+  /// Shuts down gracefully. The server keeps accepting connections for 1 s, to handle requests that
+  /// proxies and peers sent before they learned of the leave. It then closes the port and adds
+  /// "Connection: close" to every response, so that active connections close after their next
+  /// response. Idle connections are closed after 2 s, and all remaining connections after 20 s.
   ~server();
 
  private:

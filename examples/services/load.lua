@@ -1,4 +1,4 @@
--- For wrk: 1000 tenants change their carts and look at them.
+-- For wrk: 1000 tenants update and read their carts.
 function request()
   local headers = { ["X-Tenant"] = "tenant-" .. math.random(1000) }
   if math.random(2) == 1 then return wrk.format("GET", "/cart", headers) end

@@ -1,4 +1,5 @@
-// Gives each role a ring of its own, and pins tenants to members. guide/balancer.md explains it.
+// Creates a separate ring for each role, and pins tenants to members. guide/balancer.md explains
+// it.
 #include <csignal>
 #include <iostream>
 #include <lifering/cluster/routing.hpp>
@@ -9,22 +10,23 @@
 
 int main() try {
   lifering::options options = lifering::options_from_environment(default_addresses());
-  options.services = {{variable("ROLE"), options.service}};  // Each role has a ring of its own.
-  options.pins_file = options.name + ".pins";                // Keeps what `lifering pin` has set.
+  options.services = {{variable("ROLE"), options.service}};  // Each role has a separate ring.
+  options.pins_file = options.name + ".pins";                // Persists `lifering pin` changes.
   if (const std::string tenant = variable("DEDICATED_TO", ""); !tenant.empty()) {
     options.pins = {{tenant}};
     options.dedicated = true;
   }
   static lifering::cluster cluster(options);
-  for (const int each : {SIGTERM, SIGINT})
-    std::signal(each, [](int) { cluster.begin_leave(); });
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  const auto locate = [&](web::request& in) -> web::awaitable<web::response> {
-    const std::string& tenant = in.values[0];
+  const auto locate = [&](web::request& request) -> web::awaitable<web::response> {
+    const std::string& tenant = request.values[0];
     const auto owner = cluster.owner(tenant);
     const auto history_owner = lifering::routing(cluster, "history").owner(tenant);
-    if (!owner || !history_owner) throw std::runtime_error("a member is missing");
+    if (!owner || !history_owner)
+      throw std::runtime_error("no member is available for this tenant or its history");
     co_return web::text_response(tenant + " belongs to " + owner->name +
                                  ", and its history is at " +
                                  history_owner->services.at("history"));

@@ -1,4 +1,4 @@
-// Redirects each request to a member of its tenant, while a balancer moves hot tenants.
+// Redirects each request to a member that serves its tenant. A balancer moves hot tenants.
 // guide/balancer.md explains it.
 #include <csignal>
 #include <iostream>
@@ -21,25 +21,25 @@ std::string target_of(const lifering::cluster& cluster, const std::string& tenan
 
 int main() try {
   static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
-  for (const int each : {SIGTERM, SIGINT})
-    std::signal(each, [](int) { cluster.begin_leave(); });
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  lifering::balancer balancer(cluster,
-                              {.max_width = 2, .min_load = 1.0 * number_variable("MIN_LOAD", 50)});
+  const double min_load = number_variable("MIN_LOAD", 50);
+  lifering::balancer balancer(cluster, {.max_width = 2, .min_load = min_load});
 
   const std::string here = cluster.self().service;
-  const auto serve_tenant = [&](web::request& in) -> web::awaitable<web::response> {
-    const std::string& tenant = in.values[0];
-    const bool was_redirected = in.target().ends_with("?redirected=1");
+  const auto serve_tenant = [&](web::request& request) -> web::awaitable<web::response> {
+    const std::string& tenant = request.values[0];
+    const bool was_redirected = request.target().ends_with("?redirected=1");
     const std::string target = was_redirected ? here : target_of(cluster, tenant);
-    if (target.empty()) throw std::runtime_error("no member takes tenants at the moment");
+    if (target.empty()) throw std::runtime_error("no member is available to serve tenants");
     if (target != here) {
       web::response redirect(web::status::temporary_redirect, 11);
       redirect.set("Location", "http://" + target + "/tenants/" + tenant + "?redirected=1");
       co_return redirect;
     }
-    balancer.count(tenant);  // The cost is 1, unless you give another.
+    balancer.count(tenant);  // Records one request, with the default cost of 1.
     co_return web::text_response(tenant + " is served by " + cluster.name());
   };
   const web::server http(here, {{web::verb::get, "/tenants/{name}", serve_tenant}});

@@ -6,6 +6,7 @@
 #include <iostream>
 #include <map>
 #include <memory>
+#include <optional>
 #include <semaphore>
 #include <sstream>
 #include <string>
@@ -26,24 +27,29 @@
 using namespace std::chrono_literals;
 using web::awaitable, web::response, web::text_response, web::use_awaitable;
 
-// A tenant's cart. It needs no mutex and no SQL, because lifering::tenants serialises and stores
-// its changes.
+// A tenant's cart. It needs no mutex and no SQL, because lifering::tenants serializes and persists
+// its writes.
 class cart final : public lifering::tenant {
  public:
   cart(std::string title, std::string_view stored) : title_(std::move(title)) {
     std::istringstream lines{std::string(stored)};
     std::string product;
-    for (long quantity = 0; lines >> quantity >> product;)
+    long quantity = 0;
+    while (lines >> quantity >> product)
       quantities_[product] = quantity;
-    if (!lines.eof()) throw std::runtime_error("this is no cart");
+    if (!lines.eof()) throw std::runtime_error("failed to parse the stored cart");
   }
 
   // "PRODUCT QUANTITY" sets a quantity, and "PRODUCT" adds one.
   std::string change(std::string_view request) override {
     const std::size_t space = request.find(' ');
-    long& quantity = quantities_[std::string(request.substr(0, space))];
-    quantity = space == request.npos ? quantity + 1 : std::stol(std::string(request.substr(space)));
-    return space == request.npos ? "added" : "ok";
+    const std::string product(request.substr(0, space));
+    if (space == std::string_view::npos) {
+      ++quantities_[product];
+      return "added";
+    }
+    quantities_[product] = std::stol(std::string(request.substr(space + 1)));
+    return "ok";
   }
 
   std::string read(std::string_view) const override { return title_ + encode(); }
@@ -60,12 +66,12 @@ class cart final : public lifering::tenant {
   std::map<std::string, long> quantities_;
 };
 
-// Runs an SQL statement on the table of prices, and returns the first value of the result. Each
-// call connects anew, which is acceptable because the cache makes calls rare.
+// Runs an SQL statement on the prices table, and returns the first value of the result. Each call
+// opens a new connection, which is acceptable because the cache makes calls rare.
 std::optional<std::string> query(const char* statement, std::vector<const char*> values) {
-  static std::counting_semaphore<> connections(4);
-  connections.acquire();
   const std::string address = variable("DATABASE");
+  static std::counting_semaphore<> connections(4);  // Limits concurrent database connections.
+  connections.acquire();
   const char* const names[] = {"connect_timeout", "tcp_user_timeout", "dbname", nullptr};
   const char* const settings[] = {"2", "4000", address.c_str(), nullptr};
   const std::shared_ptr<PGconn> link(PQconnectdbParams(names, settings, 1), PQfinish);
@@ -82,8 +88,8 @@ std::optional<std::string> query(const char* statement, std::vector<const char*>
 
 int main() try {
   static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
-  for (const int each : {SIGTERM, SIGINT})
-    std::signal(each, [](int) { cluster.begin_leave(); });
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
 
   // Each cart is in the memory of one member. The balancer moves hot tenants to less busy members.
@@ -91,10 +97,11 @@ int main() try {
   const auto make_cart = [](const std::string& tenant, std::string_view stored) {
     return std::make_unique<cart>(cluster.name() + " holds the cart of " + tenant, stored);
   };
-  lifering::tenants carts(cluster, lifering::postgres_lease_store(variable("DATABASE")),
-                          lifering::postgres_state_store(variable("DATABASE")), make_cart,
-                          {.on_request = [&](const std::string& key) { balancer.count(key); },
-                           .lease = 1ms * number_variable("LEASE_MS", 4000)});
+  const std::chrono::milliseconds lease(number_variable("LEASE_MS", 4000));
+  lifering::tenants carts(
+      cluster, lifering::postgres_lease_store(variable("DATABASE")),
+      lifering::postgres_state_store(variable("DATABASE")), make_cart,
+      {.on_request = [&](const std::string& key) { balancer.count(key); }, .lease = lease});
 
   // All members share one cache of prices.
   lifering::cache_node caches(cluster, {.replicas = number_variable("CACHE_REPLICAS", 1)});
@@ -104,44 +111,53 @@ int main() try {
   lifering::cache prices(caches, "prices", query_price, {.expiry = 1h});
 
   boost::asio::thread_pool writers(4);  // libpq blocks, so it must not run on the server's threads.
-  const auto put_price = [&](web::request& in) -> awaitable<response> {
+  const auto put_price = [&](web::request& request) -> awaitable<response> {
     const auto write_row = [&]() -> awaitable<void> {
       query(
           "INSERT INTO prices VALUES ($1, $2) ON CONFLICT (product) "
           "DO UPDATE SET price = $2 RETURNING price",
-          {in.values[0].c_str(), in.values[1].c_str()});
+          {request.values[0].c_str(), request.values[1].c_str()});
       co_return;
     };
     co_await boost::asio::co_spawn(writers, write_row(), use_awaitable);
-    (co_await lifering::async_remove(prices, in.values[0], use_awaitable)).or_throw();
+    const auto removed = co_await lifering::async_remove(prices, request.values[0], use_awaitable);
+    removed.or_throw();
     co_return text_response("ok");
   };
 
   const response no_tenant = text_response(
       "the header X-Tenant must have 1 to 64 letters, digits, _ or -", web::status::bad_request);
-  const auto change_cart = [&](web::request& in) -> awaitable<response> {
-    const std::string tenant(in["X-Tenant"]);
+  const auto change_cart = [&](web::request& request) -> awaitable<response> {
+    const std::string tenant(request["X-Tenant"]);
     if (!web::is_name(tenant)) co_return no_tenant;
-    const std::string request = in.values[0] + (in.values.size() > 1 ? ' ' + in.values[1] : "");
-    const lifering::request_options options{.idempotency_key = std::string(in["Idempotency-Key"])};
+    std::string command = request.values[0];
+    if (request.values.size() > 1) command += ' ' + request.values[1];
+    const std::string idempotency_key(request["Idempotency-Key"]);
+    const lifering::request_options options{.idempotency_key = idempotency_key};
     const auto done =
-        co_await lifering::async_change(carts, tenant, request, options, use_awaitable);
+        co_await lifering::async_change(carts, tenant, command, options, use_awaitable);
     if (done.error == std::errc::invalid_argument ||
         done.error == lifering::errc::idempotency_key_reused ||
         done.error == lifering::errc::message_too_large)
       co_return text_response(done.message, web::status::bad_request);
     co_return text_response(done.or_throw());  // The server turns an exception into 503.
   };
-  const auto show_cart = [&](web::request& in) -> awaitable<response> {
-    const std::string tenant(in["X-Tenant"]);
+  const auto show_cart = [&](web::request& request) -> awaitable<response> {
+    const std::string tenant(request["X-Tenant"]);
     if (!web::is_name(tenant)) co_return no_tenant;
     const auto shown = co_await lifering::async_read(carts, tenant, "", use_awaitable);
     std::istringstream lines(shown.or_throw());
     std::string text;
     std::getline(lines, text);
-    std::vector<std::string> quantities, products;
-    for (std::string quantity, product; lines >> quantity >> product; products.push_back(product))
+    std::vector<std::string> quantities;
+    std::vector<std::string> products;
+    std::string quantity;
+    std::string product;
+    while (lines >> quantity >> product) {
       quantities.push_back(quantity);
+      products.push_back(product);
+    }
+
     const auto found = co_await lifering::async_get_many(prices, products, use_awaitable);
     for (std::size_t i = 0; i < products.size(); ++i) {
       text += '\n' + quantities[i] + ' ' + products[i];

@@ -14,27 +14,29 @@ using namespace std::chrono_literals;
 
 int main() try {
   static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
-  for (const int each : {SIGTERM, SIGINT})
-    std::signal(each, [](int) { cluster.begin_leave(); });
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  // Put your database's query here. It is called only for keys that no member has.
+  // Replace this with your database query. It is called only on a cluster-wide cache miss.
   const auto query_user = [&](const std::string& id) -> lifering::loaded {
     if (id == "nobody") return {std::nullopt, 5min};  // "Not found" is cached too.
     return "the profile of " + id + ", loaded by " + cluster.name();
   };
-  lifering::cache_node caches(cluster);  // The memory and the port, for any number of caches.
+  lifering::cache_node caches(cluster);  // Provides the memory and port for all caches.
   lifering::cache users(caches, "users", query_user, {.expiry = 1h});
 
-  const auto get_user = [&](web::request& in) -> web::awaitable<web::response> {
-    const auto user = co_await lifering::async_get(users, in.values[0], web::use_awaitable);
+  const auto get_user = [&](web::request& request) -> web::awaitable<web::response> {
+    const auto user = co_await lifering::async_get(users, request.values[0], web::use_awaitable);
     if (user.error == lifering::errc::not_found)
       co_return web::text_response("no such user", web::status::not_found);
     co_return web::text_response(user.or_throw());
   };
   // Call remove() after the row has changed.
-  const auto remove_user = [&](web::request& in) -> web::awaitable<web::response> {
-    (co_await lifering::async_remove(users, in.values[0], web::use_awaitable)).or_throw();
+  const auto remove_user = [&](web::request& request) -> web::awaitable<web::response> {
+    const auto removed =
+        co_await lifering::async_remove(users, request.values[0], web::use_awaitable);
+    removed.or_throw();
     co_return web::text_response("removed from the cache");
   };
   const web::server http(cluster.self().service,

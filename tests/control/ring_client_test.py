@@ -121,7 +121,7 @@ class Client(unittest.TestCase):
 
     def test_a_malformed_address_is_refused_at_once(self):
         for address in ("127.0.0.1:79x47", "host", "host:0", "host:65536", "a b:1", "http://host:1", "::1:80"):
-            self.assertRaisesRegex(ValueError, "is no control address", RingClient, [address])
+            self.assertRaisesRegex(ValueError, "is not a valid control address", RingClient, [address])
 
     def test_a_table_that_breaks_the_specification_is_refused(self):
         self.assertEqual([member.name for member in Table(table()).members], ["a", "b"])

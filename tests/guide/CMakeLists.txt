@@ -50,6 +50,16 @@ follow_page(balancer route_tenants pins)
 follow_page(tenants counter)
 follow_page(shop shop)
 
+# Every example that runs a server shuts down gracefully on SIGTERM.
+foreach(program IN ITEMS counter greeter pins route_tenants shop tenant_router tenant_service user_cache)
+  if(TARGET ${program} AND TARGET lifering-agent)
+    lifering_add_test(guide.graceful_shutdown_of_${program}
+      COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/shutdown_test.py $<TARGET_FILE_DIR:${program}> ${program}
+      LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+    add_dependencies(all_tests lifering-agent ${program})
+  endif()
+endforeach()
+
 lifering_add_test(guide.readme_example COMMAND route_request LABELS long
   PROPERTIES PASS_REGULAR_EXPRESSION "rejected, since the key has no owner.*served user:42.*left")
 

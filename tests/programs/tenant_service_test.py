@@ -270,7 +270,7 @@ class TenantService(unittest.TestCase):
 
         for change in take, add:
             self.assertEqual(change.code(), grpc.StatusCode.UNAVAILABLE)
-            self.assertIn("the holder has not answered", change.details())
+            self.assertIn("the holder did not respond", change.details())
             self.assertNotIn("x-not-executed", dict(change.trailing_metadata()))
         for each in lists:  # On a busy machine the take-over may outlast the 15 s for which a repeats a call.
             self.assertTrue(each.exception() or each.result().items == ["second", "third"])
@@ -381,7 +381,7 @@ class TenantService(unittest.TestCase):
             self.assertIn("1 to 256 bytes", error_of(a.add, "acme", name))
         calls = [a.take(tenant, metadata=[("x-hop", "1")] * 4) for tenant in TENANTS]
         refused = next(call for call in calls if call.exception())
-        self.assertIn("too often", refused.details())
+        self.assertIn("too many times", refused.details())
         self.assertIn("x-not-executed", dict(refused.trailing_metadata()))
         printed = subprocess.check_output([sys.executable, "-B", f"{MODULES}/client.py", a.address, "acme", "anvil"], text=True)
         self.assertRegex(printed, "^acme is held by [abc]: anvil\n$")

@@ -16,7 +16,7 @@ class membership {
   membership(std::string name, std::string bind, std::vector<std::string> seeds);
   ~membership();
 
-  /// The name of the member that owns the key, or nothing if no member takes keys.
+  /// The name of the member that owns the key, or std::nullopt if no member owns keys.
   std::optional<std::string> owner(std::string_view key) const;
 
  private:

@@ -1,4 +1,4 @@
-// Stands for the rest of a C++17 project.
+// A placeholder for the rest of a C++17 project.
 #include <iostream>
 
 #include "membership.hpp"

@@ -2,7 +2,7 @@ cmake_minimum_required(VERSION 3.22)
 project(greeter LANGUAGES CXX)
 
 if(NOT CMAKE_BUILD_TYPE)
-  set(CMAKE_BUILD_TYPE Release)  # Without a build type, CMake doesn't optimise.
+  set(CMAKE_BUILD_TYPE Release)  # Without a build type, CMake does not optimize.
 endif()
 
 add_subdirectory(lifering)

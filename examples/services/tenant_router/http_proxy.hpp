@@ -2,9 +2,9 @@
 // It is written on Boost.Beast and knows nothing of lifering. Everything runs on one thread, which
 // never blocks on the network.
 //
-// A request is read whole before it is forwarded: it can then be repeated, and a slow client
-// occupies no backend. A large body is kept in a temporary file meanwhile. A response is
-// passed on piece by piece, and may have any size.
+// A request is buffered completely before it is forwarded, so it can be retried and a slow client
+// does not occupy a backend. Large request bodies are buffered in a temporary file. Responses are
+// streamed and can be of any size.
 #pragma once
 
 #include <fcntl.h>
@@ -47,7 +47,7 @@ struct spool {
     void operator()(std::FILE* opened) const { std::fclose(opened); }
   };
 
-  /// -1 if there is no folder for temporary files. Requests with large bodies are then refused.
+  /// -1 if there is no temporary directory. Requests with large bodies are then rejected.
   int descriptor() const { return file ? ::fileno(file.get()) : -1; }
 
   const std::unique_ptr<std::FILE, closer> file{std::tmpfile()};
@@ -75,7 +75,7 @@ class stored_body {
       in_memory_ += piece;
     } else if (::pwrite(spool_.descriptor(), piece.data(), piece.size(),
                         region() + static_cast<off_t>(size_)) != std::ssize(piece)) {
-      throw bad_message(http::status::service_unavailable, "there is no room for the body");
+      throw bad_message(http::status::service_unavailable, "failed to buffer the request body");
     }
     size_ += piece.size();
   }
@@ -90,7 +90,7 @@ class stored_body {
     std::string piece(std::min(size_ - offset, 4 * buffer_size), '\0');
     if (::pread(spool_.descriptor(), piece.data(), piece.size(),
                 *region_ + static_cast<off_t>(offset)) != std::ssize(piece))
-      throw std::runtime_error("the temporary file can't be read");
+      throw std::runtime_error("failed to read the request body from the temporary file");
     to += piece;
     return piece.size();
   }
@@ -135,7 +135,7 @@ class connection_pool : public asio::execution_context::service {
   /// Returns an idle connection with this key, or else a socket that isn't open.
   tcp::socket take(const std::string& key, const asio::any_io_executor& executor) {
     // Drop connections that have been idle for 1 s. Backends wait longer before they close one, so
-    // we never send a request on a connection that the backend is just closing.
+    // a request is never sent on a connection that the backend is just closing.
     const auto oldest = steady_clock::now() - 1s;
     idle_.remove_if([oldest](const entry& each) { return each.idle_since < oldest; });
     const auto found = std::ranges::find(idle_, key, &entry::key);
@@ -168,7 +168,7 @@ class connection_pool : public asio::execution_context::service {
   std::list<entry> idle_;  ///< The newest first.
 };
 
-/// Adds our entry to Via. False if the request has passed so many proxies that it must be looping.
+/// Adds this proxy to Via. False if the request has passed so many proxies that it must be looping.
 inline bool count_hop(stored_request& incoming) {
   std::ptrdiff_t hops = 0;
   for (const auto& field : incoming) {
@@ -206,7 +206,8 @@ class exchange : connection {
   /// Whether the server may have received the request.
   bool was_sent() const { return was_sent_; }
 
-  /// Passes the response on. If either side fails, this throws, which disconnects the client.
+  /// Relays the response to the client. If either side fails, this throws, which disconnects the
+  /// client.
   awaitable<void> relay_to(client& peer) {
     const auto length = parser_->content_length();
     const bool is_chunked = !length && has_body_ && peer.version == 11;
@@ -257,7 +258,7 @@ class exchange : connection {
     bytes += is_reusable_ ? "\r\n" : "Connection: close\r\n\r\n";
 
     // A write error only ends this loop, and the caller still reads the response. A backend may
-    // answer and close before it has read the whole request.
+    // respond and close before it has read the whole request.
     boost::system::error_code error;
     stream.expires_after(timeout_);
     for (std::size_t sent = 0; !error && (sent < incoming.content.size() || !bytes.empty());) {

@@ -1,26 +1,33 @@
 // An HTTP router that sends all requests of a tenant to the same backend, and a small backend to
 // put behind it. Routers and backends are members of one cluster, so any number of routers agree on
-// a tenant's backend. The command `instance` starts a backend, which names itself in X-Instance.
+// a tenant's backend. The command `instance` starts a backend, which returns its name in
+// X-Instance.
 //
 //     tenant_router instance a 127.0.0.1:7001 127.0.0.1:8001 &
 //     tenant_router instance b 127.0.0.1:7002 127.0.0.1:8002 127.0.0.1:7001 &
 //     tenant_router router r 127.0.0.1:7000 127.0.0.1:8000 127.0.0.1:7001 &
 //     curl -i -H 'X-Tenant: acme' http://127.0.0.1:8000/
 //
-// Balance: backends count their requests by tenant. A balancer moves hot tenants to less busy
-// backends, and shares a tenant that is too large for one among several.
-// Spikes: a backend that is busy and has 1.25 times its share of this router's requests in flight
-// gets no more; they spill over to the next backend in the tenant's preference list.
-// Pins: a pinned tenant never spills over, and gets 502 if its backend is too slow.
-// Failures: if a backend doesn't answer, the cluster is asked to probe it and the request goes to
-// the next. A POST or PATCH that may have arrived is not repeated; it gets 502.
-// Sessions: `X-Session: new` opens one, and the answer has its id in that header. Requests with the
-// id go to the same backend even after the tenant has moved, until a DELETE or ten idle seconds.
-// Only the tenant that opened a session can use it, and a tenant may have 256 on a backend.
-// Restarts: on SIGTERM a backend gives its tenants away, waits until all routers know that and
-// its sessions have ended, and only then stops listening. No request fails.
+// Load balancing: backends count their requests by tenant. A balancer moves hot tenants to less
+// busy backends. A tenant that is too large for one backend is spread across several.
 //
-// X-Tenant is trusted as it comes, so whatever authenticates your clients must set it.
+// Load spikes: if a backend is busy and has 1.25 times its share of this router's in-flight
+// requests, further requests spill over to the next backend in the tenant's preference list.
+//
+// Pins: a pinned tenant never spills over, and gets status 502 if its backend is too slow.
+//
+// Failures: if a backend does not respond, the router triggers a probe of it and tries the next
+// backend. A POST or PATCH that may have been delivered is not retried, and gets status 502.
+//
+// Sessions: `X-Session: new` opens a session, and the response returns its id in the same header.
+// Requests with that id go to the same backend, even after the tenant has moved. A session ends
+// after a DELETE or after 10 s of inactivity. Only the tenant that opened a session can use it.
+// Each tenant can have up to 256 sessions per backend.
+//
+// Restarts: on SIGTERM, a backend hands off its tenants. It keeps listening until all routers have
+// seen the handoff and its sessions have ended, so no request fails.
+//
+// X-Tenant is not authenticated, so whatever authenticates your clients must set it.
 // This file has the routing. The forwarding is in http_proxy.hpp, and the server is that of the
 // other services, ../http_server.hpp.
 #include <algorithm>
@@ -47,20 +54,20 @@ using web::awaitable, web::status, web::text_response, web::verb;
 constexpr const char* usage =
     R"(usage: tenant_router instance|router NAME GOSSIP_IP:PORT HTTP_IP:PORT [SEED...] [OPTION...]
 `instance` starts a backend, and `router` a router.
-  --busy N        router: requests in flight from which a backend counts as busy (default 64)
+  --busy N        router: in-flight requests at which a backend is considered busy (default 64)
   --timeout MS    router: how long to wait for a backend before trying the next (default 1000)
   --width N       backend: how many backends may share one tenant (default 8)
-  --min-load N    backend: requests a second below which it gives no tenant away (default 50)
-  --interval MS   backend: the time between two rounds of the balancer (default 5000)
+  --min-load N    backend: requests per second below which no tenant is moved away (default 50)
+  --interval MS   backend: interval between balancer rounds (default 5000)
   --weight W      backend: its capacity relative to the others, such as 0.5 or 2 (default 1)
   --zone NAME     backend: the backends that share a tenant are taken from different zones
   --control ADDR  serve the status page, /metrics and the lifering command at IP:PORT or a path
 If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";
 
-constexpr auto agreement_timeout = 5s;  ///< How long to wait until all peers have our ring.
+constexpr auto agreement_timeout = 5s;  ///< How long to wait until all peers have the same ring.
 constexpr auto session_idle_time = 10s;
-constexpr auto drain_timeout = 20s;  ///< Sessions that last longer after a SIGTERM are cut off.
+constexpr auto drain_timeout = 20s;  ///< How long to wait for sessions after SIGTERM.
 
 struct settings {
   lifering::options member;
@@ -85,26 +92,28 @@ web::server serve_http(const lifering::endpoint& address, auto& service) {
           web::proxy_options};
 }
 
-/// Answers each request with its own name and the tenant's, and keeps sessions in memory.
+/// Responds to each request with the backend name and the tenant name, and keeps sessions in
+/// memory.
 class backend {
  public:
-  backend(lifering::cluster& cluster, const settings& given)
+  backend(lifering::cluster& cluster, const settings& config)
       : cluster_(cluster),
-        balancer_(cluster, {.max_width = given.width,
-                            .min_load = static_cast<double>(given.min_load),
-                            .interval = std::chrono::milliseconds(given.interval_ms)}) {}
+        balancer_(cluster, {.max_width = config.width,
+                            .min_load = static_cast<double>(config.min_load),
+                            .interval = std::chrono::milliseconds(config.interval_ms)}) {}
 
   awaitable<void> serve(web::client& client) {
     web::request request;
     co_await client.read_request(request, web::request_body_max, [](std::string_view) {});
-    co_await client.reply(answer(request));
+    co_await client.reply(handle(request));
   }
 
   void wait_for_sessions(steady_clock::time_point deadline) {
     std::unique_lock lock(mutex_);
-    for (expire_sessions(); !last_used_.empty() && steady_clock::now() < deadline;
-         expire_sessions()) {
+    expire_sessions();
+    while (!last_used_.empty() && steady_clock::now() < deadline) {
       no_sessions_.wait_for(lock, 1s);
+      expire_sessions();
     }
   }
 
@@ -113,7 +122,7 @@ class backend {
   static constexpr std::ptrdiff_t sessions_per_tenant_max = 256;
   static constexpr std::size_t tenant_size_max = 256;  ///< Each session stores its tenant's name.
 
-  web::response answer(const web::request& request) {
+  web::response handle(const web::request& request) {
     const lifering::member self = cluster_.self();
     const std::string tenant(request["X-Tenant"]);
     balancer_.count(tenant);
@@ -126,7 +135,8 @@ class backend {
     expire_sessions();
     if (id == "new") {
       if (tenant.size() > tenant_size_max) {
-        return text_response("X-Tenant may have 256 bytes in a session", status::bad_request);
+        return text_response("X-Tenant must not exceed 256 bytes in a session",
+                             status::bad_request);
       }
       if (sessions_of(tenant) == sessions_per_tenant_max || last_used_.size() == sessions_max) {
         return text_response("too many sessions", status::service_unavailable);
@@ -177,34 +187,37 @@ class backend {
 /// Chooses a backend for each request. It needs no lock, since one thread serves all clients.
 class router {
  public:
-  router(lifering::cluster& cluster, const settings& given)
-      : cluster_(cluster), busy_threshold_(given.busy), timeout_(given.timeout_ms) {}
+  router(lifering::cluster& cluster, const settings& config)
+      : cluster_(cluster), busy_threshold_(config.busy), timeout_(config.timeout_ms) {}
 
   awaitable<void> serve(web::client& client) {
     web::stored_request request(spool_);
     co_await request.read_from(client);
-    co_await answer(client, request);
+    co_await handle(client, request);
   }
 
  private:
-  awaitable<void> answer(web::client& client, web::stored_request& request) {
-    const auto refuse = [&client](status code, const char* text) {
+  awaitable<void> handle(web::client& client, web::stored_request& request) {
+    const auto reject = [&client](status code, const char* text) {
       return client.reply(text_response(text, code));
     };
     // With two values in a header, we and the backend might each use a different one.
     if (request["X-Tenant"].empty() || request.count("X-Tenant") > 1 ||
         request.count("X-Session") > 1 || request.count("Host") > 1) {
-      return refuse(status::bad_request, "give one X-Tenant, and at most one X-Session and Host");
+      return reject(
+          status::bad_request,
+          "expected exactly one X-Tenant header, and at most one X-Session and one Host header");
     }
-    if (request.method() == verb::connect) return refuse(status::not_implemented, "no tunnels");
-    if (!web::count_hop(request)) return refuse(status::loop_detected, "too many hops");
+    if (request.method() == verb::connect)
+      return reject(status::not_implemented, "CONNECT is not supported");
+    if (!web::count_hop(request)) return reject(status::loop_detected, "too many hops");
 
     const std::string session(request["X-Session"]);
     const bool has_session = !session.empty() && session != "new";
     auto targets =
         has_session ? session_backend(session) : candidates(std::string(request["X-Tenant"]));
-    if (targets.empty() && has_session) return refuse(status::gone, "the session has ended");
-    if (targets.empty()) return refuse(status::service_unavailable, "no backend is serving");
+    if (targets.empty() && has_session) return reject(status::gone, "the session has ended");
+    if (targets.empty()) return reject(status::service_unavailable, "no backend is serving");
     return forward(client, request, std::move(targets));
   }
 
@@ -247,31 +260,31 @@ class router {
     return claim != nullptr && claim->pinned;
   }
 
-  /// Tries the targets in turn, and passes the first answer on.
+  /// Tries the targets in turn, and relays the first response.
   awaitable<void> forward(web::client& client, const web::stored_request& request,
                           std::vector<lifering::member> targets) {
     const verb method = request.method();
-    const bool is_repeatable = method == verb::get || method == verb::head || method == verb::put ||
+    const bool is_idempotent = method == verb::get || method == verb::head || method == verb::put ||
                                method == verb::delete_ || method == verb::options;
     for (const lifering::member& target : targets) {
       const auto address = lifering::endpoint::parse(target.service);
       if (!address) continue;
       // The pool's key includes the tenant, so tenants share no connection. Then even a backend
-      // that loses track of where a request ends can't give one tenant's answer to another.
+      // that loses track of where a request ends can't send one tenant's response to another.
       web::exchange exchange(client, target.service + ' ' + std::string(request["X-Tenant"]),
                              timeout_);
       const auto deadline = steady_clock::now() + timeout_;
       const auto in_flight_entry = in_flight_.insert(target.name);
-      const bool answered = co_await exchange.send_request(to_asio(*address), request);
+      const bool responded = co_await exchange.send_request(to_asio(*address), request);
       in_flight_.erase(in_flight_entry);
-      if (answered) co_return co_await exchange.relay_to(client);
-      static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // Asks for a probe.
-      if (exchange.was_sent() && !is_repeatable) break;
+      if (responded) co_return co_await exchange.relay_to(client);
+      static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // Triggers a probe.
+      if (exchange.was_sent() && !is_idempotent) break;
       // After a timeout, try no other backend for a pinned tenant. The tenant may have overloaded
       // its own backend, and would overload the others too.
       if (steady_clock::now() >= deadline && is_pinned(std::string(request["X-Tenant"]))) break;
     }
-    co_await client.reply(text_response("the backend doesn't answer", status::bad_gateway));
+    co_await client.reply(text_response("the backend did not respond", status::bad_gateway));
   }
 
   lifering::cluster& cluster_;
@@ -282,17 +295,16 @@ class router {
   std::mt19937 random_;
 };
 
-/// Prints the error of await_agreement(), which is no reason to stop: the other members catch up by
-/// gossip.
+/// Prints the error of await_agreement(), which is not fatal because peers catch up through gossip.
 void warn_if_failed(const lifering::result<>& outcome) {
   if (!outcome) std::cerr << outcome.message << '\n';
 }
 
-// The main thread only waits here for a signal or the member's end.
+// The main thread only waits here for a signal or for the member to terminate.
 boost::asio::io_context main_loop;
 
-/// Serves until a signal comes or the member ends. The signal doesn't call begin_leave(), because a
-/// backend must stay in the routers' member lists until its sessions have ended.
+/// Serves until a signal arrives or the member terminates. The signal doesn't call begin_leave(),
+/// because a backend must stay in the routers' member lists until its sessions have ended.
 void serve_until_signal(lifering::cluster& cluster) {
   cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
   cluster.serve_when_joined();
@@ -301,11 +313,12 @@ void serve_until_signal(lifering::cluster& cluster) {
   main_loop.run();
 }
 
-int run_backend(settings given) {
-  given.member.service = given.http.to_string();
-  lifering::cluster cluster(given.member);
-  backend service(cluster.start(), given);
-  const web::server server = serve_http(given.http, service);
+int run_backend(settings config) {
+  config.member.service = config.http.to_string();
+  lifering::cluster cluster(config.member);
+  cluster.start();
+  backend service(cluster, config);
+  const web::server server = serve_http(config.http, service);
   serve_until_signal(cluster);
   cluster.drain();
   warn_if_failed(cluster.await_agreement(agreement_timeout));
@@ -315,13 +328,14 @@ int run_backend(settings given) {
   return exit_code(cluster.wait_for_termination());
 }
 
-int run_router(settings given) {
-  given.member.weight = *lifering::weight::from_thousandths(0);  // An observer owns no keys.
-  lifering::cluster cluster(given.member);
-  cluster.start().serve_when_joined();  // Join before opening the port: routing needs the ring.
+int run_router(settings config) {
+  config.member.weight = *lifering::weight::from_thousandths(0);  // An observer owns no keys.
+  lifering::cluster cluster(config.member);
+  cluster.start();
+  cluster.serve_when_joined();  // Join before opening the port: routing needs the ring.
   {
-    router routes(cluster, given);
-    const web::server server = serve_http(given.http, routes);
+    router routes(cluster, config);
+    const web::server server = serve_http(config.http, routes);
     serve_until_signal(cluster);
   }
   cluster.begin_leave();
@@ -340,31 +354,35 @@ void read_option(const std::string& name, const std::string& text, settings& to)
   } else if (name == "--weight") {
     const auto weight = lifering::weight::parse(text);
     if (!weight)
-      throw std::runtime_error("--weight takes a number such as 0.5, not \"" + text + '"');
+      throw std::runtime_error("--weight must be a number such as 0.5, but is \"" + text + '"');
     to.member.weight = *weight;
   } else if (name == "--zone") {
     to.member.zone = text;
   } else if (name == "--control") {
     to.member.control = text;
   } else {
-    throw std::runtime_error(name + " is unknown; run tenant_router alone to see the options");
+    throw std::runtime_error("unknown option " + name +
+                             "; run tenant_router without arguments for usage");
   }
 }
 
-settings read_settings(const std::vector<std::string>& words) {
+settings read_settings(const std::vector<std::string>& arguments) {
   settings result;
   result.member = lifering::options_from_environment(
-      {.name = words[1], .cluster = "tenant_router", .bind = words[2]});
-  const auto http = lifering::endpoint::parse(words[3]);
+      {.name = arguments[1], .cluster = "tenant_router", .bind = arguments[2]});
+  const auto http = lifering::endpoint::parse(arguments[3]);
   if (!http || http->port == 0)
-    throw std::runtime_error(words[3] + " is no IP:PORT with a port from 1");
+    throw std::runtime_error("invalid HTTP address " + arguments[3] +
+                             ": expected IP:PORT with a nonzero port");
   result.http = *http;
-  for (std::size_t i = 4; i < words.size(); ++i) {
-    const std::string& word = words[i];
-    if (word.starts_with("--")) {
-      read_option(word, ++i < words.size() ? words[i] : "", result);
+  for (std::size_t i = 4; i < arguments.size(); ++i) {
+    const std::string& argument = arguments[i];
+    if (argument.starts_with("--")) {
+      ++i;  // The next argument is the option's value.
+      const std::string value = i < arguments.size() ? arguments[i] : "";
+      read_option(argument, value, result);
     } else {
-      result.member.seeds.push_back(word);
+      result.member.seeds.push_back(argument);
     }
   }
   return result;
@@ -373,14 +391,15 @@ settings read_settings(const std::vector<std::string>& words) {
 }  // namespace
 
 int main(int argc, char** argv) try {
-  const std::vector<std::string> words(argv + 1, argv + argc);
-  if (words.size() < 4 || (words[0] != "instance" && words[0] != "router")) {
+  const std::vector<std::string> arguments(argv + 1, argv + argc);
+  if (arguments.size() < 4 || (arguments[0] != "instance" && arguments[0] != "router")) {
     std::cerr << usage;
     return 2;
   }
   boost::asio::signal_set signals(main_loop, SIGTERM, SIGINT);
   signals.async_wait([](auto, int) { main_loop.stop(); });
-  return (words[0] == "instance" ? run_backend : run_router)(read_settings(words));
+  const settings config = read_settings(arguments);
+  return arguments[0] == "instance" ? run_backend(config) : run_router(config);
 } catch (const std::exception& error) {
   std::cerr << "tenant_router: " << error.what() << '\n';
   return 2;

@@ -1,4 +1,4 @@
-"""Calls tenant_service. The build copies this file to the folder that has the generated Python modules.
+"""Calls tenant_service. The build copies this file to the directory that contains the generated Python modules.
 
     python3 client.py GRPC_IP:PORT TENANT [ITEM...]
 

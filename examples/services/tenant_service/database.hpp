@@ -1,4 +1,4 @@
-// A small pool of connections to PostgreSQL. Nothing here has to do with lifering.
+// A small pool of connections to PostgreSQL. This code is independent of lifering.
 #pragma once
 
 #include <libpq-fe.h>
@@ -13,15 +13,15 @@
 #include <utility>
 #include <vector>
 
-/// Runs SQL statements, each as a transaction of its own. It may be used by many threads at once.
+/// Runs SQL statements, each in a separate transaction. Thread-safe.
 class database {
  public:
-  /// Takes a connection string of libpq, such as "host=db dbname=shop". Connects when needed.
+  /// Takes a libpq connection string, such as "host=db dbname=shop". Connects when needed.
   explicit database(std::string address) : address_(std::move(address)) {}
 
   /// Returns the first column of the statement's first row, or nothing if there is no row. The hash
   /// of `parameters[0]` selects the pooled connection. Throws std::runtime_error if the statement
-  /// fails. The statement must be idempotent, because it is repeated once if the connection breaks.
+  /// fails. The statement must be idempotent, because it is retried once if the connection breaks.
   std::optional<std::string> query(const char* statement,
                                    const std::vector<std::string>& parameters) {
     std::vector<const char*> values;
@@ -47,7 +47,7 @@ class database {
   }
 
  private:
-  /// Connects with timeouts. Without them, a locked row or a server that has vanished would block a
+  /// Connects with timeouts. Without them, a locked row or an unreachable server would block a
   /// call for minutes.
   PGconn* connect() const {
     const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",

@@ -21,7 +21,7 @@ inline std::shared_ptr<grpc::Channel> channel_to(const std::string& address) {
   static std::mutex mutex;
   static std::map<std::string, std::shared_ptr<grpc::Channel>> pool;
   const std::lock_guard lock(mutex);
-  if (pool.size() > 1000) pool.clear();  // Forgets the addresses of former members.
+  if (pool.size() > 1000) pool.clear();  // Evicts the addresses of former members.
   auto& channel = pool[address];
   if (channel) return channel;
   // By default gRPC may take two minutes to notice that a member is back.
@@ -62,7 +62,7 @@ class dispatcher final : public grpc::ServerUnaryReactor {
   using clock = std::chrono::system_clock;
   using milliseconds = std::chrono::milliseconds;
 
-  // The callback runs inside enter() if the answer is ready, and otherwise on a thread of lifering.
+  // The callback runs inside enter() if the result is ready, and otherwise on a lifering thread.
   void attempt() {
     const auto left = std::chrono::ceil<milliseconds>(deadline_ - clock::now());
     keys_.enter(call_.key, left, [this](lifering::result<lifering::entry> entered) {
@@ -72,14 +72,16 @@ class dispatcher final : public grpc::ServerUnaryReactor {
       const bool is_bad_key = entered.error == lifering::errc::empty_key ||
                               entered.error == lifering::errc::message_too_large;
       conclude({is_bad_key ? grpc::INVALID_ARGUMENT : grpc::UNAVAILABLE,
-                holder ? "the call was forwarded too often" : entered.message});
+                holder ? "the call was forwarded too many times" : entered.message});
     });
   }
 
   void handle(lifering::guard guard) {
     guard_ = std::move(guard);
     call_.handle(*guard_, [this](grpc::Status status) {
-      if (!std::exchange(guard_, {})->valid()) status = {grpc::UNAVAILABLE, "the key was lost"};
+      const bool still_held = guard_->valid();
+      guard_ = {};
+      if (!still_held) status = {grpc::UNAVAILABLE, "the key was lost"};
       may_have_run_ = true;
       conclude(status);
     });
@@ -94,27 +96,27 @@ class dispatcher final : public grpc::ServerUnaryReactor {
     forward_context_ = grpc::ClientContext::FromCallbackServerContext(context_);
     for (std::size_t hop = 0; hop <= hops_; ++hop)
       forward_context_->AddMetadata("x-hop", "1");
-    // Give a read-only call a short deadline. If the key's holder is frozen, that leaves time to
-    // retry on the member that takes over the key.
+    // Give a read-only call a short deadline. If the key's holder is unresponsive, that leaves time
+    // to retry on the member that takes over the key.
     const auto soon = std::min(deadline_, clock::now() + milliseconds(2000));
     forward_context_->set_deadline(call_.is_read_only ? soon : deadline_);
     call_.forward(channel, forward_context_.get(), [this](grpc::Status status) {
       const auto& trailers = forward_context_->GetServerTrailingMetadata();
       may_have_run_ |= !trailers.contains("x-not-executed");
       if (!trailers.contains("x-answered"))  // The status is that of gRPC, or of a proxy.
-        status = {grpc::UNAVAILABLE, "the holder has not answered: " + status.error_message()};
+        status = {grpc::UNAVAILABLE, "the holder did not respond: " + status.error_message()};
       conclude(status);
     });
   }
 
-  /// Ends one attempt: schedules a retry if that is safe, and otherwise answers the client.
+  /// Ends one attempt: schedules a retry if that is safe, and otherwise responds to the client.
   void conclude(const grpc::Status& status) {
     const bool is_temporary = status.error_code() == grpc::UNAVAILABLE;
-    const bool may_repeat = is_temporary && (call_.is_read_only || !may_have_run_);
+    const bool may_retry = is_temporary && (call_.is_read_only || !may_have_run_);
     const auto next = clock::now() + milliseconds(50);
     // Only the member that the client has called retries. If the members that a call is forwarded
     // to retried too, the attempts would multiply.
-    if (may_repeat && hops_ == 0 && next < deadline_ && !context_.IsCancelled())
+    if (may_retry && hops_ == 0 && next < deadline_ && !context_.IsCancelled())
       return retry_alarm_.emplace().Set(next, [this](bool) { attempt(); });
     if (!may_have_run_) context_.AddTrailingMetadata("x-not-executed", "1");
     context_.AddTrailingMetadata("x-answered", "1");

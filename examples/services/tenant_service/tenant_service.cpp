@@ -1,10 +1,10 @@
 // A gRPC service that keeps each tenant's state in memory, on one member at a time, and stores it
-// in PostgreSQL. Any member accepts any call, and no thread of gRPC waits for lifering, a peer or
-// the database. examples/guide/ownership.md says how to run it.
+// in PostgreSQL. Any member accepts any call, and gRPC threads never block on lifering, a peer or
+// the database. examples/guide/ownership.md explains how to run it.
 //
-// lifering says which member holds a tenant, by leases in the same database. The fencing token in
-// the tenant's row covers the case that no lease can: a member that stalls just before a write,
-// and goes on after it has been replaced.
+// lifering determines which member holds a tenant, using leases in the same database. The fencing
+// token in the tenant's row covers a case that leases cannot: a member that stalls just before a
+// write and resumes after it has been replaced.
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/health_check_service_interface.h>
 
@@ -39,12 +39,12 @@ using namespace std::chrono_literals;
 
 constexpr const char* usage =
     R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
-  DATABASE        a connection string of libpq, such as "host=db dbname=shop"
+  DATABASE        a libpq connection string, such as "host=db dbname=shop"
   --cluster ID    the id that all members share (default tenant_service)
-  --advertise IP  where the others reach this member, if it listens on [::] or 0.0.0.0
+  --advertise IP  the address advertised to peers, if it listens on [::] or 0.0.0.0
   --control ADDR  serve /ready, /metrics and the lifering command at IP:PORT or a path
-  --lease MS      how long a member may be silent before it loses its tenants (default 4000)
-It reads the variables of lifering-agent too, such as LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
+  --lease MS      how long a member may be unresponsive before it loses its tenants (default 4000)
+lifering-agent's environment variables also apply, such as LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
 and LIFERING_KEY_FILE. That key encrypts lifering's traffic, but not gRPC.
 )";
 
@@ -53,33 +53,34 @@ struct tenant {
   std::mutex writing;  ///< Held during a write to the database, to keep the writes in order.
   std::mutex mutex;    ///< For the items. Never held for long, since gRPC's threads take it.
   std::set<std::string> items;
-  std::int64_t version = 0;  ///< Rises with each change.
+  std::int64_t version = 0;  ///< Incremented on each write.
 };
 
 tenant& tenant_of(const lifering::tenure& held) {
   return *held.get<std::shared_ptr<tenant>>();
 }
 
-/// Loads the tenant's items, and writes our fencing token to its row, so that the database refuses
-/// writes of earlier holders. Throws if the row has a greater fencing token, which means that
-/// another member has acquired the tenant after us.
+/// Loads the tenant's items, and writes this member's fencing token to its row, so that the
+/// database rejects writes from earlier holders. Throws if the row has a greater fencing token,
+/// which means that another member has since acquired the tenant.
 void load(database& db, const lifering::tenure& held) {
   const auto items = db.query(
       "INSERT INTO tenants VALUES ($1, $2, 0, '') ON CONFLICT (name) "
       "DO UPDATE SET token = $2 WHERE tenants.token <= $2 RETURNING version || E'\\n' || items",
       {held.key(), std::to_string(held.fencing_token())});
-  if (!items) throw std::runtime_error("a later holder has acquired the tenant");
+  if (!items) throw std::runtime_error("another member has acquired the tenant");
   const auto loaded = std::make_shared<tenant>();
   std::istringstream lines(*items);
-  (lines >> loaded->version).ignore();
+  lines >> loaded->version;
+  lines.ignore();  // Skip the newline after the version.
   for (std::string item; std::getline(lines, item);)
     loaded->items.insert(item);
   held.state() = loaded;
 }
 
 /// Writes the tenant's items to its row, unless the row is newer. A row that is missing or outdated
-/// after a failover of the database is repaired that way. Returns false if another member has
-/// acquired the tenant since we did. Throws if the database is down.
+/// after a failover of the database is repaired that way. Returns false if another member has since
+/// acquired the tenant. Throws if the database is down.
 bool store(database& db, const lifering::tenure& held) {
   tenant& state = tenant_of(held);
   const std::lock_guard in_order(state.writing);
@@ -93,7 +94,9 @@ bool store(database& db, const lifering::tenure& held) {
       "INSERT INTO tenants VALUES ($1, $2, $3, $4) ON CONFLICT (name) DO UPDATE SET items = $4, "
       "token = $2, version = $3 WHERE (tenants.token, tenants.version) <= ($2, $3) RETURNING name",
       {held.key(), std::to_string(held.fencing_token()), version, lines});
-  if (!stored) std::cerr << "a later holder has " + held.key() + "; unstored changes are lost\n";
+  if (!stored)
+    std::cerr << "another member has acquired tenant " + held.key() +
+                     "; unsaved changes are lost\n";
   return stored.has_value();
 }
 
@@ -144,7 +147,7 @@ bool is_name(const std::string& text) {
 
 const grpc::Status bad_name{
     grpc::INVALID_ARGUMENT,
-    "a tenant or an item has 1 to 256 bytes, and no line feed or null character"};
+    "tenant and item names must be 1 to 256 bytes, without newlines or null characters"};
 
 /// Copies the items to the reply, unless the caller has this version already. Returns the version.
 std::int64_t list(tenant& state, tenants::ListReply& reply, std::int64_t known_version = -1) {
@@ -178,12 +181,23 @@ class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
     if (call_.IsCancelled() || guard_->stop_token().stop_requested() || !guard_->valid())
       return Finish({grpc::UNAVAILABLE, "the tenant is moving; watch it again"});
     const std::int64_t version = list(tenant_of(*guard_), reply_, sent_version_);
-    if (std::exchange(sent_version_, version) != version) return StartWrite(&reply_);
+    if (version != sent_version_) {
+      sent_version_ = version;
+      StartWrite(&reply_);
+      return;
+    }
     poll_alarm_.emplace().Set(std::chrono::system_clock::now() + 100ms,
                               [this](bool) { send_if_changed(); });
   }
 
-  void OnWriteDone(bool ok) override { ok ? send_if_changed() : Finish(grpc::Status::CANCELLED); }
+  void OnWriteDone(bool ok) override {
+    if (ok) {
+      send_if_changed();
+    } else {
+      Finish(grpc::Status::CANCELLED);
+    }
+  }
+
   void OnDone() override { delete this; }
 
   grpc::CallbackServerContext& call_;
@@ -201,11 +215,11 @@ class service final : public tenants::Tenants::CallbackService {
   grpc::ServerUnaryReactor* Add(grpc::CallbackServerContext* call,
                                 const tenants::AddRequest* request,
                                 tenants::AddReply* reply) override {
-    if (!is_name(request->tenant()) || !is_name(request->item())) return refuse_name(*call);
+    if (!is_name(request->tenant()) || !is_name(request->item())) return reject_name(*call);
     const auto handle = [=, this](const lifering::tenure& held, const status_callback& done) {
       reply->set_holder(name_);
       if (!add(tenant_of(held), request->item()))
-        return done({grpc::RESOURCE_EXHAUSTED, "a tenant may have 10000 items"});
+        return done({grpc::RESOURCE_EXHAUSTED, "the tenant has reached the limit of 10000 items"});
       acknowledge(held, request->durable(), done);
     };
     const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
@@ -217,7 +231,7 @@ class service final : public tenants::Tenants::CallbackService {
   grpc::ServerUnaryReactor* List(grpc::CallbackServerContext* call,
                                  const tenants::ListRequest* request,
                                  tenants::ListReply* reply) override {
-    if (!is_name(request->tenant())) return refuse_name(*call);
+    if (!is_name(request->tenant())) return reject_name(*call);
     const auto handle = [=, this](const lifering::tenure& held, const status_callback& done) {
       reply->set_holder(name_);
       list(tenant_of(held), *reply);
@@ -232,7 +246,7 @@ class service final : public tenants::Tenants::CallbackService {
   grpc::ServerUnaryReactor* Take(grpc::CallbackServerContext* call,
                                  const tenants::TakeRequest* request,
                                  tenants::TakeReply* reply) override {
-    if (!is_name(request->tenant())) return refuse_name(*call);
+    if (!is_name(request->tenant())) return reject_name(*call);
     const auto handle = [=, this](const lifering::tenure& held, const status_callback& done) {
       reply->set_item(take(tenant_of(held)));
       acknowledge(held, request->durable(), done);
@@ -253,7 +267,7 @@ class service final : public tenants::Tenants::CallbackService {
   static constexpr bool read_only = true;
   static constexpr std::size_t items_max = 10'000;
 
-  static grpc::ServerUnaryReactor* refuse_name(grpc::CallbackServerContext& call) {
+  static grpc::ServerUnaryReactor* reject_name(grpc::CallbackServerContext& call) {
     grpc::ServerUnaryReactor* const reactor = call.DefaultReactor();
     reactor->Finish(bad_name);
     return reactor;
@@ -272,25 +286,28 @@ class service final : public tenants::Tenants::CallbackService {
   static std::string take(tenant& state) {
     const std::lock_guard lock(state.mutex);
     ++state.version;
-    return state.items.empty() ? "" : state.items.extract(state.items.begin()).value();
+    if (state.items.empty()) return "";
+    const std::string item = *state.items.begin();
+    state.items.erase(state.items.begin());
+    return item;
   }
 
-  /// Answers a change: at once, or if `is_durable`, after it is written to the database.
+  /// Acknowledges a write. If `is_durable` is set, the write is stored in the database first.
   void acknowledge(const lifering::tenure& held, bool is_durable, const status_callback& done) {
     if (!is_durable) return done(grpc::Status::OK);
     writers_.post([=, this] { done(store_now(held)); });
   }
 
-  /// Writes the tenant's items, and blocks until the database has answered.
+  /// Writes the tenant's items, and blocks until the database responds.
   grpc::Status store_now(const lifering::tenure& held) {
     try {
       if (store(db_, held)) return grpc::Status::OK;
     } catch (const std::runtime_error& error) {
       return {grpc::UNAVAILABLE, error.what()};
     }
-    // Another member has acquired the tenant since we loaded it, so drop our outdated copy.
+    // Another member has acquired the tenant since it was loaded, so drop the stale copy.
     keys_.deactivate(held.key()).or_throw();
-    return {grpc::UNAVAILABLE, "a later holder has acquired the tenant"};
+    return {grpc::UNAVAILABLE, "another member has acquired the tenant"};
   }
 
   std::string name_;
@@ -306,34 +323,34 @@ struct settings {
   std::string database_address;
 };
 
-/// Serves until SIGTERM or SIGINT, or until the member has ended. Returns the exit code.
-int run(settings given) {
+/// Serves until SIGTERM or SIGINT, or until the member terminates. Returns the exit code.
+int run(settings config) {
   // The handlers share the database object, because a handler that is stuck may outlive the
   // ownership object.
-  const auto db = std::make_shared<database>(given.database_address);
-  static lifering::cluster cluster(given.member);
-  for (const int each : {SIGTERM, SIGINT})
-    std::signal(each, [](int) { cluster.begin_leave(); });
+  const auto db = std::make_shared<database>(config.database_address);
+  static lifering::cluster cluster(config.member);
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
-  lifering::ownership keys(cluster, lifering::postgres_lease_store(given.database_address),
-                           handlers_for(db), given.ownership);
+  lifering::ownership keys(cluster, lifering::postgres_lease_store(config.database_address),
+                           handlers_for(db), config.ownership);
 
-  service calls(given.member.name, *db, keys);
+  service calls(config.member.name, *db, keys);
   int port = 0;
   grpc::EnableDefaultHealthCheckService(true);
   grpc::ServerBuilder builder;
   builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);
-  builder.AddListeningPort(given.grpc_address.to_string(), grpc::InsecureServerCredentials(),
+  builder.AddListeningPort(config.grpc_address.to_string(), grpc::InsecureServerCredentials(),
                            &port);
   const auto server = builder.RegisterService(&calls).BuildAndStart();
-  if (!server) throw std::runtime_error("can't listen on " + given.grpc_address.to_string());
+  if (!server) throw std::runtime_error("failed to listen on " + config.grpc_address.to_string());
   server->GetHealthCheckService()->SetServingStatus(false);
-  // Nobody can connect to a wildcard, so we publish the IP address that gossip advertises.
-  if (given.grpc_address.is_unspecified()) given.grpc_address = cluster.self().address;
-  given.grpc_address.port = static_cast<std::uint16_t>(port);
-  cluster.update({.service = given.grpc_address.to_string()});
+  // Peers cannot connect to a wildcard address, so publish the IP address that gossip advertises.
+  if (config.grpc_address.is_unspecified()) config.grpc_address = cluster.self().address;
+  config.grpc_address.port = static_cast<std::uint16_t>(port);
+  cluster.update({.service = config.grpc_address.to_string()});
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
-            << given.grpc_address.to_string() << std::endl;
+            << config.grpc_address.to_string() << std::endl;
 
   // Report readiness to gRPC's health check. The member can't be ready before serve_when_joined()
   // below, so this listener is registered in time.
@@ -347,40 +364,42 @@ int run(settings given) {
       std::cout << "ready" << std::endl;
   });
 
-  // The server keeps running while the tenants are stored and handed over, to forward late calls.
+  // The server keeps running while the tenants are stored and handed off, to forward late calls.
   const auto outcome = cluster.wait_for_termination();
   health.remove();
   server->Shutdown(std::chrono::system_clock::now() + 2s);
   return exit_code(outcome);
 }
 
-settings read_settings(const std::vector<std::string>& words) {
+settings read_settings(const std::vector<std::string>& arguments) {
   settings result;
   result.member = lifering::options_from_environment(
-      {.name = words[0], .cluster = "tenant_service", .bind = words[1]});
+      {.name = arguments[0], .cluster = "tenant_service", .bind = arguments[1]});
   result.ownership.idle_timeout = 10min;
-  const auto address = lifering::endpoint::parse(words[2]);
-  if (!address) throw std::runtime_error(words[2] + " is no IP:PORT");
+  const auto address = lifering::endpoint::parse(arguments[2]);
+  if (!address)
+    throw std::runtime_error("invalid gRPC address " + arguments[2] + ": expected IP:PORT");
   result.grpc_address = *address;
-  result.database_address = words[3];
-  for (std::size_t i = 4; i < words.size(); ++i) {
-    const std::string& word = words[i];
-    if (!word.starts_with("--")) {
-      result.member.seeds.push_back(word);
+  result.database_address = arguments[3];
+  for (std::size_t i = 4; i < arguments.size(); ++i) {
+    const std::string& argument = arguments[i];
+    if (!argument.starts_with("--")) {
+      result.member.seeds.push_back(argument);
       continue;
     }
-    const std::string text = ++i < words.size() ? words[i] : "";
-    if (word == "--cluster") {
+    ++i;  // The next argument is the option's value.
+    const std::string text = i < arguments.size() ? arguments[i] : "";
+    if (argument == "--cluster") {
       result.member.cluster = text;
-    } else if (word == "--advertise") {
+    } else if (argument == "--advertise") {
       result.member.advertise = text;
-    } else if (word == "--control") {
+    } else if (argument == "--control") {
       result.member.control = text;
-    } else if (word == "--lease") {
-      result.ownership.lease = std::chrono::milliseconds(parse_number(word, text));
+    } else if (argument == "--lease") {
+      result.ownership.lease = std::chrono::milliseconds(parse_number(argument, text));
     } else {
-      throw std::runtime_error(word +
-                               " is unknown; use --cluster, --advertise, --control or --lease");
+      throw std::runtime_error("unknown option " + argument +
+                               "; expected --cluster, --advertise, --control or --lease");
     }
   }
   return result;
@@ -389,12 +408,12 @@ settings read_settings(const std::vector<std::string>& words) {
 }  // namespace
 
 int main(int argc, char** argv) try {
-  const std::vector<std::string> words(argv + 1, argv + argc);
-  if (words.size() < 4) {
+  const std::vector<std::string> arguments(argv + 1, argv + argc);
+  if (arguments.size() < 4) {
     std::cerr << usage;
     return 2;
   }
-  return run(read_settings(words));
+  return run(read_settings(arguments));
 } catch (const std::exception& error) {
   std::cerr << "tenant_service: " << error.what() << '\n';
   return 2;

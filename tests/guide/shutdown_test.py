@@ -1,0 +1,123 @@
+"""Checks that every example server shuts down gracefully on SIGTERM.
+
+    shutdown_test.py BIN_DIRECTORY PROGRAM
+
+Each case starts the program with lifering-agent as its peer, waits until the program is serving, and sends a signal. A shutdown is graceful if
+the program exits with status 0 and the peer reports that it left. As a control, the same check must fail after SIGKILL.
+
+Some examples have fixed ports, so the test runs in a separate network namespace, where all ports are free.
+"""
+
+import contextlib
+import dataclasses
+import json
+import os
+import pathlib
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/support"))
+import namespaces
+from servers import PATIENCE, Postgres, eventually, start, wait_until
+
+PEER_ADDRESS = "127.0.0.1:7101"  # greeter has this address as a fixed seed.
+GRACEFUL = {"exit status": 0, "peer reports": "left"}
+
+
+@dataclasses.dataclass
+class Example:
+    program: str
+    arguments: str = ""
+    cluster: str = "example"
+    port: int = 8080
+    schema: str = ""  # The SQL file to load, if the program requires PostgreSQL.
+
+
+EXAMPLES = [
+    Example("counter", f"example 127.0.0.1:7946 {PEER_ADDRESS} 8080 .", cluster="counter"),
+    Example("greeter", "3", cluster="tutorial", port=8003),
+    Example("pins"),
+    Example("route_tenants"),
+    Example("shop", schema="schema.sql"),
+    Example("tenant_router", "instance example 127.0.0.1:7946 127.0.0.1:8080"),
+    Example("tenant_router", "router example 127.0.0.1:7946 127.0.0.1:8080"),
+    Example("tenant_service", "example 127.0.0.1:7946 127.0.0.1:8080 $DATABASE", schema="tenant_service/schema.sql"),
+    Example("user_cache"),
+]
+
+
+def check_that_all_servers_are_listed():
+    server = re.compile(r"httplib::Server|web::server|grpc::ServerBuilder")
+    programs = {path.stem for path in (ROOT / "examples").rglob("*.cpp") if server.search(path.read_text())}
+    listed = {example.program for example in EXAMPLES}
+    assert programs == listed, f"EXAMPLES does not match the servers in examples/: {programs ^ listed}"
+
+
+def is_listening(port):
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
+
+
+def shut_down(bin_directory, example, database, signal_number):
+    """Starts the example and sends it the signal. Returns its exit status and the event that its peer reported."""
+    with contextlib.ExitStack() as cleanup:
+        directory = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("LIFERING_")}
+        peer_output = directory / "peer.out"
+        start(cleanup, [bin_directory / "lifering-agent", "--name", "peer", "--cluster", example.cluster, "--bind", PEER_ADDRESS],
+              env=environment, stdin=subprocess.DEVNULL, stdout=cleanup.enter_context(peer_output.open("w")))
+
+        def events():
+            """The peer's events about the example. The last line is skipped, because it may be incomplete."""
+            parsed = [json.loads(line) for line in peer_output.read_text().split("\n")[:-1]]
+            return [event for event in parsed if "member" in event and event["member"]["name"] != "peer"]
+
+        wait_until(lambda: '"event":"ready"' in peer_output.read_text(), "the peer is ready")
+        environment |= {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_JOIN": PEER_ADDRESS,
+                        "INSTANCE_IP": "127.0.0.1", "ROLE": "history", "DATABASE": database}
+        arguments = [argument.replace("$DATABASE", database) for argument in example.arguments.split()]
+        process = start(cleanup, [bin_directory / example.program, *arguments], env=environment, cwd=directory, stdin=subprocess.DEVNULL)
+
+        def is_serving():
+            assert process.poll() is None, f"{example.program} exited with status {process.returncode} before it was signaled"
+            seen = events()
+            return seen and seen[-1]["event"] != "failed" and seen[-1]["member"]["phase"] == "serving" and is_listening(example.port)
+
+        wait_until(is_serving, f"{example.program} is serving")
+        events_before = len(events())
+        process.send_signal(signal_number)
+        status = process.wait(PATIENCE)
+        departures = eventually(lambda: [event["event"] for event in events()[events_before:] if event["event"] in ("left", "failed")],
+                                lambda: f"the peer did not report the departure: {events()}")
+        return {"exit status": status, "peer reports": departures[0]}
+
+
+def main():
+    bin_directory, program = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2]
+    check_that_all_servers_are_listed()
+    examples = [example for example in EXAMPLES if example.program == program]
+    assert examples, f"{program} is not in EXAMPLES"
+
+    with contextlib.ExitStack() as cleanup:
+        database = ""
+        if examples[0].schema:
+            postgres = Postgres(cleanup)
+            postgres.query((ROOT / "examples/services" / examples[0].schema).read_text())
+            database = postgres.address
+        namespaces.isolate(needs_root=False)
+
+        for example in examples:
+            outcome = shut_down(bin_directory, example, database, signal.SIGTERM)
+            assert outcome == GRACEFUL, f"{program} {example.arguments} did not shut down gracefully: {outcome}"
+
+        outcome = shut_down(bin_directory, examples[0], database, signal.SIGKILL)
+        assert outcome == {"exit status": -signal.SIGKILL, "peer reports": "failed"}, f"the control did not detect a crash: {outcome}"
+
+
+if __name__ == "__main__":
+    main()
