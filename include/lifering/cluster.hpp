@@ -32,7 +32,7 @@
 //     `joining`, even after a fast restart.
 //   - A member rejoins automatically after a pause or a partition. It also follows a change of its
 //     host's address, unless `bind` or `advertise` specifies an IP address.
-//   - examples/guide/choosing.md describes the guarantees during failures, and their time bounds.
+//   - examples/guide/guarantees.md describes the guarantees during failures, and their time bounds.
 //
 // There is no consensus, so two members can both believe that they own a key: for tenths of a
 // second after a change or a pause, and throughout a partition. A member that starts as `serving`

@@ -90,7 +90,7 @@ class Run:
         return "" if code == 0 or is_alone else output
 
     def await_whole(self):
-        """choosing.md: "A member rejoins by itself after a pause, a partition or a change of its address"."""
+        """cluster.hpp: "A member rejoins automatically after a pause or a partition"."""
         began = now()
         limit = 300 if self.is_lenient else LONG_RECOVERY if self.operator.may_need_a_minute else RECOVERY
         while True:

@@ -10,7 +10,7 @@ PARTS = {
     "balancer": ["lib/balancer", "include/lifering/balancer*"],
     "control": ["lib/control", "lib/proxies", "include/lifering/control*"],
     "compat": ["lib/compat", "include/lifering/compat*"],
-    "the programs": ["lib/programs"],
+    "Command-line tools": ["lib/programs"],
     "lifering": ["lib", "include"],  # Whatever is left.
 }
 
@@ -22,7 +22,7 @@ for part, patterns in PARTS.items():
     lines = sum(len(re.findall(r"^ *(?!//|--)\S", file.read_text(), re.M)) for file in files - counted)
     counted |= files
     print(f"{part}: {lines} lines")
-    stated = re.search(rf"^\| (?:`lifering::)?{part}\b[^|]*\| ([\d,]+) \|", readme, re.M)
+    stated = re.search(rf"^\| (?:`lifering::)?{part}\b[^|]*\| +([\d,]+) +\|", readme, re.M)
     if not stated or abs(int(stated[1].replace(",", "")) - lines) > lines / 10:
         wrong.append(f"{part} has {lines} lines, but the README says {stated and stated[1]}")
 assert not wrong, "\n".join(wrong)

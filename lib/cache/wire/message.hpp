@@ -409,7 +409,7 @@ class effects {
 };
 
 /// Where a node's entries come from. That decides what the node does when it can't keep the
-/// guarantees in examples/guide/choosing.md.
+/// guarantees in examples/guide/guarantees.md.
 enum class entry_source : std::uint8_t {
   /// Clients write the entries, which exist nowhere else. A node that can't serve safely lets
   /// requests wait, and reports its member as not ready.

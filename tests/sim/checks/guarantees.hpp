@@ -1,4 +1,4 @@
-// The core guarantees of examples/guide/choosing.md, checked in every run.
+// The core guarantees of examples/guide/guarantees.md, checked in every run.
 //
 // A checker first compares the guarantee's condition with the faults that have really happened, and
 // then judges what the members show to their applications. It may demand more than the page, but

@@ -194,16 +194,19 @@ TEST_CASE("a member that a newcomer makes unready violates Safe joins", "[guaran
 
 TEST_CASE("the page states each guarantee with the times that its checker allows", "[guarantees]") {
   std::ostringstream file;
-  file << std::ifstream(SIM_FOLDER "/../../examples/guide/choosing.md").rdbuf();
-  const std::string page = std::regex_replace(file.str(), std::regex("\n +"), " ");
+  file << std::ifstream(SIM_FOLDER "/../../examples/guide/guarantees.md").rdbuf();
+  const std::string page = file.str();
+  const auto unwrapped = [](const std::string& lines) {
+    return std::regex_replace(lines, std::regex("[ \n]+"), " ");
+  };
   const auto check_states = [&](guarantee which, const std::vector<std::string>& times) {
     const std::string name(guarantee_names[static_cast<std::size_t>(which)]);
-    const auto begin = page.find("**" + name + ".**");
+    const auto begin = page.find("\n### " + name + "\n");
     INFO(name);
     REQUIRE(begin != std::string::npos);
-    const std::string item = page.substr(begin, page.find('\n', begin) - begin);
+    const std::string section = unwrapped(page.substr(begin, page.find("\n#", begin + 1) - begin));
     for (const std::string& time : times)
-      CHECK_THAT(item, Catch::Matchers::ContainsSubstring(' ' + time));
+      CHECK_THAT(section, Catch::Matchers::ContainsSubstring(' ' + time));
   };
   const auto text = [](std::chrono::seconds time) { return std::to_string(time.count()) + " s"; };
   check_states(guarantee::graceful_changes, {text(guaranteed::drain)});
@@ -216,8 +219,8 @@ TEST_CASE("the page states each guarantee with the times that its checker allows
   check_states(guarantee::no_takeover, {text(guaranteed::unready_when_isolated)});
   check_states(guarantee::safe_joins,
                {text(guaranteed::wait_for_seeds), text(guaranteed::unready_when_rejected)});
-  CHECK_THAT(page, Catch::Matchers::ContainsSubstring(
-                       ' ' + std::to_string(guaranteed::round_trips) + " round trips"));
+  CHECK_THAT(unwrapped(page), Catch::Matchers::ContainsSubstring(
+                                  ' ' + std::to_string(guaranteed::round_trips) + " round trips"));
 }
 
 }  // namespace
