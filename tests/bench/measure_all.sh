@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Measures the sections "A cluster" and "The ring" of examples/guide/measurements.md, in about 15 minutes. Needs root
-# and an otherwise idle machine.
+# Measures the sections "Membership and failure detection" and "Ring lookups" of examples/guide/measurements.md, in
+# about 15 minutes. Needs root and an otherwise idle machine.
 #
 #   tests/bench/measure_all.sh [BUILD TREE [OUTPUT FOLDER]]     default build/release and its subfolder measurements
 #

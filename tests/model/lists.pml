@@ -1,5 +1,5 @@
-/* Who lists the store when, and where requests go meanwhile: "Who lists when" and "Why a request
- * is not passed back and forth" in lib/protocols.md. For one shard and three members, of
+/* Who lists the store when, and where requests go meanwhile: "Change notification" and
+ * "Preventing forwarding loops" in lib/protocols.md. For one shard and three members, of
  * which that with the lowest number is first in the shard's preference list.
  *
  * Members join, leave and crash at any moment. A bystander's turn never comes, so only hints and
