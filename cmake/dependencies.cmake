@@ -89,17 +89,17 @@ target_compile_definitions(lifering_asio_headers INTERFACE ASIO_STANDALONE ASIO_
 # --- What the other parts need ---
 
 lifering_find_headers(xxhash xxhash.h xxHash::xxhash xxhash::xxhash xxhash)
-lifering_require(LIFERING_COMPAT "lifering::compat left out: it needs xxHash" lifering::xxhash)
+lifering_require(LIFERING_COMPAT "Skipping lifering::compat: requires xxHash" lifering::xxhash)
 
 lifering_find_package(nlohmann_json::nlohmann_json nlohmann_json 3.10)
-lifering_require(LIFERING_CONTROL "lifering::control left out: it needs libmicrohttpd, and nlohmann-json 3.10 or later"
+lifering_require(LIFERING_CONTROL "Skipping lifering::control: requires libmicrohttpd, and nlohmann-json 3.10 or later"
   lifering::microhttpd nlohmann_json::nlohmann_json)
 
 if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_SIMULATOR OR LIFERING_BUILD_TESTS OR LIFERING_BUILD_BENCHMARKS)
   lifering_find_package(CLI11::CLI11 CLI11 2.1)
 endif()
 lifering_require(LIFERING_BUILD_PROGRAMS
-  "lifering, lifering-agent and lifering-cache left out: they need CLI11 2.1 and nlohmann-json 3.10, or later"
+  "Skipping the command-line tools: requires CLI11 2.1 or later and nlohmann-json 3.10 or later"
   CLI11::CLI11 nlohmann_json::nlohmann_json)
 
 if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_EXAMPLES)

@@ -119,8 +119,8 @@ function(lifering_describe_missing text)
     string(APPEND dnf " ${dnf_packages}")
   endforeach()
   list(JOIN titles ", " titles)
-  set(${text} "lifering can't find ${titles}. Install what is missing with one of these lines:
+  set(${text} "Could not find required dependencies of lifering: ${titles}. Install them with one of these commands:
   sudo apt-get install${apt}
   sudo dnf install${dnf}
-Or name its folder in CMAKE_PREFIX_PATH, or add it to your project before lifering." PARENT_SCOPE)
+Alternatively, add their install prefixes to CMAKE_PREFIX_PATH, or add them to your project before lifering." PARENT_SCOPE)
 endfunction()

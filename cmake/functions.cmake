@@ -92,7 +92,7 @@ function(lifering_messages out folder)
               --experimental_allow_proto3_optional  # Before Protobuf 3.15, `optional` needs this.
               ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
       DEPENDS ${inputs} ${LIFERING_PROTOC}
-      COMMENT "Generating the messages of ${name}.proto"
+      COMMENT "Generating C++ sources from ${name}.proto"
       VERBATIM)
     list(APPEND messages ${outputs})
   endforeach()

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Installs the packages of Debian or Ubuntu that lifering is built from or tested with, as far as they are missing.
+# Installs any missing Debian or Ubuntu packages that are required to build or test lifering.
 #
-#   cmake/install-deps.sh build          the library and its programs
-#   cmake/install-deps.sh build test     and what the short test run needs
-#   cmake/install-deps.sh build test all and what everything else is tested with
-#   cmake/install-deps.sh build package  the Debian packages, with all stores
-#   cmake/install-deps.sh release        what tests/release.sh needs
+#   cmake/install-deps.sh build          dependencies of the libraries and command-line tools
+#   cmake/install-deps.sh build test     also the dependencies of the short test suite
+#   cmake/install-deps.sh build test all also the dependencies of the full test suite
+#   cmake/install-deps.sh build package  dependencies for building the Debian packages, including all stores
+#   cmake/install-deps.sh release        dependencies of tests/release.sh
 #
-# With --check it installs nothing, and fails if a package is missing.
-# Where the packages come from elsewhere, LIFERING_DEPS=present makes this script trust that they are there.
+# With --check, the script installs nothing, and fails if a package is missing.
+# If you installed the dependencies in another way, set LIFERING_DEPS=present to skip the check and the installation.
 set -euo pipefail
 
 # Where releases differ in a package's name, a|b stands for the first that this one has.
@@ -52,7 +52,7 @@ for group in "$@"; do
     package) wanted+=("${packaging[@]}") ;;
     release) wanted+=("${release[@]}") ;;
     *)
-      say "no group of packages is called '$group'; there are 'build', 'test', 'all', 'package' and 'release'."
+      say "unknown package group '$group': expected 'build', 'test', 'all', 'package' or 'release'."
       exit 2
       ;;
   esac
@@ -66,10 +66,10 @@ if ! command -v apt-get >/dev/null || ! command -v dpkg-query >/dev/null; then
   if ((${#wanted_for_dnf[@]} > 0)) && rpm --query --whatprovides "${wanted_for_dnf[@]}" &>/dev/null; then
     exit 0
   fi
-  say "this script installs packages with apt-get, which isn't here."
+  say "cannot install dependencies automatically: apt-get or dpkg-query was not found."
   ((${#wanted_for_dnf[@]} == 0)) || say "On Fedora or RHEL, run: sudo dnf install ${wanted_for_dnf[*]}"
-  say "Elsewhere, install what these packages of Debian hold: ${wanted[*]%%|*}."
-  say "Then run again with LIFERING_DEPS=present."
+  say "On other systems, install the equivalents of these Debian packages: ${wanted[*]%%|*}."
+  say "Then rerun the command with LIFERING_DEPS=present to skip this check."
   exit 1
 fi
 
@@ -89,14 +89,14 @@ fi
 as_root=()
 if ((EUID != 0)); then
   if ! command -v sudo >/dev/null; then
-    say "these packages are missing, and there is no sudo to install them with: ${missing[*]%%|*}."
+    say "cannot install missing packages: not running as root, and sudo was not found. Missing packages: ${missing[*]%%|*}."
     say "As root, run: apt-get update && apt-get install ${missing[*]%%|*}"
     exit 1
   fi
   as_root=(sudo)
 fi
 
-say "installing with ${as_root[*]:+sudo }apt-get what is missing: ${missing[*]%%|*}"
+say "installing missing packages with ${as_root[*]:+sudo }apt-get: ${missing[*]%%|*}"
 # RUNLEVEL=1: no service is started that comes with a package, such as the proxies that tests start themselves.
 apt=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get -q -o DPkg::Lock::Timeout=300)
 "${apt[@]}" update
@@ -109,6 +109,6 @@ for package in "${missing[@]}"; do
       continue 2
     fi
   done
-  say "this release has no package ${package//|/ or }; what needs it will be left out."
+  say "package ${package//|/ or } is not available in this distribution; components and tests that require it will be skipped."
 done
 "${apt[@]}" install --yes --no-install-recommends "${available[@]}"

@@ -6,7 +6,7 @@
 # Until 1.0 each minor version is another binary interface, so there is no package of a shared library.
 
 set(CPACK_GENERATOR DEB)
-set(CPACK_PACKAGE_CONTACT "The maintainers of lifering" CACHE STRING "The field Maintainer of the Debian packages")
+set(CPACK_PACKAGE_CONTACT "The maintainers of lifering" CACHE STRING "Maintainer field of the Debian packages")
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
@@ -31,12 +31,12 @@ endif()
 list(JOIN library_needs ", " CPACK_DEBIAN_LIBRARY_PACKAGE_DEPENDS)
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_NAME liblifering-dev)
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_SECTION libdevel)
-set(CPACK_DEBIAN_LIBRARY_DESCRIPTION "The static libraries and the headers, for CMake and pkg-config.")
+set(CPACK_DEBIAN_LIBRARY_DESCRIPTION "Static libraries and headers, with CMake and pkg-config support.")
 
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_NAME lifering)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PROGRAMS_DESCRIPTION
-  "lifering-agent runs a member, lifering inspects and steers a cluster, and\nlifering-cache speaks memcached's protocols.")
+  "lifering-agent runs a cluster member, lifering inspects and manages a cluster,\nand lifering-cache is a memcached-compatible cache server.")
 
 include(CPack)

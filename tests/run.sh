@@ -1,22 +1,22 @@
 #!/usr/bin/env bash
-# Installs what is missing, builds, and runs tests through ctest.
+# Installs missing dependencies, builds lifering, and runs the tests with ctest.
 #
-#   bash tests/run.sh [ctest argument...]             the safety rules and every library, in a few minutes
-#   bash tests/run.sh all [ctest argument...]         everything there is, also under sanitizers
-#   bash tests/run.sh coverage [ctest argument...]    the lines and branches of lib/ that the tests run
+#   bash tests/run.sh [ctest argument...]             short suite: safety properties and every library (a few minutes)
+#   bash tests/run.sh all [ctest argument...]         full suite, including sanitizer builds
+#   bash tests/run.sh coverage [ctest argument...]    line and branch coverage of lib/
 #
-# CMakePresets.json says how each tree is built; with `all`, a warning stops the build. tests/README.md describes the
-# tests, and says how long they take.
+# CMakePresets.json defines each build configuration. With `all`, compiler warnings are errors. tests/README.md
+# describes the tests and how long they take.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 jobs=$(nproc)
 cd "$root"
 
-heading() { printf '\n--- %s, after %d s ---\n' "$1" "$SECONDS"; }
+heading() { printf '\n--- %s (%d s elapsed) ---\n' "$1" "$SECONDS"; }
 
 install_packages() {
-  heading "Packages"
+  heading "Checking dependencies"
   bash cmake/install-deps.sh "$@"
 }
 
@@ -49,14 +49,14 @@ run_tests() {
 }
 END
 
-  heading "Testing"
+  heading "Running tests"
   "${runner[@]}" ctest --test-dir build/tests --output-on-failure --no-tests=error \
     --parallel "$((5 * jobs))" --resource-spec-file "$root/build/tests/resources.json" "${@:2}"
 }
 
 # count_coverage NAME [gcovr argument...]: writes what the tests have run so far to build/coverage/NAME.json.
 count_coverage() {
-  heading "Counting"
+  heading "Collecting coverage data"
   gcovr --root "$root" --filter lib/ --exclude-throw-branches --exclude-unreachable-branches -j "$jobs" \
     --json-summary "build/coverage/$1.json" "${@:2}" build/coverage/lib
 }
@@ -81,9 +81,9 @@ case ${1:-} in
     run_tests coverage --label-regex long --label-exclude '^(cross|sim)$' --exclude-regex '_machine[.]long$' "${@:2}" || status=$?
     mkdir -p build/coverage/report
     count_coverage all --html-details build/coverage/report/index.html
-    heading "The result, which build/coverage/report/index.html shows line by line"
+    heading "Coverage summary; the full report is in build/coverage/report/index.html"
     python3 -B tests/coverage.py build/coverage/{short,all}.json
-    ((status == 0)) || echo "Some tests have failed; see above." >&2
+    ((status == 0)) || echo "Some tests failed. See the ctest output above for details." >&2
     exit "$status"
     ;;
   *)

@@ -25,7 +25,7 @@ ROWS = [("the ring alone: median minute", "ring", "busiest"),
         ("one owner: after the start", "one_owner", "start"),
         ("one owner: after a jump", "one_owner", "jump"),
         ("one owner: after a crash", "one_owner", "crash")]
-LINES = [("ring", "the ring alone", "#888"), ("one_owner", "one owner", "#d9822b"), ("shared", "shared", "#1f6fb2")]
+LINES = [("ring", "no balancer", "#888"), ("one_owner", "single owner", "#d9822b"), ("shared", "shared", "#1f6fb2")]
 
 
 def run(*words):
@@ -62,10 +62,10 @@ def plot(result):
     text = lambda left, height, words, more="": f'<text x="{left}" y="{height}" {more}>{words}</text>'
     parts = ['<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 700 300" font-family="sans-serif" font-size="12">',
              '<rect width="700" height="300" fill="white"/>',
-             text(50, 20, f"Busiest member / mean (members, tenants, skew: {title(result)})", 'font-weight="bold"')]
+             text(50, 20, f"Load of the busiest member / mean load (members, tenants, skew: {title(result)})", 'font-weight="bold"')]
     for value in [1.2] + [half / 2 for half in range(2, int(2 * top) + 1)]:
         parts += [f'<path d="M50 {y(value)}H590" stroke="#ddd"/>', text(22, y(value) + 4, f"{value:.1f}")]
-    for second, event in [(0, "start"), (120, "a tenant jumps"), (240, "a member crashes"), (360, "")]:
+    for second, event in [(0, "start"), (120, "tenant load spike"), (240, "member crash"), (360, "")]:
         parts += [f'<path d="M{x(second)} 40V264" stroke="#ddd"/>', text(x(second) - 4, 280, f"{second} s {event}")]
     for index, (scheme, label, colour) in enumerate(LINES):
         points = " ".join(f"{x(second)},{y(value)}" for second, value in enumerate(traces[scheme]))

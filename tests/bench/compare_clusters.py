@@ -70,14 +70,14 @@ def table(runs, members, loss):
 
 def plot(path, runs, members):
     """One strip for each program and kind of crash, a mark for each crash at the time when all knew it."""
-    strips = [("all see all after the joins", "join", "all_see_all_s"), ("crash, host alive", "crash", "all_s"),
-              ("crash, host gone", "mute", "all_s")]
+    strips = [("All members join", "join", "all_see_all_s"), ("Process crash", "crash", "all_s"),
+              ("Host unreachable", "mute", "all_s")]
     times = [r[key] for _, what, key in strips for _, _, run in runs for r in run.get(what, [])]
     width, left, step = 860, 330, 26
     end = max(times) * 1.05
     x = lambda t: left + (width - left - 20) * t / end
     out, y = [], 60
-    out.append(f'<text x="12" y="28" font-size="16">{members} members: seconds until every member knows</text>')
+    out.append(f'<text x="12" y="28" font-size="16">{members} members: time until all members detect the change</text>')
     for title, what, key in strips:
         out.append(f'<text x="12" y="{y + 18}" font-weight="bold">{title}</text>')
         for name, colour, run in runs:

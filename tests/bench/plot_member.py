@@ -13,8 +13,8 @@ import sys
 SIZES = [100, 300, 1000, 3000, 10000]
 TURNS = 3
 # The word before a figure in the output of bench_member, the title of its panel, and its unit.
-PANELS = [("heap", "Heap", "MiB"), ("idle", "Share of a core at rest", "%"),
-          ("rollout", "Share of a core in a rollout of ten minutes", "%")]
+PANELS = [("heap", "Heap", "MiB"), ("idle", "Idle CPU usage", "% of a core"),
+          ("rollout", "CPU usage during a 10-minute rollout", "% of a core")]
 PANEL_WIDTH, TOP, BOTTOM = 290, 80, 210
 
 
@@ -36,14 +36,14 @@ def panel(left, title, unit, values):
     for (x, y), size, value in zip(points, SIZES, values):
         yield f'<circle cx="{x:.0f}" cy="{y:.0f}" r="4" fill="#0b6e4f"/><text x="{x - 8:.0f}" y="{y - 9:.0f}">{value:.2g}</text>'
         yield f'<text x="{x:.0f}" y="{BOTTOM + 17}">{size:,}</text>'
-    yield f'<text x="{left + 145}" y="{BOTTOM + 36}">members, on a logarithmic scale</text>'
+    yield f'<text x="{left + 145}" y="{BOTTOM + 36}">Cluster size (log scale)</text>'
 
 
 results = [measure(size) for size in SIZES]
 width = PANEL_WIDTH * len(PANELS)
 parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} 260" font-family="sans-serif" font-size="11" text-anchor="middle">',
          '<rect width="100%" height="100%" fill="white"/>',
-         f'<text x="{width // 2}" y="22" font-size="15">What one real member costs among simulated peers</text>']
+         f'<text x="{width // 2}" y="22" font-size="15">Resource usage of one member with simulated peers</text>']
 for position, (word, title, unit) in enumerate(PANELS):
     parts += panel(position * PANEL_WIDTH, title, unit, [each[word] for each in results])
 (pathlib.Path(__file__).resolve().parents[2] / "examples/guide/sizes.svg").write_text("\n".join(parts) + "\n</svg>\n")

@@ -40,7 +40,7 @@ set(rows
   "tests/swim/paper_test.cpp    | \"fuzz/target.hpp\"     | must not include \"fuzz/target.hpp\" (foreign)"
   "tests/sim/world/world.cpp          | \"wire/codec.hpp\"      | "
   "tests/sim/world/world.cpp          | \"net/driver.hpp\"      | must not include \"net/driver.hpp\" (net)"
-  "lib/attic/new.cpp            | <vector>                | no rule says what this file may include")
+  "lib/attic/new.cpp            | <vector>                | no layering rule matches this file")
 
 foreach(row IN LISTS rows)
   string(REGEX MATCH "^([^ ]+) +[|] +([^ ]+) +[|] *(.*)$" _ "${row}")

@@ -39,7 +39,7 @@ configure "spdlog::spdlog" && exit 1
 holds log "apt-get install libasio-dev libc-ares-dev libprotobuf-dev libsodium-dev protobuf-compiler"
 
 configure "asio::asio;c-ares::cares;protobuf::libprotobuf;protobuf::protoc;unofficial-sodium::sodium;spdlog::spdlog"
-holds log "lifering::compat left out"
+holds log "Skipping lifering::compat"
 for name in asio cares libprotobuf sodium spdlog; do holds build/build.ninja "/of/own_$name"; done
 
 configure "asio;c-ares;libprotobuf-lite;protoc;sodium;spdlog;xxhash"

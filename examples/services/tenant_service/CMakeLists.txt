@@ -6,7 +6,7 @@ find_program(LIFERING_GRPC_CPP_PLUGIN grpc_cpp_plugin)
 find_program(LIFERING_GRPC_PYTHON_PLUGIN grpc_python_plugin)
 mark_as_advanced(LIFERING_GRPC_CPP_PLUGIN LIFERING_GRPC_PYTHON_PLUGIN)
 if(NOT lifering_grpc_FOUND OR NOT LIFERING_GRPC_CPP_PLUGIN OR NOT LIFERING_GRPC_PYTHON_PLUGIN)
-  message(STATUS "tenant_service left out: it needs pkg-config, gRPC with its plugins for protoc, and libpq")
+  message(STATUS "Skipping example tenant_service: requires pkg-config, gRPC with its protoc plugins, and libpq")
   return()
 endif()
 
