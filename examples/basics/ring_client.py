@@ -49,7 +49,7 @@ class Reader(io.BytesIO):
 
     def take(self, size):
         part = self.read(size)
-        require(len(part) == size, "it ends too early")
+        require(len(part) == size, "unexpected end of data")
         return part
 
     def number(self, size):
@@ -61,7 +61,7 @@ class Reader(io.BytesIO):
     def each_entry(self, count_size):
         count = self.number(count_size)
         self.entries += count
-        require(self.entries <= ENTRIES_MAX, f"it has more than {ENTRIES_MAX} services and sharers")
+        require(self.entries <= ENTRIES_MAX, f"more than {ENTRIES_MAX} services and shared-segment entries")
         return range(count)
 
     def member(self):
@@ -78,20 +78,20 @@ class Table:
 
     def __init__(self, data, base=None, cluster=b""):
         self.cluster = cluster
-        require(len(data) >= 8 and data[:4] == b"LRT1", 'it does not begin with "LRT1"')
-        require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "checksum mismatch; the data is truncated or corrupted")
+        require(len(data) >= 8 and data[:4] == b"LRT1", 'missing magic number "LRT1"')
+        require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "checksum mismatch (the data is truncated or corrupt)")
         source = Reader(data[4:-4])
         self.tag, self.fingerprint = source.take(8).hex(), source.take(8).hex()
         flags, self.bits = source.number(1), source.number(1)
         require(int(self.tag, 16) != 0 and flags <= 3 and 1 <= self.bits <= 22,
-                "its tag, its flags or its number of segments is out of range")
+                "the tag, flags or segment count is out of range")
         self.minority = bool(flags & 1)
         self.members = [source.member() for _ in range(source.number(2))]
         self._names = [each.name.encode(errors="surrogateescape") for each in self.members]
-        require(all(first < second for first, second in zip([b""] + self._names, self._names)), "its members are not sorted by name")
+        require(all(first < second for first, second in zip([b""] + self._names, self._names)), "members are not sorted by name")
         self._shared = dict(self._read_shared_segment(source) for _ in range(source.number(4)))
         self._owners = self._read_changes(source, base) if flags & 2 else self._read_owners(source)
-        require(not source.read(1), "it has bytes after its end")
+        require(not source.read(1), "unexpected trailing bytes")
         require(max(self._owners) <= len(self.members), "a segment is owned by a member that does not exist")
 
     def _read_shared_segment(self, source):
@@ -109,13 +109,13 @@ class Table:
         return owners
 
     def _read_changes(self, source, base):
-        require(base and source.take(8).hex() == base.tag and self.bits == base.bits, "the delta is based on another table version")
+        require(base and source.take(8).hex() == base.tag and self.bits == base.bits, "the delta does not apply to this client's current table")
         # A segment that is not listed keeps its owner, whose number may have changed.
         numbers = {name: number for number, name in enumerate(self._names, 1)}
         renumbered = [0] + [numbers.get(name, 0) for name in base._names]
         owners = array.array("H", map(renumbered.__getitem__, base._owners))
         for segment, owner in struct.iter_unpack(">IH", source.take(6 * source.number(4))):
-            require(segment < len(owners), "it refers to a segment that does not exist")
+            require(segment < len(owners), "reference to a segment that does not exist")
             owners[segment] = owner
         return owners
 
@@ -216,7 +216,7 @@ class RingClient:
         try:
             found = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            self.last_error = f"no table from {address}: {error}"
+            self.last_error = f"failed to fetch the ring table from {address}: {error}"
             return []
         return [(family, socket_address) for family, _, _, _, socket_address in found]
 
@@ -255,13 +255,13 @@ class RingClient:
             if status == 200:
                 self._latest = Table(body, self._latest, cluster)
             elif status != 204 or not self._latest:
-                raise ValueError(f"status {status} {body[:4096].decode(errors='replace')}")
+                raise ValueError(f"HTTP status {status} {body[:4096].decode(errors='replace')}")
             return self._latest, True
         except Exception as error:  # http.client raises many kinds for hostile bytes, and none may terminate this thread.
             message = ("the response is not HTTP" if type(error) is http.client.BadStatusLine else str(error)) or repr(error)
             # A server may echo the request, including the token, in its response.
             message = message.replace(self._token, "[token]") if self._token else message
-            self.last_error = f"no table from {address}: " + re.sub(r"[^ -~]", "?", message[:300].strip())
+            self.last_error = f"failed to fetch the ring table from {address}: " + re.sub(r"[^ -~]", "?", message[:300].strip())
             return None, status is not None
 
     def _exchange(self, address, endpoint, wait):

@@ -1,4 +1,4 @@
-// Durable state for each tenant, kept in the memory of one member. Any member takes any request.
+// Durable state for each tenant, kept in the memory of one member. Any member accepts any request.
 // Link lifering::tenants, a lease store and a state store; see <lifering/tenants/state_store.hpp>.
 //
 //     lifering::tenants carts(cluster, lifering::postgres_lease_store(database),
@@ -8,39 +8,44 @@
 //     // For a client's request:
 //     carts.change("acme", "add anvil", [](lifering::result<std::string> response) { ... });
 //
-// The members bring each request to the tenant's holder, on a TCP port of their own.
+// Members forward each request to the tenant's holder over a dedicated TCP port.
 //
 // Guarantees:
 //   1. A change that succeeds was applied exactly once, and was stored before its response. One
 //      that fails was applied once or not at all.
 //   2. The requests of one tenant are linearizable.
-//   3. Neither guarantee depends on the network, which may lose, delay, repeat, swap or garble
-//      messages. The first doesn't depend on leases or the members' clocks either. It holds with
-//      two holders, a paused machine and a wiped lease store, as long as the state store keeps what
-//      it has acknowledged, and its clock isn't set back behind something that has expired.
+//   3. Neither guarantee depends on the network, which may drop, delay, duplicate, reorder or
+//      corrupt messages. The first doesn't depend on leases or the members' clocks either. It holds
+//      with two holders, a paused machine and a wiped lease store, as long as the state store does
+//      not lose acknowledged writes, and its clock is not set back past the expiry time of data
+//      that has already expired.
 //
-// The state is stored as your encode() has returned it, so SQL can read it; the guide's page "Your
-// tenants' data" shows how.
+// The state is stored exactly as your encode() returned it, so you can query it with SQL. See
+// "Managing tenant data" in the guide.
 //
-// Limits:
-//   - A read is answered from memory, so it can be stale in the cases in which
-//     <lifering/ownership.hpp> allows two holders. To rule that out, read by a change that alters
-//     nothing.
+// Limitations:
+//   - A read is served from memory, so it can be stale in the cases in which
+//     <lifering/ownership.hpp> allows two holders. To rule that out, read with a change() that
+//     modifies nothing.
 //   - Each save writes the tenant's whole state, so keep that small. Each change also adds a row
 //     with its response, which expires.
-//   - A state store that goes back in time, as after a failover to a replica that lagged, loses the
-//     changes of that time and no others. Within seconds the members report it, and go on from
-//     what is stored. A loss of less than two seconds may show only at a tenant's next change.
-//   - A member takes no tenants, and is not ready, if its state store is not the one that its group
-//     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
-//     The lease store and the running members both remember the group's store. If the lease store
-//     is wiped and no such member is reachable, the group is new, and accepts any store.
-//   - A member that alone can't read the state store hands its tenants to the others after about
-//     5 s, or 15 s if its calls hang. One that only can't write reports that, but keeps them.
+//   - If the state store is rolled back, for example by a failover to a lagging replica, only the
+//     changes made in the rolled-back period are lost. Members report the rollback within seconds
+//     and continue from the stored state. A rollback of less than two seconds may be detected only
+//     at a tenant's next change.
+//   - A member accepts no tenants and is not ready if its state store is not its group's store, or
+//     if the tenants of this `name` in the store belong to another cluster. A copy of a store
+//     cannot be distinguished from the original. The lease store and the running members both
+//     remember the group's store. If the lease store is wiped and no such member is reachable, the
+//     group is new, and accepts any store.
+//   - If a member can't read the state store while its peers can, it hands off its tenants after
+//     about 5 s, or 15 s if its calls hang. A member that can read but not write reports the error
+//     and keeps its tenants.
 //   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
 //     callback that blocks delays it.
-//   - Without `options::keys`, whoever reaches that port can read and change any tenant. With them,
-//     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
+//   - Without `options::keys`, anyone with network access to the tenants port can read and change
+//     any tenant. With them, messages are encrypted and authenticated, and follow the keyring's
+//     mode and rotation.
 #pragma once
 
 #include <chrono>
@@ -61,9 +66,9 @@ namespace tenants_detail {
 class shell;  ///< The implementation of `tenants`.
 }
 
-/// Your state of one tenant. Its functions run one at a time, on any thread, so it needs no mutex.
-/// They must have no effect outside the object, because a change that was not stored is applied
-/// again to a fresh object. Requests, responses and states are any bytes.
+/// The state of one tenant, which you implement. Its functions run one at a time, on any thread, so
+/// it needs no mutex. They must have no effect outside the object, because a change that was not
+/// stored is applied again to a fresh object. Requests, responses and states are arbitrary bytes.
 ///
 /// These functions, the destructor and the factory must not make a request to any `tenants` object,
 /// not even a read. Such a request fails immediately with errc::would_deadlock. If the function
@@ -86,15 +91,15 @@ class LIFERING_API tenant {
   virtual std::string change(std::string_view request) = 0;
   /// Handles a request without changing anything. It may run inside tenants::read().
   virtual std::string read(std::string_view request) const = 0;
-  /// Returns the bytes from which the `tenant_factory` makes this object again. A tenant that
-  /// returns none is like a new one, and its record expires.
+  /// Returns the bytes from which the `tenant_factory` recreates this object. If the result is
+  /// empty, the tenant is treated as new, and its record expires.
   virtual std::string encode() const = 0;
 };
 
-/// Makes a tenant from what encode() has returned, or from no bytes if it is new or was erased.
-/// Throw if you can't decode them; the record is then changed only by tenants::erase(), which never
-/// calls the factory. So roll out a version that reads a new format before one that writes it. It
-/// is called concurrently on several threads.
+/// Creates a tenant from the result of encode(), or from an empty string if the tenant is new or
+/// was erased. Throw if the bytes can't be decoded; the record is then changed only by
+/// tenants::erase(), which never calls the factory. So roll out a version that reads a new format
+/// before one that writes it. It is called concurrently on several threads.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
@@ -111,7 +116,7 @@ struct LIFERING_API tenants_options {
   /// Port 0 lets the system choose.
   ///
   /// Empty means the cluster's address with its port plus 2000, so 9946 by default, or any free
-  /// port if the cluster's is 0 or above 63535. A member's second `tenants` object needs another
+  /// port if the cluster's is 0 or above 63535. A member's second `tenants` object requires another
   /// port.
   std::string bind{};
 
@@ -133,31 +138,31 @@ struct LIFERING_API tenants_options {
   bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
   /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
-  /// Beyond this many bytes, the tenants that were used least recently are unloaded; at least 1
-  /// KiB, with no upper limit. A tenant counts as twice its encoded state, four times its key, and
+  /// Above this many bytes, the least recently used tenants are unloaded; at least 1 KiB,
+  /// with no upper limit. A tenant counts as twice its encoded state, four times its key, and
   /// 3 KiB, even if it was only read and has no state. The sum is checked four times a second.
   std::size_t max_memory = 128 << 20;
   /// The size limit of the worker pool that runs your functions, 1 to 10,000. The pool grows on
   /// demand, and nothing else grows with the load. A function that hangs keeps its worker, and
-  /// after 30 s the log and status() name its tenant.
+  /// after 30 s the log and status() report its tenant.
   unsigned max_threads = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
-  /// keys are only in the store. Every response, also one without a key, stays there until 30 s
-  /// after its request's timeout at least. Expired rows are removed within seconds, and a large
-  /// backlog within minutes.
+  /// keys are only in the store. Every response, with or without a key, is stored until at least
+  /// 30 s after its request's timeout. Expired rows are removed within seconds, and a large backlog
+  /// within minutes.
   std::chrono::milliseconds idempotency_time = std::chrono::hours{24};
 
   std::size_t max_request_size = 64 << 10;  ///< The largest request, or response to a change.
   std::size_t max_state_size = 1 << 20;     ///< No change may make encode() grow beyond this.
-  /// The most bytes of requests that may wait for one tenant. Each request counts as its size plus
-  /// 1 KiB. All requests that are made through one member may take 64 times as much.
+  /// The maximum total size of the requests queued for one tenant. Each request counts as its size
+  /// plus 1 KiB. The limit for all requests made through one member is 64 times this value.
   std::size_t max_queue_size = 4 << 20;
 
-  /// How many loads and saves may run at once, each on a thread of its own. 1 to 256. One more
-  /// thread checks the store and removes what has expired.
+  /// The maximum number of concurrent loads and saves, each on a separate thread. 1 to 256. One
+  /// more thread checks the store and removes what has expired.
   unsigned store_threads = 4;
-  /// How long a call of the state store may take. 10 ms to 1 min.
+  /// The timeout for each state store call. 10 ms to 1 min.
   std::chrono::milliseconds store_timeout{4000};
 
   /// The first option that is out of range, if any.
@@ -166,12 +171,12 @@ struct LIFERING_API tenants_options {
 
 /// The options of one request.
 struct request_options {
-  /// The client's name for this change, up to 255 bytes, or empty. A retry with the same key, for
-  /// the same tenant and through any member, changes nothing and gets the first response. That is
-  /// how a client retries safely after an error. A rejection by tenant::change() is a response too,
-  /// so a corrected request needs a new key. After erase(), a retry with an earlier key still
-  /// changes nothing, but fails with errc::not_found, because the response was erased too. Reads
-  /// ignore the key.
+  /// A client-chosen identifier for this change, up to 255 bytes, or empty. A retry with the same
+  /// key, for the same tenant and through any member, changes nothing and gets the first response.
+  /// That is how a client retries safely after an error. A rejection by tenant::change() is a
+  /// response too, so a corrected request needs a new key. After erase(), a retry with an earlier
+  /// key still changes nothing, but fails with errc::not_found, because the response was erased
+  /// too. Reads ignore the key.
   std::string idempotency_key{};
   /// The request's time limit, from 1 ms to 1 h. The default is enough for a failed member's
   /// tenants to move.
@@ -181,16 +186,17 @@ struct request_options {
 /// The state of a `tenants` object, and its counters since it was constructed. The control address
 /// shows the same in `lifering status` and in /metrics.
 ///
-/// Overload makes the member unhealthy until 10 s after its last sign. The signs are that a
-/// request has waited for 1 s while all `max_threads` workers are busy, or that at least three, and
-/// more than one in 20, of the recent requests made through it have timed out. That count restarts
-/// after a minute without timeouts. It excludes reads that run on the calling thread.
+/// Overload makes the member unhealthy until 10 s after it was last detected. A member is
+/// overloaded if a request has waited for 1 s while all `max_threads` workers are busy. It is also
+/// overloaded if more than one in 20 of the recent requests made through it timed out, and at least
+/// three did. That count is reset after a minute without timeouts. It excludes reads that run on
+/// the calling thread.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
-  std::string error_message{};   ///< What was wrong in the last 10 s, if anything.
+  std::string error_message{};   ///< An error from the last 10 s, or empty.
 
   std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
-  std::uint64_t conflicts = 0;     ///< Saves refused, because the stored record had changed.
+  std::uint64_t conflicts = 0;     ///< Saves rejected because the stored record had changed.
   std::uint64_t store_errors = 0;  ///< Loads and saves that have failed.
   std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
   std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
@@ -203,7 +209,7 @@ struct tenants_status {
 /// with a completion token. After fork(), the child may only destroy the object.
 ///
 /// A tenant's key has 1 to 1024 bytes. After these errors a request has not been applied:
-///   - std::errc::invalid_argument: your function has thrown, and the message is its what().
+///   - std::errc::invalid_argument: your function threw, and the message is its what().
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
@@ -214,8 +220,8 @@ struct tenants_status {
 ///   - errc::timed_out, with the reason in the message. The change won't be applied after one that
 ///     you make later, provided that the holder's monotonic clock runs. After the errors below,
 ///     that can happen until the change's timeout has passed.
-///   - errc::unreachable: the request was sent to two holders in turn, and neither has answered. It
-///     may have crashed them, so no third gets it.
+///   - errc::unreachable: the request was sent to two holders in turn, and neither responded. It
+///     may have crashed them, so it is not sent to a third.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
 ///   - errc::not_found: the response is gone, because the tenant was erased, or the state store's
 ///     clock has jumped ahead.
@@ -223,17 +229,18 @@ struct tenants_status {
 class LIFERING_API tenants {
  public:
   /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
-  /// have been started, and must outlive this object. The member takes tenants while its phase is
+  /// have been started, and must outlive this object. The member accepts tenants while its phase is
   /// `serving`. The first request of a new group waits until the seeds have responded or timed out,
   /// and for about one `lease`. Throws what the constructor of `ownership` throws, and the error of
   /// a port that can't be opened.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 
-  /// Ends the open requests with errc::stopped, and waits for their callbacks and for running calls
+  /// Fails pending requests with errc::stopped, and waits for their callbacks and for running calls
   /// of your functions. So whatever those use must outlive this object. No change is lost if the
-  /// process just exits, but calling cluster::leave() first spares requests the wait for the lease
-  /// to expire. A callback may destroy this object only after the member has ended.
+  /// process just exits, but calling cluster::leave() first means that requests do not have to wait
+  /// for the lease to expire. A callback may destroy this object only after the member has
+  /// terminated.
   ~tenants();
 
   tenants(const tenants&) = delete;

@@ -45,9 +45,10 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
   const bool is_queue_full =
       waiting != queued_bytes_.end() && waiting->second + queued_size_of(asked) > queue_max_;
   if (is_queue_full || pending_bytes_ >= full_queues_max * queue_max_) {
-    const std::string subject = is_queue_full ? base::quoted(asked.key) : "all tenants together";
+    const std::string subject =
+        is_queue_full ? "tenant " + base::quoted(asked.key) : "all tenants combined";
     out_.results.push_back({number,
-                            {{errc::busy, "too many requests wait for " + subject +
+                            {{errc::busy, "too many pending requests for " + subject +
                                               "; max_queue_size is " + std::to_string(queue_max_)},
                              {}}});
     return number;
@@ -107,7 +108,7 @@ void caller::make_attempt(call& pending, time_point now) {
     if (!pending.address.empty()) {
       pending.awaited.push_back(pending.address);
       if (pending.failures == 0)
-        pending.last_error = "its holder at " + pending.address + " has not responded";
+        pending.last_error = "no response from the holder at " + pending.address;
     }
   }
   schedule(pending, now + holder_check_interval, "");
@@ -129,15 +130,15 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   // A reply from another member must carry our caller id and this request's number. If it doesn't,
   // ignore its content and retry.
   if (!address.empty() && (got.caller != id_ || got.number != number))
-    got = {reply_type::retry, address + " has sent the reply to another request"};
+    got = {reply_type::retry, address + " sent a response for a different request"};
   take_ticket(address, got.new_ticket, now);
 
   if (is_final(got.type)) return end(number, result_of(std::move(got)));
   if (got.type == reply_type::needs_ticket && must_spare(pending, got.new_ticket.member)) {
     return end(number,
-               {{errc::unreachable,
-                 "two holders of " + base::quoted(pending.asked.key) +
-                     " have fallen silent with this request, so it is not given to a third"},
+               {{errc::unreachable, "two holders of tenant " + base::quoted(pending.asked.key) +
+                                        " became unresponsive while handling this request; not "
+                                        "retrying, because the request may have crashed them"},
                 {}});
   }
   const bool had_ticket = std::erase(pending.silent_holders, got.new_ticket.member) != 0;
@@ -156,14 +157,14 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
 
   if (got.type == reply_type::retry) pending.last_error = got.text;
   if (got.type == reply_type::redirect)
-    pending.last_error = "the members disagree about its holder";
+    pending.last_error = "members disagree about which member holds the tenant";
   const milliseconds pause = std::min(first_pause * ++pending.failures, longest_pause);
   if (now + pause < pending.due) schedule(pending, now + pause, "");
 }
 
 void caller::handle_failure(std::uint64_t number, const std::string& address,
                             const std::string& reason, time_point now) {
-  const std::string text = "can't reach its holder at " + address + ": " + reason;
+  const std::string text = "cannot reach the holder at " + address + ": " + reason;
   handle_reply(number, address, {reply_type::retry, text, {}, id_, number}, now);
 }
 
@@ -194,7 +195,7 @@ void caller::advance(time_point now) {
                                 : pending.last_error;
     end(pending.asked.number,
         {{errc::timed_out,
-          "the request for " + base::quoted(pending.asked.key) + " timed out: " + why},
+          "request for tenant " + base::quoted(pending.asked.key) + " timed out: " + why},
          {}});
   }
 }

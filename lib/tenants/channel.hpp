@@ -88,7 +88,10 @@ class channel {
     to += content;
   }
 
-  static result<> wrong_protocol() { return {errc::not_a_member, "it speaks another protocol"}; }
+  static result<> wrong_protocol() {
+    return {errc::not_a_member,
+            "protocol mismatch: the peer is not using the lifering tenants protocol"};
+  }
 
   result<> take_greeting(std::string_view frame) {
     if (!frame.starts_with(greeting_prefix)) return wrong_protocol();

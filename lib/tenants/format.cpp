@@ -77,12 +77,12 @@ bool decode(std::string_view bytes, reply& value) {
   pb::Reply in;
   if (!parse(bytes, in)) return false;
   const bool is_known = in.outcome() != pb::NO_OUTCOME && pb::Outcome_IsValid(in.outcome());
-  value = {
-      is_known ? static_cast<reply_type>(in.outcome()) : reply_type::retry,
-      is_known ? std::string(in.text()) : "its holder's reply is of a later version of lifering",
-      {in.member(), in.steady_ms(), to_time(in.store_ms())},
-      in.caller(),
-      in.number()};
+  value = {is_known ? static_cast<reply_type>(in.outcome()) : reply_type::retry,
+           is_known ? std::string(in.text())
+                    : "unrecognized response type; the holder runs a newer version of lifering",
+           {in.member(), in.steady_ms(), to_time(in.store_ms())},
+           in.caller(),
+           in.number()};
   return true;
 }
 
@@ -97,11 +97,12 @@ std::string encode(const response& value) {
 response decode_response(std::string_view bytes) {
   if (bytes.empty())
     return {reply_type::forgotten,
-            "the tenant was erased after this change, and the response with it"};
+            "the stored response is no longer available because the tenant was erased after this "
+            "change"};
   pb::Response in;
   if (!parse(bytes, in) || in.outcome() < pb::SUCCEEDED || in.outcome() > pb::KEY_REUSED)
     return {reply_type::forgotten,
-            "its response is damaged, or a later version of lifering wrote it"};
+            "the stored response is corrupt or was written by a newer version of lifering"};
   return {static_cast<reply_type>(in.outcome()), std::string(in.text()), in.request_hash()};
 }
 

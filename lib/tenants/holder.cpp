@@ -14,7 +14,7 @@ namespace {
 /// have created and erased the tenant meanwhile, and its empty record must still be there. The
 /// other half of that record's time is a margin for a slow call of the store.
 constexpr auto creation_time = state_store::empty_record_time / 2;
-constexpr const char* lease_ended_text = "the holder's lease has run out";
+constexpr const char* lease_ended_text = "the holder's lease expired";
 
 std::uint64_t hash_of_body(const request& asked) {
   if (asked.type == operation::erase) return 0;
@@ -23,8 +23,8 @@ std::uint64_t hash_of_body(const request& asked) {
 
 reply too_large(const std::string& subject, std::size_t size, const char* option,
                 std::size_t limit) {
-  return {reply_type::too_large, subject + " would have " + std::to_string(size) + " bytes, and " +
-                                     option + " is " + std::to_string(limit)};
+  return {reply_type::too_large, subject + " is too large: " + std::to_string(size) +
+                                     " bytes, but " + option + " is " + std::to_string(limit)};
 }
 
 /// See record_version::kept_until, for a record that had this state at `time`.
@@ -70,9 +70,9 @@ holder::need holder::begin(std::vector<request> batch, const member_snapshot& no
 
 holder::need holder::loaded(result<state_record> found, const member_snapshot& now) {
   if (!found) {
-    notices_.push_back(
-        {notice::kind::store_error,
-         "the state store fails for " + base::quoted(known_.key) + ": " + found.message});
+    notices_.push_back({notice::kind::store_error, "state store request failed for tenant " +
+                                                       base::quoted(known_.key) + ": " +
+                                                       found.message});
     return refuse_all(notices_.back().text);
   }
   state_record& record = found.value;
@@ -99,7 +99,7 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
   } else if (!was_made.value) {
     was_refused_ = true;
     fail_and_unload(notice::kind::conflict,
-                    "its record is locked, or somebody else has changed it");
+                    "the record is locked or was modified by another writer");
   } else {
     if (unsaved_) stored_ = *std::move(unsaved_);
     known_.version = new_version_;
@@ -162,14 +162,16 @@ reply holder::serve(const request& asked, pass& current) {
     return {earlier.type, std::move(earlier.text)};
   }
   if (asked.expires <= time_)
-    return {reply_type::forgotten, "the change is so old that its response may have expired"};
+    return {
+        reply_type::forgotten,
+        "cannot determine whether the change was applied: its stored response may have expired"};
 
   if (const auto first = has_key ? find_response(response_name(asked)) : std::nullopt) {
     response earlier = decode_response(first->bytes);
     reply made{earlier.type, std::move(earlier.text)};
     if (made.type != reply_type::forgotten && earlier.request_hash != hash_of_body(asked)) {
       made = {reply_type::key_reused, "the idempotency key " + base::quoted(asked.idempotency_key) +
-                                          " was used for another request"};
+                                          " was already used for a different request"};
     }
     // A delayed attempt of this request must not be executed after the key has expired.
     if (first->expires < asked.expires)
@@ -261,9 +263,8 @@ bool holder::ensure_object() {
   if (object_ || !decoding_error_.empty()) return object_ != nullptr;
   const result<> ran = base::run_catching([&] { object_ = factory_(known_.key, state()); });
   if (object_) return true;
-  decoding_error_ = "the state store has a record that can't be decoded, for " +
-                    base::quoted(known_.key) + ": " +
-                    (ran ? "the tenant_factory has returned null" : ran.message);
+  decoding_error_ = "failed to decode the stored state of tenant " + base::quoted(known_.key) +
+                    ": " + (ran ? "the tenant_factory returned null" : ran.message);
   return false;
 }
 
@@ -285,7 +286,8 @@ holder::need holder::refuse_all(const std::string& text) {
 /// Fails the batch. The memory may now differ from the store, so the next batch loads again.
 holder::need holder::fail_and_unload(notice::kind why, const std::string& text) {
   is_loaded_ = false;
-  notices_.push_back({why, "the state store fails for " + base::quoted(known_.key) + ": " + text});
+  notices_.push_back(
+      {why, "state store request failed for tenant " + base::quoted(known_.key) + ": " + text});
   return refuse_all(notices_.back().text);
 }
 

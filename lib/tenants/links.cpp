@@ -76,7 +76,7 @@ class links::driver {
               {std::bind_front(&driver::on_accepted, this),
                [this](const std::string& warning) { events_.on_port_trouble(warning); },
                [this](std::error_code error) {
-                 events_.on_port_trouble("can't accept connections from other members: " +
+                 events_.on_port_trouble("failed to accept a connection on the tenants port: " +
                                          error.message());
                }}),
         address_(port_.advertised(options.advertise, members.self().address)) {}
@@ -228,9 +228,9 @@ class links::driver {
     if (!messages) return reject(from, messages.message);
     if (from.is_dialed() && from.protocol.is_authenticated()) failures_.erase(from.address);
     for (const std::string& each : messages.value) {
-      if (!deliver(from, each)) return reject(from, "it has sent a malformed message");
+      if (!deliver(from, each)) return reject(from, "the peer sent a malformed message");
     }
-    if (exceeds_receive_buffer(from)) close(from, "our receive buffer is full");
+    if (exceeds_receive_buffer(from)) close(from, "this member's receive buffer is full");
   }
 
   /// Returns false if the message is malformed.
@@ -362,7 +362,8 @@ class links::driver {
         (!checked.protocol.is_authenticated() &&
          time >= checked.began + port::authentication_timeout) ||
         time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
-    if (is_unresponsive) return "it is unresponsive: suspended, partitioned, or behind a firewall";
+    if (is_unresponsive)
+      return "the peer is unresponsive; it may be suspended, partitioned or blocked by a firewall";
     const bool is_too_slow =
         time - write_time_max >= checked.writing_since || unsent_.is_blocking_others(checked.id);
     return is_too_slow ? "the connection is too slow" : nullptr;

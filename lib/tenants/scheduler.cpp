@@ -26,7 +26,7 @@ std::size_t size_of(const state_write& write) {
 template <class Value>
 result<> outcome_of(const result<std::vector<Value>>& returned, std::size_t expected) {
   if (!returned || returned.value.size() == expected) return returned;
-  return {errc::unreachable, "it returned " + std::to_string(returned.value.size()) +
+  return {errc::unreachable, "the store returned " + std::to_string(returned.value.size()) +
                                  " results for " + std::to_string(expected) + " tenants"};
 }
 
@@ -92,7 +92,7 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
   };
   if (asked.type == operation::unknown) {
     reject(reply_type::retry,
-           "its holder runs an earlier version of lifering without this operation");
+           "the holder runs an older version of lifering that does not support this operation");
   } else if (!has_valid_ticket(asked, member_, steady_of(now))) {
     reject(reply_type::needs_ticket, "");
   } else if (const auto first = tenant.origins.find({asked.caller, asked.number});
@@ -100,7 +100,7 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
     if (std::ranges::count(first->second, from) == 0) first->second.push_back(from);
   } else if (tenant.queued_bytes >= options_.max_queue_size) {
-    reject(reply_type::retry, "its queue at the holder has reached max_queue_size");
+    reject(reply_type::retry, "the tenant's request queue on the holder is full (max_queue_size)");
   } else {
     tenant.origins[{asked.caller, asked.number}] = {from};
     tenant.queued_bytes += queued_size_of(asked);
@@ -255,7 +255,8 @@ std::optional<scheduler::store_call> scheduler::next_call(time_point now) {
   while (next_call_at() <= now) {
     store_call call{store_queue_.begin_call(now)};
     if (call.group.is_late) {
-      const result<> late{errc::unreachable, "earlier calls have taken longer than store_timeout"};
+      const result<> late{errc::unreachable,
+                          "timed out waiting for earlier requests to complete (store_timeout)"};
       call.group.lane.is_save ? saved(call, {late, {}}, {}, now) : loaded(call, {late, {}}, now);
       continue;
     }

@@ -39,7 +39,7 @@ void send_buffer::push(connection_id to, reply made, time_point now) {
   if (size > capacity_) {
     made = substitute_for(made, reply_type::too_large,
                           "the response of " + std::to_string(size) +
-                              " bytes does not fit into its holder's send buffer of " +
+                              " bytes does not fit into the holder's send buffer of " +
                               std::to_string(capacity_) + " bytes");
   }
   if (made.text.size() <= small_reply_max)
@@ -82,7 +82,7 @@ void send_buffer::drop(connection_id from, const entry& dropped, const char* rea
   if (const auto* asked = std::get_if<request>(&dropped.content))
     return failures_.push_back({from, asked->number, reason});
   source.small_replies.push_back(substitute_for(std::get<reply>(dropped.content), reply_type::retry,
-                                                "its holder failed to send the response of " +
+                                                "the holder failed to send the response of " +
                                                     std::to_string(dropped.size) +
                                                     " bytes: " + reason));
 }

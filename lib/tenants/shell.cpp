@@ -183,6 +183,12 @@ void shell::call_store(const scheduler::store_call& call) {
 // --- Starting and stopping ---
 
 void shell::start(std::shared_ptr<lease_store> leases) {
+  // Ownership rejects this too, but its message can't point to our option.
+  if (cluster_.self().services.contains(options_.name)) {
+    throw_if(problem{errc::name_in_use,
+                     "this member already has a service named " + base::quoted(options_.name) +
+                         "; set a unique tenants_options::name for each tenants object"});
+  }
   // A tenant is loaded by its first request, and every acknowledged change is already stored. So
   // ownership needs no handlers, and a move waits only for the running requests.
   const auto shared = std::make_shared<shared_leases>(
@@ -322,7 +328,7 @@ reply shell::rejection_for(const result<entry>& entered) {
     const auto port = other->services.find(port_service_);
     if (port != other->services.end()) return {reply_type::redirect, port->second};
     return {reply_type::retry,
-            "its holder " + base::quoted(other->name) + " has not advertised its port"};
+            "the holder " + base::quoted(other->name) + " has not advertised its tenants port"};
   }
   const std::string standing = watch_.trouble();
   return {reply_type::retry, !standing.empty() ? standing
@@ -394,9 +400,9 @@ void shell::on_unreachable(const std::string& address, const std::string& reason
     if (port == each.services.end() || port->second != address || each.state != member_state::alive)
       continue;
     const base::unique_lock lock(mutex_);
-    note_trouble(
-        trouble_kind::unreachable,
-        "can't reach the tenants of " + base::quoted(each.name) + " at " + address + ": " + reason);
+    note_trouble(trouble_kind::unreachable, "cannot reach the tenants port of member " +
+                                                base::quoted(each.name) + " at " + address + ": " +
+                                                reason);
   }
 }
 
@@ -419,7 +425,7 @@ void shell::check_workers(time_point now) {
                      std::to_string(options_.max_threads));
   }
   if (const auto key = scheduler_.hung_tenant(now)) {
-    note_trouble(trouble_kind::hung, "a function of the tenant " + base::quoted(*key) +
+    note_trouble(trouble_kind::hung, "a method of tenant " + base::quoted(*key) +
                                          " has not returned for " +
                                          std::to_string(scheduler::hung_after.count()) + " s");
   }
@@ -448,8 +454,8 @@ void shell::take_notice(const holder::notice& found, const record_version& known
   } else if (is_new_loss) {
     ++status_.rollbacks;
     note_trouble(trouble_kind::rollback,
-                 "the state store has lost acknowledged writes, such as those of " +
-                     base::quoted(known.key) + "; the tenants go on from what it has now");
+                 "the state store lost acknowledged writes, including writes for tenant " +
+                     base::quoted(known.key) + "; reloading all tenants from the store");
   }
 }
 
@@ -457,9 +463,9 @@ void shell::note_trouble(trouble_kind kind, const std::string& text) {
   const time_point now = boot_time();
   const bool is_grave =
       kind == trouble_kind::rollback || (kind == trouble_kind::standing && !watch_.may_serve());
-  // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
-  // "a record that can't be decoded", "this member takes no tenants",
-  // "can't reach the tenants of", "turned away by the allow list",
+  // Runbook: "state store request failed", "the state store lost acknowledged writes",
+  // "failed to decode the stored state", "this member is not accepting tenants",
+  // "cannot reach the tenants port of member", "rejected by the allow list",
   // "has not returned for", "all worker threads are busy", "requests are timing out"
   log_(kind, is_grave ? log_level::error : log_level::warning, now,
        [&] { return options_.name + ": " + text; });
@@ -476,7 +482,8 @@ std::pair<std::string, bool> shell::trouble(time_point now) {
                                       : note_trouble(kind, start + text);
                        };
   set(trouble_kind::standing, "", standing);
-  set(trouble_kind::removal, "the state store fails for expired responses: ", removal);
+  set(trouble_kind::removal,
+      "state store request failed while deleting expired responses: ", removal);
   for (std::size_t i = 0; i < troubles_.size(); ++i) {
     if (now < troubles_[i].until)
       return {troubles_[i].text, i < static_cast<std::size_t>(trouble_kind::hung)};
@@ -515,13 +522,20 @@ void shell::add_metrics(std::vector<metric>& all) {
     all.push_back(
         {"tenants_" + name, help, {{"group", options_.name}}, true, static_cast<double>(value)});
   };
-  add("saves", "Records saved, each with any number of changes.", status_.saves);
-  add("conflicts", "Saves refused, because the stored record was another.", status_.conflicts);
-  add("store_errors", "Loads and saves that have failed.", status_.store_errors);
-  add("undecodable", "Loads of a record that could not be decoded.", status_.undecodable);
-  add("rollbacks", "Times that the state store has lost acknowledged writes.", status_.rollbacks);
-  add("timeouts", "Requests through this member that have timed out.", status_.timeouts);
-  add("bad_messages", "Connections closed because of an invalid message.", status_.bad_messages);
+  add("saves", "Total number of tenant records saved. One save can include several changes.",
+      status_.saves);
+  add("conflicts",
+      "Total number of saves rejected because the stored record was locked or modified.",
+      status_.conflicts);
+  add("store_errors", "Total number of failed state store loads and saves.", status_.store_errors);
+  add("undecodable", "Total number of loaded tenant records that could not be decoded.",
+      status_.undecodable);
+  add("rollbacks", "Total number of times the state store lost acknowledged writes.",
+      status_.rollbacks);
+  add("timeouts", "Total number of tenant requests made through this member that timed out.",
+      status_.timeouts);
+  add("bad_messages", "Total number of connections closed because of an invalid message.",
+      status_.bad_messages);
 }
 
 }  // namespace lifering::tenants_detail

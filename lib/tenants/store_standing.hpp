@@ -60,19 +60,22 @@ class store_standing {
   bool opened(const state_group& found, const std::optional<result<std::string>>& group_id) {
     if (group_id && *group_id) group_id_ = group_id->value;
     if (found.cluster != cluster_) {
-      objection_ = "the state store has these tenants for the cluster " +
-                   base::quoted(found.cluster) + ", and ours is " + base::quoted(cluster_) +
-                   "; give each service a tenants_options::name of its own, or after a renaming "
-                   "change the cluster in the store's table of groups";
+      objection_ =
+          "the tenants in the state store belong to cluster " + base::quoted(found.cluster) +
+          ", but this member is in cluster " + base::quoted(cluster_) +
+          "; set a unique tenants_options::name for each service, or, if the cluster was renamed, "
+          "update the cluster column in the store's groups table";
     } else if (group_id && !*group_id) {
       if (found.id != accepted_.id)
-        objection_ = "the state store can't be checked: " + group_id->message;
+        objection_ =
+            "failed to verify the state store against the lease store: " + group_id->message;
     } else if (group_id && group_id->value.empty()) {
       objection_.clear();  // No store was accepted yet, so this member still waits.
     } else if (group_id && group_id->value != std::to_string(found.id)) {
-      objection_ = "the state store is not the one that this group has used: it has the id " +
-                   std::to_string(found.id) + " instead of " + base::escaped(group_id->value, "") +
-                   "; correct its address, or if it is right, change the id in its table of groups";
+      objection_ = "state store id mismatch: found " + std::to_string(found.id) + ", expected " +
+                   base::escaped(group_id->value, "") +
+                   "; check the state store address, or, to switch to this store, update the id "
+                   "column in its groups table";
     } else {
       objection_.clear();
       is_in_doubt_ = false;
@@ -108,10 +111,13 @@ class store_standing {
   bool abstains() const { return !may_serve() || has_stepped_aside_; }
   /// What is wrong, for the operator; or empty.
   std::string trouble() const {
-    if (!objection_.empty()) return "this member takes no tenants, because " + objection_;
-    if (error_.empty()) return has_stepped_aside_ ? "the state store has just come back" : "";
-    return (has_stepped_aside_ ? "this member leaves its tenants to the others, because " : "") +
-           ("the state store fails for this member: " + error_);
+    if (!objection_.empty()) return "this member is not accepting tenants: " + objection_;
+    if (error_.empty())
+      return has_stepped_aside_ ? "the state store recovered; waiting for it to remain available "
+                                  "before accepting tenants"
+                                : "";
+    return (has_stepped_aside_ ? "handing off tenants to other members: " : "") +
+           ("state store request failed on this member: " + error_);
   }
   /// The pause before the next check. If the last one, which took `elapsed`, has left expired rows,
   /// cleanup continues sooner. But it leaves the store to the requests for 80 % of the time.

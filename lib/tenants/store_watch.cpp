@@ -132,7 +132,7 @@ void store_watch::advertise(const std::string& id) {
   if (updated || updated.error == errc::stopped || id.empty()) return;
   extension(cluster_).log(log_level::warning,
                           options_.name +
-                              ": failed to advertise the state store's id; peers can't learn it "
+                              ": failed to advertise the state store's id; peers cannot learn it "
                               "from this member if the lease store is wiped: " +
                               updated.message);
 }

@@ -23,7 +23,7 @@ struct arguments {
   std::optional<result<std::string>> try_at_once() const {
     using outcome = result<std::string>;
     const auto too_large = [](const char* part, std::size_t size, std::size_t limit) {
-      return outcome{{errc::message_too_large, part + (" has " + std::to_string(size)) +
+      return outcome{{errc::message_too_large, part + (" is too large: " + std::to_string(size)) +
                                                    " bytes; the limit is " + std::to_string(limit)},
                      {}};
     };
@@ -80,13 +80,14 @@ using tenants_detail::operation;
 std::optional<problem> tenants_options::validate() const {
   using namespace std::chrono_literals;
   base::option_checks check;
-  check.require(bind.empty() || endpoint::parse(bind), errc::invalid_address,
-                [&] { return "bind is " + base::quoted(bind) + "; give IP:PORT or [IPV6]:PORT"; });
+  check.require(bind.empty() || endpoint::parse(bind), errc::invalid_address, [&] {
+    return "bind is " + base::quoted(bind) + "; expected IP:PORT or [IPV6]:PORT";
+  });
   const auto at = endpoint::parse(advertise);
   check.require(advertise.empty() || (at && !at->is_unspecified() && at->port != 0),
                 errc::invalid_address, [&] {
                   return "advertise is " + base::quoted(advertise) +
-                         "; give an IP:PORT that other members reach";
+                         "; expected an IP:PORT that other members can reach";
                 });
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
@@ -108,12 +109,12 @@ tenants::tenants(cluster& members, std::shared_ptr<lease_store> leases,
   if (!leases)
     throw_if(problem{errc::invalid_option,
                      "the lease store is null; pass postgres_lease_store(), "
-                     "file_lease_store() or another"});
+                     "file_lease_store() or a custom lease_store"});
   if (!states || !make) {
     throw_if(problem{errc::invalid_option,
                      states ? "the tenant_factory is empty; pass make_tenant<your_class>"
                             : "the state store is null; pass postgres_state_store(), "
-                              "sqlite_state_store() or a store of your own"});
+                              "sqlite_state_store() or a custom state_store"});
   }
   shell_ = std::make_shared<tenants_detail::shell>(members, std::move(states), std::move(make),
                                                    std::move(options));

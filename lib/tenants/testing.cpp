@@ -11,7 +11,7 @@ namespace lifering::testing {
 namespace {
 
 result<> outage() {
-  return {errc::unreachable, "the store in memory was stopped"};
+  return {errc::unreachable, "the in-memory state store is stopped"};
 }
 
 }  // namespace
@@ -170,63 +170,68 @@ bool loses_no_write(const checked_client& a, const checked_client& b, const std:
 using client = const checked_client&;
 
 void check_records(const auto& check) {
-  check("a write with the old version 0 must create a record, and only once",
+  check("a write with old_version 0 must create the record, and must fail if the record exists",
         [](client a, client b) {
           return a.has("k", 0, "") && a.save({"k", 0, 1, "a"}) && !b.save({"k", 0, 2, "b"}) &&
                  b.has("k", 1, "a");
         });
-  check("a write must be made if and only if its old version is the record's", [](client a,
-                                                                                  client b) {
-    constexpr std::int64_t large = INT64_MAX - 2;
-    return !a.save({"k", 7, 8, "a"}) && a.has("k", 0, "") && a.save({"k", 0, large, "a"}) &&
-           !b.save({"k", large - 1, large + 1, "b"}) && b.save({"k", large, large + 1, "c"}) &&
-           !a.save({"k", large, large + 2, "d"}) && a.has("k", large + 1, "c");
-  });
-  check("keys and records must keep every byte, also in 1 KiB and 3 MiB", [](client a, client b) {
-    std::string all;
-    while (all.size() < 3 << 20)
-      all += static_cast<char>(all.size() * 7);
-    const std::string key = all.substr(0, 1024), twin = key.substr(0, 1023) + 'x';
-    return a.save({key, 0, 1, all}) && a.save({twin, 0, 2, "twin"}) && a.save({"k", 0, 3, "k"}) &&
-           b.has(key, 1, all) && b.has("K", 0, "") && b.has("k ", 0, "");
-  });
+  check("a write must succeed if and only if old_version matches the record's version",
+        [](client a, client b) {
+          constexpr std::int64_t large = INT64_MAX - 2;
+          return !a.save({"k", 7, 8, "a"}) && a.has("k", 0, "") && a.save({"k", 0, large, "a"}) &&
+                 !b.save({"k", large - 1, large + 1, "b"}) &&
+                 b.save({"k", large, large + 1, "c"}) && !a.save({"k", large, large + 2, "d"}) &&
+                 a.has("k", large + 1, "c");
+        });
+  check("binary keys of up to 1 KiB and states of up to 3 MiB must be stored unchanged",
+        [](client a, client b) {
+          std::string all;
+          while (all.size() < 3 << 20)
+            all += static_cast<char>(all.size() * 7);
+          const std::string key = all.substr(0, 1024), twin = key.substr(0, 1023) + 'x';
+          return a.save({key, 0, 1, all}) && a.save({twin, 0, 2, "twin"}) &&
+                 a.save({"k", 0, 3, "k"}) && b.has(key, 1, all) && b.has("K", 0, "") &&
+                 b.has("k ", 0, "");
+        });
   check("groups must not share records", [](client a, client b) {
     const checked_client other{b.store, b.group + 'k'};
     return a.save({"kk", 0, 1, "a"}) && other.has("kk", 0, "") && other.has("k", 0, "") &&
            !other.save({"kk", 1, 2, "b"}) && other.save({"kk", 0, 3, "c"}) && a.has("kk", 1, "a");
   });
-  check("each of 64 writes or loads in a call must have its own outcome", [](client a, client b) {
-    std::array<std::string, 64> keys;
-    std::vector<state_write> writes;
-    std::vector<bool> expected;
-    for (std::string& key : keys) {
-      const std::size_t i = writes.size();
-      key = std::to_string(100 - i);
-      if (i % 2 == 1 && !a.save({key, 0, 1, "old"})) return false;
-      writes.push_back({key, static_cast<std::int64_t>(i % 3), 9, key});
-      expected.push_back(i % 3 == i % 2);
-    }
-    bool holds = a.store->save(a.group, writes, a.timeout).or_throw() == expected;
-    std::vector<state_query> queries;
-    for (const std::string& key : keys)
-      queries.push_back({key, 1});
-    const auto found = b.store->load(b.group, queries, b.timeout).or_throw();
-    for (std::size_t i = 0; i < keys.size(); ++i)
-      holds = holds && (found.at(i).version == 9 && found[i].state == keys[i]) == expected[i];
-    return holds;
-  });
-  check("of concurrent writes with one old version, only one may be made", [](client a, client b) {
-    bool holds = loses_no_write(a, b, "k", 60);
-    for (int key = 0; key < 40; ++key)
-      holds = holds && loses_no_write(a, b, std::to_string(key), 1);
-    return holds;
-  });
+  check("each write or load in a batch of 64 must have an independent result",
+        [](client a, client b) {
+          std::array<std::string, 64> keys;
+          std::vector<state_write> writes;
+          std::vector<bool> expected;
+          for (std::string& key : keys) {
+            const std::size_t i = writes.size();
+            key = std::to_string(100 - i);
+            if (i % 2 == 1 && !a.save({key, 0, 1, "old"})) return false;
+            writes.push_back({key, static_cast<std::int64_t>(i % 3), 9, key});
+            expected.push_back(i % 3 == i % 2);
+          }
+          bool holds = a.store->save(a.group, writes, a.timeout).or_throw() == expected;
+          std::vector<state_query> queries;
+          for (const std::string& key : keys)
+            queries.push_back({key, 1});
+          const auto found = b.store->load(b.group, queries, b.timeout).or_throw();
+          for (std::size_t i = 0; i < keys.size(); ++i)
+            holds = holds && (found.at(i).version == 9 && found[i].state == keys[i]) == expected[i];
+          return holds;
+        });
+  check("at most one of several concurrent writes with the same old_version may succeed",
+        [](client a, client b) {
+          bool holds = loses_no_write(a, b, "k", 60);
+          for (int key = 0; key < 40; ++key)
+            holds = holds && loses_no_write(a, b, std::to_string(key), 1);
+          return holds;
+        });
 }
 
 void check_responses(const auto& check) {
   using namespace std::chrono_literals;
   using responses = std::vector<stored_response>;
-  check("responses must be stored if and only if their write is made", [](client a, client b) {
+  check("responses must be stored if and only if their write succeeds", [](client a, client b) {
     const responses first{{"a", "1", a.in(10min)},
                           {std::string("a\0\xff", 3), {"\0", 1}, a.in(11min)}};
     const responses second{{"b", "2", a.in(10min)}};
@@ -236,28 +241,30 @@ void check_responses(const auto& check) {
            b.load("k", {"a"}).responses.size() == 1 && b.load("l", {"a"}).responses.empty() &&
            other.load("k", {"a"}).responses.empty();
   });
-  check("a write must be refused if one of its responses exists", [](client a, client b) {
+  check("a write must be rejected if one of its responses already exists", [](client a, client b) {
     const responses first{{"a", "1", a.in(10min)}},
         both{{"b", "2", a.in(10min)}, {"a", "3", a.in(10min)}};
     return a.save({"k", 0, 1, "s", first}) && !b.save({"k", 1, 2, "t", both}) &&
            a.has("k", 1, "s") && a.load("k", {"a", "b"}).responses == first &&
            b.save({"l", 0, 1, "t", both});
   });
-  check("a write must be refused from its deadline on", [](client a, client b) {
+  check("a write must be rejected at or after its deadline", [](client a, client b) {
     return !b.save({"k", 0, 1, "s", {}, false, a.in(0s)}) &&
            b.save({"k", 0, 1, "s", {}, false, a.in(10min)}) &&
            !b.save({"k", 1, 2, "t", {}, false, a.in(0s)}) && a.has("k", 1, "s");
   });
-  check("a write must blank only the earlier responses of its tenant, and only if it is made",
-        [](client a, client b) {
-          const responses first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
-          const responses blanked{{"a", "", first[0].expires}, second[0]};
-          return a.save({"k", 0, 1, "s", first}) && a.save({"l", 0, 1, "s", first}) &&
-                 !a.save({"l", 7, 8, "", second, true}) && a.save({"k", 1, 2, "", second, true}) &&
-                 b.load("k", {"a", "b"}).responses == blanked &&
-                 b.load("l", {"a"}).responses == first;
-        });
-  check("thousands of responses must be blanked too, and none that comes later",
+  check(
+      "blanks_responses must clear only the tenant's earlier responses, and only if the write "
+      "succeeds",
+      [](client a, client b) {
+        const responses first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
+        const responses blanked{{"a", "", first[0].expires}, second[0]};
+        return a.save({"k", 0, 1, "s", first}) && a.save({"l", 0, 1, "s", first}) &&
+               !a.save({"l", 7, 8, "", second, true}) && a.save({"k", 1, 2, "", second, true}) &&
+               b.load("k", {"a", "b"}).responses == blanked &&
+               b.load("l", {"a"}).responses == first;
+      });
+  check("blanks_responses must clear thousands of responses without affecting later ones",
         [](client a, client b) {
           responses many(4500, {"", "1", a.in(10min)});
           for (std::size_t i = 0; i < many.size(); ++i)
@@ -273,7 +280,7 @@ void check_responses(const auto& check) {
           b.remove_expired();
           return is_blanked();
         });
-  check("what has expired must be removed, and nothing else", [](client a, client b) {
+  check("remove_expired() must remove all expired data and nothing else", [](client a, client b) {
     const responses both{{"a", "1", a.in(0s)}, {"b", "2", a.in(10min)}};
     const store_time kept_until = a.in(state_store::empty_record_time);
     if (!a.save({"k", 0, 1, "s", both}) || !a.save({"empty", 0, 1, ""})) return false;
@@ -281,7 +288,7 @@ void check_responses(const auto& check) {
     return a.load("k", {"a", "b"}).responses == responses{both[1]} && a.has("k", 1, "s") &&
            (a.has("empty", 1, "") || a.in(0s) >= kept_until);
   });
-  check("a group must keep what its first member has stored, and tell the time",
+  check("open_group() must return the values that were stored first, and the current time",
         [](client a, client b) {
           const store_time before = a.in(0s);
           const state_group first =
@@ -306,7 +313,7 @@ std::vector<std::string> check_state_store(
       if (!holds(checked_client{connect(), group}, checked_client{connect(), group}))
         faults.push_back(rule);
     });
-    if (!ran) faults.push_back(rule + ", but a call has failed: " + ran.message);
+    if (!ran) faults.push_back(rule + ", but a store request failed: " + ran.message);
   };
   check_records(check);
   check_responses(check);

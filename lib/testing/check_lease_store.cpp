@@ -44,8 +44,8 @@ class store_client {
   /// A write that must succeed. Returns the record with its new version.
   lease_record put(lease_record record) const {
     const auto version = write(record);
-    expect(version.has_value(), "a write whose condition holds was refused");
-    expect(!version->empty(), "a write returned the empty version");
+    expect(version.has_value(), "a write was rejected although its version matched");
+    expect(!version->empty(), "a write returned an empty version");
     record.version = *version;
     return record;
   }
@@ -90,32 +90,34 @@ void run_concurrently(const store_client& first,
 
 /// Checks that get() and list() return what another client has last written.
 void check_reading(const store_client& client) {
-  expect(client.list().empty() && client.get({"a"}).empty(), "a new group has records");
+  expect(client.list().empty() && client.get({"a"}).empty(), "a new group is not empty");
   const lease_record a = client.put({"a", "", "first"});
   const lease_record ab = client.put({"a-b", "", "second"});
   const store_client other = client.another();
-  expect(other.list() == record_list{a, ab}, "list() differs from what another client has written");
-  expect(other.get({"a"}) == record_list{a}, "get() of one key differs from what was written");
-  expect(other.get({"a-b", "a"}) == record_list{a, ab}, "get() of two keys doesn't return both");
-  expect(other.get({"c", "a"}) == record_list{a}, "get() doesn't leave out a missing key");
+  expect(other.list() == record_list{a, ab},
+         "list() did not return the records that another client wrote");
+  expect(other.get({"a"}) == record_list{a}, "get() did not return the record that was written");
+  expect(other.get({"a-b", "a"}) == record_list{a, ab},
+         "get() with two keys did not return both records");
+  expect(other.get({"c", "a"}) == record_list{a}, "get() did not omit a missing key");
   const lease_record changed = client.put({"a", a.version, "third"});
   expect(other.get({"a"}) == record_list{changed} && other.list() == record_list{changed, ab},
-         "a client has read a value that another had replaced");
+         "stale read: a client read a value that another client had replaced");
 }
 
 /// Checks that a write or an erase succeeds only if it names the record's current version.
 void check_conditions(const store_client& client) {
   const lease_record first = client.put({"a", "", "first"});
-  expect(!client.write({"a", "", "second"}), "a write without a version has replaced a record");
+  expect(!client.write({"a", "", "second"}),
+         "a write without a version replaced an existing record");
   const lease_record second = client.put({"a", first.version, "second"});
-  expect(!client.write({"a", first.version, "third"}), "a write with an old version has succeeded");
-  expect(!client.erase(first), "an erase with an old version has succeeded");
-  expect(client.list() == record_list{second}, "a refused call has changed the record");
-  expect(client.erase(second) && client.list().empty(),
-         "an erase with the right version has failed");
-  expect(!client.erase(second), "an erase of a missing record has returned true");
+  expect(!client.write({"a", first.version, "third"}), "a write with a stale version succeeded");
+  expect(!client.erase(first), "an erase with a stale version succeeded");
+  expect(client.list() == record_list{second}, "a rejected call modified the record");
+  expect(client.erase(second) && client.list().empty(), "an erase with the current version failed");
+  expect(!client.erase(second), "erase() returned true for a missing record");
   expect(!client.write({"a", second.version, "fourth"}) && client.list().empty(),
-         "a write with a version has created an erased record again");
+         "a write with a stale version recreated an erased record");
 }
 
 /// Checks that a key never gets the same version twice, even after it was erased.
@@ -126,7 +128,7 @@ void check_versions(const store_client& client) {
     for (const char* value : {"x", "y", "x"}) {
       record.value = value;
       record = client.put(record);
-      expect(versions.insert(record.version).second, "a key has got a version that it had before");
+      expect(versions.insert(record.version).second, "the store reused a version for the same key");
     }
     client.erase(record);
   }
@@ -140,7 +142,7 @@ void check_groups(const store_client& client) {
   const bool are_apart = client.list() == record_list{here} &&
                          longer.list() == record_list{there} && client.get({"b"}).empty();
   longer.clear();
-  expect(are_apart, "the records of two groups are mixed up");
+  expect(are_apart, "the records of different groups are not isolated");
 }
 
 /// Checks that the store keeps the longest key and value intact, and lists hundreds of records.
@@ -150,10 +152,10 @@ void check_sizes(const store_client& client) {
     value += static_cast<char>(' ' + value.size() % 95);
   const lease_record large = client.put({std::string(63, 'k'), "", value});
   expect(client.list() == record_list{large},
-         "the longest key or value has not come back unchanged");
+         "a key or value of the maximum size was not returned unchanged");
   for (int i = 0; i < 300; ++i)
     client.put({'k' + std::to_string(i), "", "v"});
-  expect(client.list().size() == 301, "list() doesn't return all of 301 records");
+  expect(client.list().size() == 301, "list() did not return all 301 records");
 }
 
 /// Checks that only one of several concurrent writes with the same version succeeds.
@@ -169,9 +171,9 @@ void check_races(const store_client& client) {
       increments += racer.write(count).has_value();
     }
   });
-  expect(created == rounds, "of several clients that create one key, not exactly one succeeds");
+  expect(created == rounds, "expected exactly one of several concurrent writes to create the key");
   expect(client.get({"count"}).at(0).value == std::to_string(increments),
-         "two writes with the same version have both succeeded");
+         "two writes with the same version both succeeded");
 }
 
 // Two clients keep erasing a record, and two keep writing it. For each version of the record, only
@@ -188,8 +190,8 @@ void check_erasing(const store_client& client) {
       const bool is_done = erases ? racer.erase(record) : racer.write(record).has_value();
       const std::lock_guard lock(mutex);
       expect(!is_done || seen.empty() || ended.insert(record.version).second,
-             "two calls with the same version have both succeeded; an erase must compare and "
-             "delete in one step");
+             "two calls with the same version both succeeded; an erase must compare and "
+             "delete atomically");
     }
   });
 }
@@ -207,10 +209,10 @@ void check_snapshots(const store_client& client) {
         continue;
       }
       const record_list seen = racer.list();
-      expect(seen.size() == 3, "list() has missed a record that was being written");
+      expect(seen.size() == 3, "list() omitted a record that was being written concurrently");
       const int a = std::stoi(seen[0].value), b = std::stoi(seen[1].value),
                 c = std::stoi(seen[2].value);
-      expect(a >= b && b >= c && c >= a - 1, "list() has mixed records of different moments");
+      expect(a >= b && b >= c && c >= a - 1, "list() did not return a consistent snapshot");
     }
   });
 }
@@ -252,7 +254,7 @@ void check_timeouts(const store_client& client, const freezer& freeze) {
     late = late_calls(client, stale, freeze);
     if (late.empty()) return;
   }
-  throw std::runtime_error("a timeout of 1 s was ignored for more than 1.5 s by" + late);
+  throw std::runtime_error("calls with a 1 s timeout did not return within 1.5 s:" + late);
 }
 
 }  // namespace

@@ -24,7 +24,8 @@ struct memory_lease_store::connection {
   template <class Value>
   result<Value> with_group(const std::string& name, auto work) {
     for (const connection* each = this; each != nullptr; each = each->parent.get()) {
-      if (each->is_stopped) return {{errc::unreachable, "the store in memory is stopped"}, {}};
+      if (each->is_stopped)
+        return {{errc::unreachable, "the in-memory lease store is stopped"}, {}};
     }
     const base::unique_lock lock(all->mutex);
     return {{}, work(all->groups[name], std::to_string(++all->last_version))};

@@ -182,7 +182,7 @@ class memory_transport final : public transport {
     // Port 0 gets the ephemeral ports from 49152 (0xc000) on in turn, as in an operating system.
     if (address_.port == 0) address_.port = std::uint16_t(0xc000 | network_->ports_used++);
     auto& host = network_->hosts[address_];
-    if (host.listener) return {{errc::address_in_use, address_.to_string() + " is taken"}};
+    if (host.listener) return {{errc::address_in_use, address_.to_string() + " is already in use"}};
     host.listener = listener_ = std::move(receiver);
     host.member = member_;
     return {{}, address_};
@@ -254,7 +254,7 @@ void network::partition(const std::vector<std::string>& names) {
   for (const auto& name : names) {
     if (state_->addresses.contains(name)) continue;
     throw_if(problem{errc::unknown_member,
-                     "no member called " + base::quoted(name) + " was attached to this network"});
+                     "no member named " + base::quoted(name) + " was attached to this network"});
   }
   ++state_->last_side;
   for (const auto& name : names)
@@ -273,8 +273,8 @@ void network::heal() {
 
 void network::lose_packets(double share) {
   if (!(share >= 0 && share <= 1)) {
-    throw_if(problem{errc::invalid_option, "the share of lost packets is " + std::to_string(share) +
-                                               "; 0 to 1 would be right"});
+    throw_if(problem{errc::invalid_option,
+                     "invalid packet loss rate " + std::to_string(share) + "; expected 0 to 1"});
   }
   const base::unique_lock lock(state_->mutex);
   state_->loss = share;

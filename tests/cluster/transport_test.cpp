@@ -155,7 +155,7 @@ TEST_CASE("a transport that can't open says why, and the start may be tried agai
   const auto found = start_problem(two);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
-  CHECK(found->text == "10.0.0.1:7946 is taken");
+  CHECK(found->text == "10.0.0.1:7946 is already in use");
   one.reset();
   CHECK_FALSE(start_problem(two));
 

@@ -80,10 +80,11 @@ struct flawed_store final : lifering::lease_store {
 TEST_CASE("the store in memory passes the conformance test, and flawed ones don't") {
   const auto store = std::make_shared<memory_lease_store>();
   CHECK(check_lease_store([&] { return store->connect(); }).empty());
-  for (const auto& [with, fault] : {std::pair{flaw::double_create, "not exactly one succeeds"},
-                                    {flaw::old_version, "a version that it had before"},
-                                    {flaw::torn_list, "records of different moments"},
-                                    {flaw::one_page, "all of 301"}}) {
+  for (const auto& [with, fault] :
+       {std::pair{flaw::double_create, "exactly one of several concurrent writes"},
+        {flaw::old_version, "reused a version"},
+        {flaw::torn_list, "a consistent snapshot"},
+        {flaw::one_page, "all 301"}}) {
     const auto flawed = std::make_shared<flawed_store>(with);
     CHECK_THAT(Catch::Detail::stringify(check_lease_store([&] { return flawed; })),
                Catch::Matchers::ContainsSubstring(fault));
@@ -117,7 +118,7 @@ TEST_CASE("the conformance test finds an erase that is a read followed by a dele
     faults = check_lease_store([&] { return store; });
     return !faults.empty();
   }));
-  CHECK_THAT(faults[0], Catch::Matchers::ContainsSubstring("compare and delete in one step"));
+  CHECK_THAT(faults[0], Catch::Matchers::ContainsSubstring("compare and delete atomically"));
 }
 
 TEST_CASE("the conformance test finds a call that ignores its timeout", "[long]") {

@@ -177,7 +177,7 @@ class Following(unittest.TestCase):
             self.assertNotIn(TOKEN[:8], proxy.metrics() + proxy.log())
         self.assertGreater(proxy.gauge("age_seconds"), 2)
         self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(server.table, KEYS[:200]))
-        self.assertIn("no table from " + server.address, proxy.log())
+        self.assertIn("failed to fetch the ring table from " + server.address, proxy.log())
         server.answer = server.answer_as_member
         eventually(lambda: proxy.gauge("age_seconds") < 2)
 

@@ -65,11 +65,11 @@ def hostile_answers():
     body = good.whole()[:-4]
     fixed = {"checksum": response(body[:-1] + b"\1" + good.whole()[-4:]),
              "does not exist": response(sealed(body[:-1] + b"\3")),
-             "after its end": response(sealed(body + b"\1")),
-             "too early": response(sealed(body[:-1])),
+             "trailing bytes": response(sealed(body + b"\1")),
+             "unexpected end of data": response(sealed(body[:-1])),
              "not sorted": response(sealed(body.replace(b"\1a", b"\1c"))),
              "out of range": response(sealed(body[:21] + b"\37" + body[22:])),
-             "another table": response(good.changes(good)),
+             "delta does not apply": response(good.changes(good)),
              "larger than 16 MiB": b"HTTP/1.1 200 X\r\nContent-Length: 99999999999\r\n\r\n" + bytes(17 << 20)}
     return {**{part: lambda request, answer=answer: answer for part, answer in fixed.items()},
             "not HTTP": lambda request: request[request.index(b"Bearer"):],

@@ -151,14 +151,14 @@ with contextlib.ExitStack() as cleanup:
     run(RESTORE)
     if KIND == "PostgreSQL":
         run("CREATE ROLE shop LOGIN")
-        follow("The tables")
+        follow("Database schema")
         address += " user=shop"
     with member("new-name") as comes_to:
-        comes_to("read acme", '.*for the cluster "shop".*')
+        comes_to("read acme", '.*belong to cluster "shop".*')
         follow("Accept another cluster or store")
         set_state("other", "{}")
         run("UPDATE lifering_tenants_groups SET id = 1")
-        right = comes_to("read acme", r".*has the id 1 instead of (\d+);.*")[1]
+        right = comes_to("read acme", r".*id mismatch: found 1, expected (\d+);.*")[1]
         run(unused["Accept another cluster or store"].pop(0).replace("12345", right))
         has("acme", ACME)
 

@@ -199,7 +199,7 @@ TEST_CASE("A message that doesn't fit into the send buffer is reported to its ca
                  {reply_type::succeeded, std::string(too_many_bytes, 'x'), {}, 1, 2});
   REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
   CHECK(a.seen().replies.at(0) == reply{reply_type::too_large,
-                                        "the response of 67112961 bytes does not fit into its "
+                                        "the response of 67112961 bytes does not fit into the "
                                         "holder's send buffer of 67112960 bytes",
                                         {},
                                         1,
@@ -296,7 +296,7 @@ TEST_CASE("A request fails if its holder receives it, and then becomes unrespons
   raw_end holder(door, address);
   while (!holder.protocol.is_authenticated() && holder.read())
     holder.write(std::exchange(holder.protocol.output(), {}));
-  CHECK(a.await_failure(1).starts_with("it is unresponsive"));
+  CHECK(a.await_failure(1).starts_with("the peer is unresponsive"));
 }
 
 }  // namespace

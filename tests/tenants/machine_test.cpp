@@ -396,12 +396,12 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
   const result<std::string> five{{}, "5"}, silence{{errc::timed_out, "silence"}, {}};
   CHECK(standing.abstains());
   open({"shop", 5}, silence);
-  CHECK(standing.trouble().ends_with("can't be checked: silence"));
+  CHECK(standing.trouble().ends_with("against the lease store: silence"));
   open({"other", 5}, five);
-  CHECK(standing.trouble().find("for the cluster \"other\", and ours is \"shop\"") !=
+  CHECK(standing.trouble().find("cluster \"other\", but this member is in cluster \"shop\"") !=
         std::string::npos);
   open({"shop", 6}, five);
-  CHECK(standing.trouble().find("the id 6 instead of 5") != std::string::npos);
+  CHECK(standing.trouble().find("found 6, expected 5") != std::string::npos);
   CHECK_FALSE(standing.may_serve());
 
   CHECK_FALSE(open({"shop", 5}, five));
@@ -483,7 +483,7 @@ TEST_CASE("A response and a state may have exactly the size of their limits") {
           expected);
   }
   CHECK(holder_fixture().ask("talk").text ==
-        "the response would have 100000 bytes, and max_request_size is 65536");
+        "the response is too large: 100000 bytes, but max_request_size is 65536");
 }
 
 TEST_CASE("A request needs a ticket of this member that has not expired") {
@@ -511,7 +511,7 @@ TEST_CASE("A holder reports a record that is older than its last save, and a nul
 
   at.make = [](const std::string&, std::string_view) { return nullptr; };
   at.now.reloads = 2;
-  CHECK(at.read().text.ends_with("\"acme\": the tenant_factory has returned null"));
+  CHECK(at.read().text.ends_with("\"acme\": the tenant_factory returned null"));
 }
 
 /// Runs one request, to which this member and the member "b" always give the same replies. Returns
@@ -541,13 +541,14 @@ TEST_CASE(
   const reply to_b{reply_type::redirect, "b"}, no_lease{reply_type::retry, "no lease"};
   const std::pair<std::string, std::string> cases[] = {
       {attempts_for(to_b, reply{reply_type::succeeded, "yes"}, 1s), "0 0b yes"},
-      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 its holder at b has not responded"},
+      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 no response from the holder at b"},
       {attempts_for(no_lease, std::nullopt, 201ms), "0 20 60 120 200 no lease"},
       {attempts_for(to_b, no_lease, 60ms), "0 0b 20 20b no lease"},
       {attempts_for(to_b, to_b, 21ms),
-       "0 0b 0b 0b 0b 0b 0b 20 20b 20b 20b 20b 20b 20b the members disagree about its holder"},
+       "0 0b 0b 0b 0b 0b 0b 20 20b 20b 20b 20b 20b 20b members disagree about which member holds "
+       "the tenant"},
       {attempts_for(to_b, reply{reply_type::succeeded, "yes", {}, 2}, 20ms),
-       "0 0b b has sent the reply to another request"}};
+       "0 0b b sent a response for a different request"}};
   for (const auto& [actual, expected] : cases)
     CHECK(actual == expected);
 }
@@ -637,11 +638,12 @@ TEST_CASE("A caller limits the requests for one tenant and for all, until they e
     return calls.out().results.empty() ? "" : calls.out().results[0].second.message;
   };
   CHECK(refusal_for("acme") + refusal_for("acme") == "");
-  CHECK(refusal_for("acme") == "too many requests wait for \"acme\"; max_queue_size is 2048");
+  CHECK(refusal_for("acme") ==
+        "too many pending requests for tenant \"acme\"; max_queue_size is 2048");
   for (int key = 2; key < 128; ++key)
     REQUIRE(refusal_for(std::to_string(key)) == "");
   CHECK(refusal_for("new") ==
-        "too many requests wait for all tenants together; max_queue_size is 2048");
+        "too many pending requests for all tenants combined; max_queue_size is 2048");
   calls.end(1, {});
   CHECK(refusal_for("acme") == "");
 }

@@ -68,6 +68,8 @@ TEST_CASE("The port is the gossip port plus 2000, and an error names the option"
   cluster& member = all.members.front();
   CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.name = "second"}),
                     Catch::Matchers::ContainsSubstring("tenants_options::bind"));
+  CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.bind = own_host() + ":0"}),
+                    Catch::Matchers::ContainsSubstring("tenants_options::name"));
   const tenants second(member, all.leases, all.states, all.make,
                        {.bind = own_host() + ":0", .name = "second"});
   all.books.clear();
@@ -122,8 +124,9 @@ TEST_CASE("A proxy that accepts for a silent peer is dialed again, and reported"
   CHECK(eventually([&] {
     const component_report report =
         extension(all.members.back()).component_reports()["tenants store"];
-    return report.degraded && report.summary.starts_with("can't reach the tenants of \"0\" at " +
-                                                         address + ": it is unresponsive");
+    return report.degraded &&
+           report.summary.starts_with("cannot reach the tenants port of member \"0\" at " +
+                                      address + ": the peer is unresponsive");
   }));
 }
 

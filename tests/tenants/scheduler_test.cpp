@@ -107,10 +107,11 @@ TEST_CASE("A request is admitted only with a ticket, a known operation, and room
   at.admit("a", later);
   for (const char* key : {"a", "a", "a", "b"})
     at.ask(key);
-  CHECK(at.replies() ==
-        strings{"1:ticket",
-                "1:its holder runs an earlier version of lifering without this operation",
-                "1:its queue at the holder has reached max_queue_size"});
+  CHECK(
+      at.replies() ==
+      strings{"1:ticket",
+              "1:the holder runs an older version of lifering that does not support this operation",
+              "1:the tenant's request queue on the holder is full (max_queue_size)"});
   CHECK(at.machine.out().ended_permits.size() == 3);
   at.run();
   at.ask("a");
@@ -229,7 +230,7 @@ TEST_CASE("Failed saves are halved until the culprit is alone, and then grow aga
   member_fixture at({.store_threads = 2});
   at.ask_many(8, "x");
   at.finish(at.next_save().value(), {errc::unreachable, "a constraint"});
-  CHECK(at.replies().at(0) == "1:the state store fails for \"0\": a constraint");
+  CHECK(at.replies().at(0) == "1:state store request failed for tenant \"0\": a constraint");
   const auto save_sizes = [&] {
     std::vector<std::size_t> sizes;
     at.ask_many(8, "x");
@@ -256,14 +257,14 @@ TEST_CASE("Loads that have waited for store_timeout fail without a call") {
   at.finish(call.value());
   CHECK(at.machine.next_call(at.now).has_value() != is_late);
   at.run_tasks();
-  CHECK(at.replies().back().ends_with("longer than store_timeout") == is_late);
+  CHECK(at.replies().back().ends_with("to complete (store_timeout)") == is_late);
 }
 
 TEST_CASE("A store that returns too few results fails the call") {
   member_fixture at;
   at.ask("a", "x");
   at.machine.saved(at.next_save().value(), {}, at.snapshot(), at.now);
-  CHECK(at.replies().at(0).ends_with("it returned 0 results for 1 tenants"));
+  CHECK(at.replies().at(0).ends_with("the store returned 0 results for 1 tenants"));
 }
 
 TEST_CASE("A tenant that was never loaded is removed without a worker") {

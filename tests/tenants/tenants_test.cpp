@@ -139,7 +139,7 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK(books.read("", "").error == errc::empty_key);
   CHECK(books.erase(std::string(1025, 'k')).error == errc::message_too_large);
   CHECK(books.change("k", std::string(65537, 'x')).message ==
-        "the request has 65537 bytes; the limit is 65536");
+        "the request is too large: 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
   CHECK(books.change("k", "x", {.timeout = 0ms}).message ==
         "timeout is 0 ms; expected 1 ms to 1 h");
@@ -206,12 +206,13 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
     return eventually([&] { return all.log.says(line); });
   };
   CHECK(books.change("first", "1", patient));
-  CHECK(is_logged("warning tenants: the state store fails for \"first\": its record is locked"));
+  CHECK(is_logged(
+      "warning tenants: state store request failed for tenant \"first\": the record is locked"));
   CHECK(books.status().error_message == "");
 
   all.states->memory.stop();
   auto waiting = async_read(books, "acme", "", patient, asio::use_future);
-  CHECK(is_logged("warning tenants: the state store fails for \"acme\""));
+  CHECK(is_logged("warning tenants: state store request failed for tenant \"acme\""));
   CHECK(eventually([&] { return is_degraded(a.member); }));
   all.states->memory.start();
   CHECK(waiting.get());
@@ -221,16 +222,15 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
   CHECK(books.read("junk", "", patient).error == std::errc::bad_message);
-  CHECK(books.status().error_message.starts_with(
-      "the state store has a record that can't be decoded"));
-  CHECK(is_logged("warning tenants: the state store has a record that can't be decoded"));
+  CHECK(books.status().error_message.starts_with("failed to decode the stored state of tenant"));
+  CHECK(is_logged("warning tenants: failed to decode the stored state of tenant"));
   CHECK(eventually([&] {
     return extension(a.member).component_reports()["tenants store"].summary.ends_with(
         "unknown version");
   }));
   CHECK_FALSE(is_degraded(a.member));  // So a rollout can bring the version that reads it.
   all.states->memory.stop();
-  CHECK(comes_to_fail(books, "the store in memory was stopped", "unloaded"));
+  CHECK(comes_to_fail(books, "the in-memory state store is stopped", "unloaded"));
   CHECK(eventually([&] {
     const tenants_status is = books.status();
     std::map<std::string, std::uint64_t> metrics;
@@ -269,11 +269,11 @@ TEST_CASE("A member whose requests are timing out is unhealthy, and the error ha
   CHECK(eventually([&] { return is_saving.load(); }));
   CHECK_FALSE(is_degraded(b.member));
   CHECK(eventually([&] {
-    return comes_to_fail(*b.books, "its queue at the holder has reached max_queue_size") &&
+    return comes_to_fail(*b.books, "request queue on the holder is full (max_queue_size)") &&
            is_degraded(b.member);
   }));
   CHECK(b.books->status().error_message.starts_with(
-      "requests are timing out; the request for \"acme\""));
+      "requests are timing out; request for tenant \"acme\""));
   gate.count_down();
   CHECK(b.books->read("acme", "", patient).or_throw() == "1");
 }
@@ -366,7 +366,7 @@ TEST_CASE("Open requests have a limit, and end when they are canceled or the obj
   calls[0].cancel();
   CHECK(endings[0].get_future().get() == errc::canceled);
   CHECK(eventually([&] {
-    return a.books->change("k", "x", {.timeout = 200ms}).message.ends_with("was stopped");
+    return a.books->change("k", "x", {.timeout = 200ms}).message.ends_with("is stopped");
   }));
   CHECK(eventually([&] { return is_degraded(a.member); }));
   a.books.reset();
@@ -431,7 +431,7 @@ TEST_CASE("A tenant that hangs is reported, and its member stays healthy", "[lon
   auto& a = all.add("a");
   a.books->read("hung", "", patient, [](const auto&) {});
   const auto is_reported = [&] {
-    return all.log.says("a function of the tenant \"hung\" has not returned");
+    return all.log.says("a method of tenant \"hung\" has not returned");
   };
   CHECK((eventually(is_reported) || eventually(is_reported) || eventually(is_reported)));
   CHECK(eventually(
@@ -475,8 +475,8 @@ TEST_CASE("A store that goes back is reported without a request, and costs only 
   CHECK(a.books->read("acme", "", patient).or_throw() == "1");
   CHECK(a.books->change("new", "3", patient).or_throw() == "1");
   CHECK(a.books->status().rollbacks == 1);
-  CHECK(eventually(
-      [&] { return all.log.says("error tenants: the state store has lost acknowledged"); }));
+  CHECK(
+      eventually([&] { return all.log.says("error tenants: the state store lost acknowledged"); }));
 }
 
 TEST_CASE(
@@ -536,7 +536,8 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
   all.own_states = wrong;
   auto& b = all.add("b");
   CHECK(b.books->read("acme", "", patient).or_throw() == "1");
-  CHECK(eventually([&] { return all.log.says("error tenants: this member takes no tenants"); }));
+  CHECK(eventually(
+      [&] { return all.log.says("error tenants: this member is not accepting tenants"); }));
   CHECK_FALSE(extension(b.member).component_reports().at("tenants store").available);
   static_cast<void>(a.member.leave(1s));
   if (!is_of_other_cluster) {
@@ -548,8 +549,9 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
     REQUIRE(eventually([&] { return !registered().empty(); }));
     CHECK(registered().at(0).value == std::to_string(right.id));
   }
-  CHECK(comes_to_fail(*b.books, is_of_other_cluster ? "the cluster in the store's table of groups"
-                                                    : "the id in its table of groups"));
+  CHECK(comes_to_fail(*b.books, is_of_other_cluster
+                                    ? "the cluster column in the store's groups table"
+                                    : "the id column in its groups table"));
   CHECK(b.books->status().ownership.shards == 0);
   CHECK(wrong->backup().tenants.empty());
 
@@ -578,7 +580,7 @@ TEST_CASE("A member that starts with the wrong state store after a wipe register
     });
   }));
   leases_of_b->start();
-  REQUIRE(comes_to_fail(*b.books, "the id in its table of groups"));
+  REQUIRE(comes_to_fail(*b.books, "the id column in its groups table"));
   leases_of_a->start();
   CHECK(b.books->read("acme", "", patient).or_throw() == "1");
   a.books.reset();
@@ -616,7 +618,7 @@ TEST_CASE("A member that alone has lost the state store hands its tenants over",
   CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
   link->is_cut = true;
   CHECK(eventually([&] { return b.status().ownership.shards == 0; }));
-  CHECK(b.status().error_message.starts_with("this member leaves its tenants to the others"));
+  CHECK(b.status().error_message.starts_with("handing off tenants to other members"));
   for (int key = 0; key < 20; ++key)
     CHECK(b.change(std::to_string(key), "1", patient));
   link->is_cut = false;

@@ -7,16 +7,16 @@
 
 namespace lifering {
 
-/// Makes a store that keeps each tenant in a row of `table`, whose name has up to 48 characters. It
-/// opens a connection for each call that runs at a time. What <lifering/ownership/postgres.hpp>
+/// Creates a store that keeps each tenant in a row of `table`, whose name has up to 48 characters.
+/// It opens a connection for each concurrent call. What <lifering/ownership/postgres.hpp>
 /// says about connection strings, PgBouncer, passwords and exceptions applies here too.
 ///
 /// Three more tables have the same name followed by `_responses`, `_erasures` and `_groups`. All
-/// are created if they don't exist. The guide's page "Your tenants' data" describes them, and has
+/// are created if they don't exist. The guide's page "Managing tenant data" describes them, and has
 /// the statements for a role that may not create tables.
 ///
-/// Every save waits for the disk, even where `synchronous_commit` is off. Only a synchronous
-/// standby keeps all of them through a failover.
+/// Every save is flushed to disk, even if `synchronous_commit` is off. A failover can lose saves
+/// unless the standby is synchronous.
 LIFERING_API std::shared_ptr<state_store> postgres_state_store(
     const std::string& connection, const std::string& table = "lifering_tenants");
 

@@ -8,12 +8,12 @@
 
 namespace lifering {
 
-/// Makes a store in the database file `path`, and creates that and the tables at its first call.
-/// The guide's page "Your tenants' data" describes them. The folder must exist, on a local file
-/// system. Every save waits for the disk. SQLite has one writer at a time, so a member that freezes
-/// during a save holds up the changes of all others. So does the erasure of a tenant that has very
-/// many stored responses. Throws std::system_error with errc::invalid_option if `path` is empty or
-/// ":memory:".
+/// Returns a store that uses the database file `path`. Its first call creates the file and the
+/// tables, which "Managing tenant data" in the guide describes. The directory must exist, on a
+/// local file system. Every save is flushed to disk. SQLite allows one writer at a time, so a
+/// member that is paused during a save blocks the changes of all other members. Erasing a tenant
+/// that has very many stored responses has the same effect. Throws std::system_error with
+/// errc::invalid_option if `path` is empty or ":memory:".
 LIFERING_API std::shared_ptr<state_store> sqlite_state_store(const std::string& path);
 
 }  // namespace lifering

@@ -22,15 +22,15 @@ namespace lifering {
 /// A time by the state store's own clock, which alone decides what expires.
 using store_time = std::chrono::sys_time<std::chrono::milliseconds>;
 
-/// What a state store has for a group of tenants as a whole.
+/// The metadata that a state store keeps for a group of tenants.
 struct state_group {
   std::string cluster{};     ///< The `options::cluster` of the members that may use the group.
-  std::int64_t id = 0;       ///< A random number that tells this store from others.
+  std::int64_t id = 0;       ///< A random number that identifies this store.
   std::int64_t edition = 0;  ///< When an operator changes it, the members reload all tenants.
   store_time time{};         ///< The time of the call. It is not stored.
 };
 
-/// The response to one change, which a repeat of that change gets.
+/// The response to one change, which is returned if that change is retried.
 struct stored_response {
   std::string name{};    ///< 1 to 300 bytes of any value. It is unique within its tenant.
   std::string bytes{};   ///< Any bytes, which the store doesn't interpret.
@@ -49,17 +49,17 @@ struct state_query {
   std::span<const std::string> response_names{};
 };
 
-/// What a state store has for one tenant.
+/// The stored data of one tenant.
 struct state_record {
   std::int64_t version = 0;  ///< Positive, or 0 if there is no record.
-  std::string state{};       ///< What tenant::encode() has returned.
-  /// Those of the wanted responses that exist, in any order. They can exist without a record, and
+  std::string state{};       ///< The result of tenant::encode().
+  /// The requested responses that exist, in any order. They can exist without a record, and
   /// after their expiry.
   std::vector<stored_response> responses{};
   store_time time{};  ///< The time at which the call began to read.
 };
 
-/// A conditional write of one tenant, which is made entirely or not at all. It has three
+/// A conditional write of one tenant, which is applied atomically. It has three
 /// conditions: `old_version`, `deadline`, and that none of its `responses` exists yet. The views
 /// are valid during the call.
 struct state_write {
@@ -70,25 +70,25 @@ struct state_write {
   /// The new state. If it is empty, the record expires after state_store::empty_record_time.
   std::string_view state;
   std::span<const stored_response> responses{};  ///< The responses to add, with different names.
-  /// Whether to make the `bytes` of all the tenant's earlier responses empty. If they are many, it
-  /// is enough that load() shows them so, and that remove_expired() empties them soon.
+  /// Whether to make the `bytes` of all the tenant's earlier responses empty. If there are many, it
+  /// is enough that load() returns them as empty, and that remove_expired() clears them soon.
   bool blanks_responses = false;
-  store_time deadline = store_time::max();  ///< From then on, the write must be refused.
+  store_time deadline = store_time::max();  ///< From then on, the write must be rejected.
 };
 
 /// Keeps a record and any number of responses for each group and key. The group is
 /// `tenants_options::name`.
 ///
 /// Each load and each write must be linearizable. So don't read from a replica that may lag, and
-/// don't acknowledge or show a write that a restart could undo.
+/// don't acknowledge or expose a write that a restart could undo.
 ///
 /// Calls are concurrent, on several threads. They may block, and should return within `timeout`.
 /// Write `return {{}, value};` for a success, and `return {{code, message}, {}};` for an error. The
 /// message is logged. An exception counts as an error.
 class LIFERING_API state_store {
  public:
-  /// For how long a record with an empty state is kept. It outlasts the deadline of each write that
-  /// was sent before the record existed, so that none of those can bring an erased tenant back.
+  /// How long a record with an empty state is kept. This exceeds the deadline of every write that
+  /// was sent before the record existed, so that no such write can restore an erased tenant.
   static constexpr std::chrono::seconds empty_record_time{60};
 
   /// Closes the store's connections.
@@ -100,17 +100,17 @@ class LIFERING_API state_store {
                                          std::chrono::milliseconds timeout) = 0;
 
   /// Returns one result for each of 1 to 64 queries, in the same order. A tenant's record and its
-  /// responses must be read at one moment. It is no error if there are none.
+  /// responses must be read from one snapshot. A missing record or response is not an error.
   virtual result<std::vector<state_record>> load(const std::string& group,
                                                  std::span<const state_query> queries,
                                                  std::chrono::milliseconds timeout) = 0;
 
-  /// Makes each write whose conditions hold, and returns for each whether it was made. There are 1
-  /// to 64 writes, with different keys. They need not be one transaction, though that is faster. A
-  /// write to a record that is locked may be refused instead of waiting.
+  /// Applies each write whose conditions hold, and returns for each whether it was applied. There
+  /// are 1 to 64 writes, with different keys. They need not be one transaction, though that is
+  /// faster. A write to a record that is locked may be rejected instead of waiting.
   ///
-  /// After an error, any of the writes may still be made at any later time, if its conditions hold
-  /// at that time. Don't repeat the call; lifering finds out what has happened.
+  /// After an error, any of the writes may still be applied at any later time, if its conditions
+  /// hold at that time. Don't retry the call; lifering determines the outcome.
   virtual result<std::vector<bool>> save(const std::string& group,
                                          std::span<const state_write> writes,
                                          std::chrono::milliseconds timeout) = 0;

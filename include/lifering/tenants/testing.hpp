@@ -1,4 +1,4 @@
-// A state store in memory, and a test for a store of your own. Link lifering::tenants.
+// An in-memory state store, and a conformance test for custom stores. Link lifering::tenants.
 // <lifering/testing.hpp> has the network and the lease store that go with them.
 #pragma once
 
@@ -13,18 +13,18 @@
 
 namespace lifering::testing {
 
-/// A state store in memory, which can simulate outages. Give one object to all members.
+/// An in-memory state store that can simulate outages. Share one object among all members.
 /// Thread-safe.
 class LIFERING_API memory_state_store final : public state_store {
  public:
-  /// What the store has for one tenant.
+  /// The stored data of one tenant.
   struct tenant_data {
     std::int64_t version = 0;                            ///< 0 if there are only responses.
-    std::string state{};                                 ///< What tenant::encode() has returned.
+    std::string state{};                                 ///< The result of tenant::encode().
     store_time written{};                                ///< When the record was last written.
     std::map<std::string, stored_response> responses{};  ///< By name.
   };
-  /// All that the store has.
+  /// The entire contents of the store.
   struct contents {
     std::map<std::string, state_group> groups{};                           ///< By name.
     std::map<std::pair<std::string, std::string>, tenant_data> tenants{};  ///< By group and key.
@@ -59,14 +59,14 @@ class LIFERING_API memory_state_store final : public state_store {
   bool is_up_ = true;
 };
 
-/// Tests whether a store keeps the rules of <lifering/tenants/state_store.hpp>, and returns a
+/// Tests whether a store follows the rules of <lifering/tenants/state_store.hpp>, and returns a
 /// message for each rule that it breaks, so an empty list if it passes. `connect` must return a new
 /// client of the same store each time. The test makes about 1000 calls, on up to four threads, and
 /// leaves about 100 records in groups whose names begin with "check-".
 ///
-/// It finds races by trying, so run it on the real server, and more than once. It can't tell
-/// whether a write is durable, or whether a call keeps its timeout when the server is silent. Nor
-/// does it wait for an empty record to expire.
+/// Race detection is probabilistic, so run it on the real server, and more than once. It can't tell
+/// whether a write is durable, or whether a call honors its timeout when the server is
+/// unresponsive. Nor does it wait for an empty record to expire.
 [[nodiscard]] LIFERING_API std::vector<std::string> check_state_store(
     const std::function<std::shared_ptr<state_store>()>& connect);
 

@@ -59,7 +59,7 @@ end
 -- and `has_asked_all` of the result.
 function Follower.new(host, settings)
   local bearer_token = (settings.token or os.getenv("LIFERING_READ_TOKEN") or ""):match("^%s*(.-)%s*$")
-  if bearer_token:find("[^!-~]") then error("the read token may have only visible ASCII characters", 0) end
+  if bearer_token:find("[^!-~]") then error("invalid read token: expected only printable ASCII characters, without spaces or line breaks", 0) end
   return setmetatable({
     host = host,
     ring = settings.ring ~= "" and settings.ring or nil,
@@ -75,22 +75,22 @@ end
 -- with every byte, so we check the deadline before each read.
 local function read_response(host, socket, deadline)
   local function read(size)
-    if host.now() >= deadline then error("the answer took too long", 0) end
-    return host.receive(socket, size, math.max(deadline - host.now(), 0.001)) or error("it is silent or has hung up", 0)
+    if host.now() >= deadline then error("timed out waiting for a complete response", 0) end
+    return host.receive(socket, size, math.max(deadline - host.now(), 0.001)) or error("the member did not respond or closed the connection", 0)
   end
 
   local header = ""
   while #header < 12 do header = header .. read(1) end
-  local status = tonumber(header:match("^HTTP/1%.%d (%d%d%d)$") or error("the answer is not HTTP", 0))
+  local status = tonumber(header:match("^HTTP/1%.%d (%d%d%d)$") or error("the response is not HTTP", 0))
   while header:sub(-4) ~= "\r\n\r\n" do
-    if #header == HEADER_BYTES_MAX then error("the answer's header is too long", 0) end
+    if #header == HEADER_BYTES_MAX then error("the response header is too long", 0) end
     header = header .. read(1)
   end
   local cluster = (header:match("application/octet%-stream; cluster=([%w._~%%-]+)") or ""):sub(1, 192)
   local length = header:lower():match("\ncontent%-length: *(%d+)")
-  if status == 200 and not length then error("the answer has no Content-Length", 0) end
+  if status == 200 and not length then error("the response has no Content-Length header", 0) end
   local remaining, parts = tonumber(length or 0), {}
-  if remaining > BODY_BYTES_MAX then error("the answer is larger than 16 MiB", 0) end
+  if remaining > BODY_BYTES_MAX then error("the response is larger than 16 MiB", 0) end
   if remaining > SMALL_BODY_BYTES and host.download then return status, cluster end
   while remaining > 0 do
     parts[#parts + 1] = read(math.min(remaining, 4096))
@@ -135,7 +135,7 @@ function Follower:request_table(address, wait)
   elseif status == 204 and self.last_received then
     has_table, result = true, self.last_received
   elseif has_answer then
-    result = "status " .. status .. " " .. body:sub(1, 4096)
+    result = "HTTP status " .. status .. " " .. body:sub(1, 4096)
   end
   if has_table then
     self.last_received = result
@@ -144,7 +144,7 @@ function Follower:request_table(address, wait)
   -- A server may repeat our request in its answer, so the bearer token is removed from the message.
   local message = tostring(result)
   if self.bearer_token ~= "" then message = message:gsub(self.bearer_token:gsub("%W", "%%%0"), "[token]") end
-  self.last_error = "no table from " .. address .. ": " .. Follower.printable(message)
+  self.last_error = "failed to fetch the ring table from " .. address .. ": " .. Follower.printable(message)
   -- A member of another cluster is reported even if the next address works.
   if status == 409 then self:warn_rate_limited("refusal", self.last_error) end
   return nil, has_answer
@@ -170,7 +170,7 @@ function Follower:end_round(round)
   if round.best_minority and not round.has_majority_table then
     self:accept(round.best_minority, round.best_minority_at)
   elseif not round.has_majority_table then
-    self:warn_rate_limited("round", self.last_error or "no control address of a member is known")
+    self:warn_rate_limited("round", self.last_error or "cannot fetch the ring table: no member control address is known")
   end
   return math.max(REQUEST_INTERVAL, math.min(round.began_at - self.host.now(), 0) + ROUND_INTERVAL)
 end
@@ -220,13 +220,13 @@ function Follower.metrics(states, now)
       lines[#lines + 1] = ('%s{backend="%s"} %s'):format(metric, name, value_of(state))
     end
   end
-  gauge("lifering_table_age_seconds", "The time since a member last sent or confirmed the table.", function(state)
+  gauge("lifering_table_age_seconds", "Seconds since a member last sent or confirmed the ring table.", function(state)
     return state.confirmed_at and ("%.1f"):format(math.max(now - state.confirmed_at, 0)) or "+Inf"
   end)
-  gauge("lifering_table_members", "The members in the table.", function(state)
+  gauge("lifering_table_members", "Number of members in the ring table.", function(state)
     return state.table and #state.table.members or 0
   end)
-  gauge("lifering_table_minority", "1 if the table is empty, or from a member that is alone or in a minority.", function(state)
+  gauge("lifering_table_minority", "Whether the ring table is empty or came from a member that is isolated or in a minority partition (1) or not (0).", function(state)
     return state.table and state.table.minority and 1 or 0
   end)
   for name, state in pairs(states) do

@@ -1,5 +1,5 @@
 -- Makes HAProxy follow a lifering ring. ../haproxy.cfg shows how to use it, and the guide's page
--- "Put it behind your proxy" explains it.
+-- proxies.md explains it.
 --
 -- For each backend "lifering.NAME", whose servers are control addresses of members, a task follows
 -- the ring table. It gives each member of the ring one of the servers of the backend NAME. The
@@ -79,16 +79,16 @@ local function run_downloads()
 end
 
 local function download(address, target, authorization, seconds)
-  if downloads[address] then error("an earlier download has not ended", 0) end
+  if downloads[address] then error("the previous download is still in progress", 0) end
   local headers = { authorization = authorization and { authorization } }
   local job = { request = { url = "http://" .. address .. target, headers = headers, timeout = 1000 * seconds } }
   local deadline = now() + seconds
   downloads[address] = job
   while not job.response do
-    if now() >= deadline then error("the download took too long", 0) end
+    if now() >= deadline then error("the download timed out", 0) end
     core.msleep(5)
   end
-  if not job.response.status then error("the download has failed, or has exceeded tune.lua.maxmem", 0) end
+  if not job.response.status then error("the download failed or exceeded tune.lua.maxmem", 0) end
   return job.response.status, job.response.body or ""
 end
 
@@ -150,7 +150,7 @@ local function make_table_applier(backend, warn)
       if used[address] then
         names[number] = used[address].name
       elseif host then
-        problem = "the ring has more members than the backend has servers; enlarge its server-template"
+        problem = "the ring has more members than the backend has servers; increase the server-template count"
       elseif weights[address] then
         problem = Follower.printable(('the service of %s is "%s", but must be IP:PORT'):format(member.name, address))
       end
@@ -166,14 +166,14 @@ local function make_table_applier(backend, warn)
         free[#free + 1], used[address] = assigned, nil
       end
     end
-    if #ring.members == 0 then problem = "the ring has no members; is its name right?" end
+    if #ring.members == 0 then problem = "the ring has no members; check the ring name" end
     if problem and problem ~= last_problem then warn(problem) end
     last_problem = problem
   end
 end
 
 local function follow(name, members)
-  local backend = core.backends[name] or error(("lifering.%s needs a backend %s"):format(name, name), 0)
+  local backend = core.backends[name] or error(("backend lifering.%s requires a backend named %s"):format(name, name), 0)
   local function warn(message) core.Warning("lifering: " .. name .. ": " .. message) end
   local function setting(variable) return os.getenv(variable .. "_" .. name) or os.getenv(variable) end
   local follower = Follower.new({
@@ -203,7 +203,7 @@ core.register_init(function()
     local target = name:match("^lifering%.(.+)$")
     if target then follow(target, backend) end
   end
-  if not next(followers) then error("no backend is called lifering.NAME, so there is no ring to follow", 0) end
+  if not next(followers) then error("no ring is configured: expected at least one backend named lifering.NAME", 0) end
   for _ = 1, DOWNLOAD_TASKS do core.register_task(run_downloads) end
 end)
 
@@ -212,7 +212,7 @@ end)
 core.register_converters("lifering", function(x, backend)
   local route = routes[backend]
   if not route then
-    return followers[backend] and "" or error("there is no backend lifering." .. tostring(backend), 0)
+    return followers[backend] and "" or error("unknown backend lifering." .. tostring(backend), 0)
   end
   x = (x ~ x >> 16) * 0x85EBCA6B & 0xFFFFFFFF
   x = (x ~ x >> 13) * 0xC2B2AE35 & 0xFFFFFFFF

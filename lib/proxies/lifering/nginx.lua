@@ -1,5 +1,5 @@
 -- Makes nginx follow a lifering ring. ../nginx.conf shows how to use it, and the guide's page
--- "Put it behind your proxy" explains it.
+-- proxies.md explains it.
 --
 -- The first worker follows the ring table, and stores it in the shared dictionary "lifering". All
 -- workers read it from there. So all workers use the same table, and it survives a reload.
@@ -15,7 +15,7 @@ local RETRIES = 2
 local POLL_INTERVAL = 0.01  -- How often a worker looks for a new table, in seconds.
 local NGX_BUSY = -3  -- Makes nginx log "no live upstreams", and answer 502.
 
-local shared = ngx.shared.lifering or error("lifering needs the line: lua_shared_dict lifering 8m;", 0)
+local shared = ngx.shared.lifering or error("missing shared dictionary; add this directive to the http block: lua_shared_dict lifering 8m;", 0)
 local upstreams = {}  -- By the name that was given to follow().
 local lifering = {}
 
@@ -50,7 +50,7 @@ local function make_table_applier(name, keys)
   return function(ring)
     -- After a reload, the old worker must not overwrite a table that the new worker has stored.
     if ngx.worker.exiting() then return end
-    local problem = #ring.members == 0 and "the ring has no members; is its name right?"
+    local problem = #ring.members == 0 and "the ring has no members; check the ring name"
     for _, member in ipairs(ring.members) do
       if member.service ~= "" and not Follower.split_ip_address(member.service) then
         problem = Follower.printable(('the service of %s is "%s", but must be IP:PORT'):format(member.name, member.service))
@@ -59,7 +59,7 @@ local function make_table_applier(name, keys)
     if problem and problem ~= last_problem then warn(name, problem) end
     last_problem = problem
     if not (shared:safe_set(keys.table, ring:encode()) and shared:safe_set(keys.tag, ring.tag)) then
-      error("the table doesn't fit; enlarge lua_shared_dict lifering", 0)
+      error("the ring table does not fit in shared memory; increase the size of lua_shared_dict lifering", 0)
     end
   end
 end
@@ -92,12 +92,12 @@ function lifering.follow(name, settings)
   for _, address in ipairs(settings.members or {}) do
     if not Follower.split_address(address) then
       -- A URL may have a password before its @.
-      error(('"%s" is no control address; write HOST:PORT'):format((address:gsub(".*@", "...@"))), 0)
+      error(('"%s" is not a valid control address: expected HOST:PORT'):format((address:gsub(".*@", "...@"))), 0)
     end
     -- The order is random, to spread many proxies over the members.
     table.insert(members, math.random(#members + 1), address)
   end
-  if #members == 0 then error("members is empty; give the control address of a member", 0) end
+  if #members == 0 then error("members must not be empty: specify the control address of at least one member", 0) end
 
   -- The keys in the shared dictionary include the cluster and the ring, because after a reload this
   -- name may stand for another ring, which must not inherit the old table.

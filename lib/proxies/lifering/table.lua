@@ -13,7 +13,7 @@ local Table = {}
 Table.__index = Table
 
 local function expect(condition, message)
-  if not condition then error("the table is refused: " .. message, 0) end
+  if not condition then error("invalid ring table: " .. message, 0) end
 end
 
 -- Takes fields from the front of a string.
@@ -25,7 +25,7 @@ local function reader(bytes)
 end
 
 function Reader:take(size)
-  expect(self.offset + size <= #self.bytes, "it ends too early")
+  expect(self.offset + size <= #self.bytes, "unexpected end of data")
   self.offset = self.offset + size
   return self.bytes:sub(self.offset - size + 1, self.offset)
 end
@@ -61,7 +61,7 @@ local function read_members(source, ring)
   local members, previous = {}, ""
   for number = 1, source:number(2) do
     local name = source:text()
-    expect(Table.is_before(previous, name), "its members are not sorted by name")
+    expect(Table.is_before(previous, name), "members are not sorted by name")
     source:text()  -- The gossip address.
     local service = source:text()
     for _ = 1, source:number(1) do
@@ -78,8 +78,8 @@ local function read_shared(source, new)
   for _ = 1, source:number(4) do
     local segment, count, claimants = source:number(4), source:number(2), {}
     total = total + count
-    expect(segment < new.segments, "it names a segment that does not exist")
-    expect(count >= 2 and total <= CLAIMANTS_MAX, "it has too few or too many sharers")
+    expect(segment < new.segments, "reference to a segment that does not exist")
+    expect(count >= 2 and total <= CLAIMANTS_MAX, "a shared segment has too few or too many members")
     for i = 1, count do
       claimants[i] = source:number(2)
       expect(new.members[claimants[i]], "a segment is shared by a member that does not exist")
@@ -104,11 +104,11 @@ end
 
 local function read_delta(source, base, new)
   expect(base and source:tag() == base.tag and base.bits == new.bits,
-    "it holds the changes to another table than ours")
+    "the delta does not apply to this client's current table")
   local old_owners, size, parts, next_segment = renumbered(base, new), new.owner_size, {}, 0
   for i = 1, source:number(4) do
     local segment, owner = source:number(4), source:number(2)
-    expect(segment >= next_segment and segment < new.segments, "its moves are out of order or range")
+    expect(segment >= next_segment and segment < new.segments, "the delta's segments are out of order or out of range")
     expect(owner <= #new.members, "a segment is owned by a member that does not exist")
     parts[i] = old_owners:sub(next_segment * size + 1, segment * size) .. owner_bytes(owner, size)
     next_segment = segment + 1
@@ -121,12 +121,12 @@ end
 -- the bytes are malformed.
 function Table.decode(bytes, ring, base)
   local source, new = reader(bytes), setmetatable({}, Table)
-  expect(source:take(4) == "LRT1", 'it does not begin with "LRT1"')
+  expect(source:take(4) == "LRT1", 'missing magic number "LRT1"')
   new.tag, new.fingerprint = source:tag(), source:tag()
   local flags = source:number(1)
   new.bits = source:number(1)
   expect(new.tag:find("[^0]") and flags <= FLAG_MINORITY + FLAG_CHANGES and new.bits >= 1 and new.bits <= 22,
-    "its tag, its flags or its number of segments is out of range")
+    "the tag, flags or segment count is out of range")
   new.minority = flags % 2 == FLAG_MINORITY
   new.segments = floor(2 ^ new.bits)
   new.members = read_members(source, ring)
@@ -141,7 +141,7 @@ function Table.decode(bytes, ring, base)
     for segment = 0, new.segments - 1 do highest = math.max(highest, new:owner(segment)) end
     expect(highest <= #new.members, "a segment is owned by a member that does not exist")
   end
-  expect(source.offset == #bytes, "it has bytes after its end")
+  expect(source.offset == #bytes, "unexpected trailing bytes")
   return new
 end
 
@@ -149,7 +149,7 @@ end
 function Table.parse(body, ring, base, crc32)
   local bytes = body:sub(1, -5)
   expect(#body >= 8 and reader(body:sub(-4)):number(4) == crc32(bytes),
-    "its checksum is wrong, so it is truncated or damaged")
+    "checksum mismatch (the data is truncated or corrupt)")
   return Table.decode(bytes, ring, base)
 end
 

@@ -258,9 +258,9 @@ class postgres_states final : public state_store {
     // PostgreSQL truncates names to 63 bytes, and those of the other tables and indexes must
     // differ.
     if (table.size() - (table.find('.') + 1) <= 48) return;
-    throw_if(problem{
-        errc::invalid_option,
-        "the table of the state store is " + base::quoted(table) + "; use at most 48 characters"});
+    throw_if(
+        problem{errc::invalid_option, "invalid table name " + base::quoted(table) +
+                                          " for the state store; expected at most 48 characters"});
   }
 
   result<state_group> open_group(const std::string& group, const state_group& if_new,
@@ -275,7 +275,8 @@ class postgres_states final : public state_store {
         got = run(read_group_, {group}, timeout, deadline);
       }
       if (got.rows() == 0)
-        throw stores::store_error{errc::unreachable, "a new row of " + table_ + "_groups is gone"};
+        throw stores::store_error{errc::unreachable,
+                                  "the row just inserted into " + table_ + "_groups was not found"};
       return state_group{std::string(got.at(0, 0)), int8_of(got.at(0, 1)), int8_of(got.at(0, 2)),
                          time_of(got.at(0, 3))};
     });

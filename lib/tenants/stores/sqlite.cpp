@@ -266,8 +266,9 @@ class sqlite_states final : public state_store {
 
 std::shared_ptr<lifering::state_store> lifering::sqlite_state_store(const std::string& path) {
   if (path.empty() || path == ":memory:") {
-    throw_if(problem{errc::invalid_option, "the path of the state store is " + base::quoted(path) +
-                                               "; name a file, such as /var/lib/shop/tenants.db"});
+    throw_if(problem{errc::invalid_option,
+                     "invalid state store path " + base::quoted(path) +
+                         "; expected a file path such as /var/lib/shop/tenants.db"});
   }
   return std::make_shared<tenants_detail::sqlite_states>(path);
 }

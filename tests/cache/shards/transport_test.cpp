@@ -87,7 +87,7 @@ TEST_CASE("a member in memory has a port for each of its nodes") {
   register_store entries;
   CHECK_THROWS_WITH(
       detail::node_shell(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
-      Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is taken"));
+      Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is already in use"));
   detail::node_shell second(a.member, entries, {.name = "second"});
   CHECK(write_key(second, "key", "value", long_wait));
 }
