@@ -1,15 +1,18 @@
-"""Follows the tutorial: starts its three processes, kills and restarts one, and compares the answers with the page.
+"""Follows the tutorial: pastes its blocks into a shell, and compares the output with the page.
 
     tutorial_test.py GREETER
 
+Each block is pasted whole and only once, so a block that uses a server before it is ready fails this test.
 The tutorial has fixed ports, so this script moves into a network namespace of its own.
 """
 
 import concurrent.futures
 import contextlib
 import http.client
+import os
 import pathlib
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -18,7 +21,7 @@ import urllib.request
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
 import namespaces
-from servers import eventually, wait_until
+from servers import PATIENCE, eventually, wait_until
 
 TUTORIAL = ROOT / "examples/guide/tutorial.md"
 
@@ -31,13 +34,13 @@ def get(address):
         return str(error)
 
 
-def expect_answers(session, ports):
-    """Waits until each of these ports gives the answers of a `console` block."""
-    exchanges = re.findall(r"^\$ curl -L (\S+)\n(.*)$", session, re.M)
-    assert exchanges
-    for address, answer in exchanges:
+def expect_answers(shown, ports):
+    """Waits until each of these ports returns the greetings that the page shows."""
+    greetings = re.findall(r"^(Hello (\w+),.*)$", shown, re.M)
+    assert greetings
+    for answer, user in greetings:
         for port in ports:
-            asked = address.replace(":8001/", f":{port}/")
+            asked = f"127.0.0.1:{port}/hello/{user}"
             eventually(lambda: get(asked) == answer, lambda: f"{asked}: expected {answer!r}, but got {get(asked)!r}")
 
 
@@ -58,35 +61,73 @@ def expect_answers_for_many_clients():
         list(pool.map(client, range(60)))
 
 
-def follow(greeter):
-    with_three, after_crash, after_restart = re.findall(r"^```console\n(.*?)^```", TUTORIAL.read_text(), re.M | re.S)
-    with contextlib.ExitStack() as stack:
-        events = stack.enter_context(tempfile.NamedTemporaryFile("a"))
+def steps_of_page():
+    """Returns each `sh` block that runs the members, paired with its output: the `text` block that follows it, if there is one."""
+    page = TUTORIAL.read_text()
+    steps = []
+    for language, text in re.findall(r"^```(\w+)\n(.*?)^```", page[page.index("\n## 3. "):page.index("\n## How to get")], re.M | re.S):
+        if language == "sh":
+            steps.append((text, ""))
+        else:
+            steps[-1] = (steps[-1][0], text)
+    return steps
 
-        def start(number):
-            process = stack.enter_context(subprocess.Popen([greeter, str(number)], stdout=events))
-            stack.callback(process.kill)
-            return process
+
+@contextlib.contextmanager
+def terminal(directory):
+    """Yields a function that pastes a block into one long-lived shell. Every command must succeed and print what the page shows."""
+    (directory / ".curlrc").write_text(f'silent\nnoproxy = "*"\nmax-time = {PATIENCE}\n')
+    screen, prompt = directory / "screen", "<prompt>\n"
+    with screen.open("a") as output:
+        shell = subprocess.Popen(["bash", "-e"], stdin=subprocess.PIPE, stdout=output, text=True, cwd=directory,
+                                 env={**os.environ, "CURL_HOME": str(directory)}, start_new_session=True)
+
+    def paste(commands, shown):
+        screen.write_text("")
+        shell.stdin.write(f"{commands}[ $? = 0 ]\necho '{prompt.strip()}'\n")  # -e alone ignores a failure before an &&.
+        shell.stdin.flush()
+        wait_until(lambda: screen.read_text().endswith(prompt) or shell.poll() is not None, f"this block completes:\n{commands}")
+        assert screen.read_text() == shown + prompt, f"{commands}should succeed and print {shown!r}, but got {screen.read_text()!r}"
+
+    try:
+        yield paste
+    except BaseException:
+        subprocess.call("tail -n 40 *.log", shell=True, cwd=directory)
+        raise
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        shell.wait()
+
+
+def follow(greeter):
+    start, query, crash, restart, stop_third, stop_others = steps_of_page()
+    with tempfile.TemporaryDirectory() as name, terminal(directory := pathlib.Path(name)) as paste:
+        (directory / "build").mkdir()
+        (directory / "build/greeter").symlink_to(pathlib.Path(greeter).resolve())
 
         def expect_event(line):
-            wait_until(lambda: line in pathlib.Path(events.name).read_text(), line)
+            wait_until(lambda: any(line in log.read_text() for log in directory.glob("greeter-[12].log")), line)
 
-        third = [start(number) for number in (1, 2, 3)][-1]
-        expect_answers(with_three, (8001, 8002, 8003))
+        paste(*start)
+        paste(*query)
+        expect_answers(query[1], (8001, 8002, 8003))
         wait_until(lambda: "<title>" in get("127.0.0.1:9001/"), "the status page is served")
         expect_answers_for_many_clients()
+        expect_answers(query[1], (8001, 8002, 8003))
 
-        third.kill()
+        paste(*crash)
         expect_event("greeter-3 failed")
-        expect_answers(after_crash, (8001, 8002))
+        expect_answers(crash[1], (8001, 8002))
 
-        third = start(3)
-        expect_answers(after_restart, (8001, 8002, 8003))
-        third.terminate()
-        assert third.wait(60) == 0
+        paste(*restart)
+        expect_answers(restart[1], (8001, 8002, 8003))
+
+        paste(*stop_third)  # The block's `wait` fails unless the member exits with status 0.
         expect_event("greeter-3 left")
+        paste(*stop_others)
 
 
 if __name__ == "__main__":
-    namespaces.isolate(needs_root=False)
+    namespaces.isolate("curl", needs_root=False)
     follow(sys.argv[1])

@@ -43,7 +43,7 @@ cmake --build build
 build/parts
 
 # The tutorial's project, with the one line changed that examples/guide/deploying.md names.
-install libcpp-httplib-dev iproute2 python3
+install curl libcpp-httplib-dev iproute2 python3
 cp -r /lifering/examples/services/greeter /greeter && cd /greeter
 sed -i 's/^add_subdirectory(lifering.*/find_package(lifering REQUIRED)/' CMakeLists.txt
 cmake -B build
