@@ -57,8 +57,8 @@ def two_holders(history, proofs):
 
 def failed_requests(history, excuses):
     """cluster.hpp: leave() "leaves the cluster so that no request is lost". The guide, of ownership: "The old holder
-    finishes and stores before the new one loads". However slow the machine is, a move must
-    wait for the guards."""
+    finishes its work and persists its state before the new holder loads that state". However slow the machine is, a
+    move must wait for the guards."""
     for request in history:
         promises = {"requests"} if "the guard has become invalid" in request.answer else {"requests", "speed"}
         if not request.is_ok and not is_excused(excuses, promises, request.began, request.ended):
