@@ -26,7 +26,7 @@ from clients import Clients
 from world import World, in_background
 
 RECOVERY = 30  # Seconds after the last fault.
-LONG_RECOVERY = 100  # runbook.md: a member that fails twice is held down for a minute, and one that is gone is missed as long.
+LONG_RECOVERY = 100  # runbook.md: flap damping lasts a minute after a second failure, and a failed member is a fault as long.
 
 
 class Run:
@@ -71,8 +71,8 @@ class Run:
 
     def what_is_missing(self, since):
         """Returns an empty text if the service is whole: its pods are ready and hold all jobs, all kinds of requests
-        succeed, the proxy knows the holders, and `lifering status` is healthy. runbook.md: a healthy cluster has "at
-        least two members", and the last survivor "stays isolated until another member joins"."""
+        succeed, the proxy knows the holders, and `lifering status` is healthy. runbook.md: in a healthy cluster, "At
+        least two members are present". guarantees.md: a lone survivor "keeps its existing ring"."""
         pods = self.world.live()
         if len(self.world.pods) != self.operator.size or pods != self.world.ready():
             return f"of {self.operator.size} pods, {len(self.world.pods)} exist and {len(self.world.ready())} are ready"

@@ -46,7 +46,7 @@ class Operator:
         self.is_only_step = True  # No other step is under way.
         self.is_alone = True  # Moreover, leases are as short as they were set, and the machine is quiet enough to judge times.
         self.may_need_a_minute = False  # After some faults the guide grants that long; see runbook.md.
-        self.long_leases_until = 0  # ownership.hpp: "during a slow spell, or in the minute after it".
+        self.long_leases_until = 0  # ownership.hpp: "While the store is slow, the lease duration grows"; it stays long for a minute.
         self.change(assignments)
         self.wait_until_ready(self.fill())
 
@@ -92,7 +92,7 @@ class Operator:
                 pod.delete()
 
     def expect_status_to_name(self, cause, asked):
-        """runbook.md: "`lifering status` exits with 0 if the cluster is healthy"."""
+        """runbook.md: "If the cluster is healthy, the command exits with code 0"."""
         if self.is_alone and asked:
             code, output = asked[0].command("status")
             if code == 0 or cause not in output:
@@ -222,7 +222,7 @@ class Operator:
     @step(excuses={"removals"})
     def start_with_stale_key(self):
         """The Secret was forgotten after a rotation, and an autoscaler doubles the pods. The old ones must go on. If one of
-        those fails meanwhile, the new ones serve too; settings.md: each side "has a cache of its own"."""
+        those fails meanwhile, the new ones serve too; settings.md: they then "use a separate cache"."""
         old = self.world.ready()
         with self.world.lock:
             key = self.world.secret.read_text()
@@ -418,7 +418,7 @@ class Operator:
 
     @step(["all"] * 3 + [0, 1], [0.5, 1.3], excuses={"requests"})
     def slow_store(self, who, seconds):
-        """ownership.hpp: "Only a store that suddenly takes more than half a lease makes the lease run out"."""
+        """ownership.hpp: "While the store is slow, the lease duration grows up to fivefold"."""
         began = now()
         with self.spoiling("leases", seconds, None if who == "all" else self.pod(who)):
             self.watch_neighbours(None, 15, 0)
