@@ -31,11 +31,11 @@ find_package(SQLite3 QUIET)
 if(SQLite3_FOUND)
   guide_program(reshard LINKS SQLite::SQLite3)
 else()
-  message(STATUS "reshard left out: it needs SQLite")
+  message(STATUS "Skipping example reshard: requires SQLite")
 endif()
 
-# The README shows parts of this program, but not its output.
-lifering_program(route_request SOURCES route_request.cpp)
+# The quick start in the top-level README.md
+guide_program(route_request)
 
 lifering_program(hello_cluster SOURCES hello_cluster.cpp)
 
@@ -46,7 +46,7 @@ endif()
 if(lifering_httplib_FOUND AND TARGET nlohmann_json::nlohmann_json)
   lifering_program(ring_from_consul SOURCES ring_from_consul.cpp LINKS PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
 else()
-  message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
+  message(STATUS "Skipping example ring_from_consul: requires pkg-config, cpp-httplib and nlohmann-json")
 endif()
 
 # demo.sh

@@ -3,7 +3,7 @@
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres OR NOT TARGET lifering-cli OR NOT LIFERING_CONTROL
     OR NOT LIFERING_CACHE OR NOT TARGET lifering::tenants OR LIFERING_SANITIZE)
-  message(STATUS "The random operator is left out: it needs Python, libpq and all of lifering, without sanitizers")
+  message(STATUS "Skipping the chaos tests: requires Python, libpq and all of lifering, without sanitizers")
   return()
 endif()
 

@@ -1,7 +1,7 @@
 # The control address: its server in this process, and `lifering`, the agent and the page as processes.
 
 if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli)
-  message(STATUS "Tests of the control address left out: they need lifering::control, the programs and tests/programs")
+  message(STATUS "Skipping the control API tests: requires lifering::control, the programs and tests/programs")
   return()
 endif()
 

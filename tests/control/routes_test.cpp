@@ -387,7 +387,7 @@ TEST_CASE("pins and dedications are made, listed and undone on the ring that is 
   CHECK(unconfirmed().status == 503);
   CHECK(eventually([&] { return unconfirmed().body.find(R"(\"c\")") != std::string::npos; }));
   const auto unanswered = all.of_a({"POST", "/dedicate", {{"member", "c"}, {"timeout_ms", "20"}}});
-  CHECK_THAT(unanswered.body, ContainsSubstring("did not answer in time"));
+  CHECK_THAT(unanswered.body, ContainsSubstring("timed out waiting for a response from member"));
 }
 
 TEST_CASE("a member changes the phase of another, but not in a later epoch") {

@@ -2,7 +2,7 @@
 # to run them for long.
 
 if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang" OR NOT TARGET lifering_wire)
-  message(STATUS "Fuzz targets left out: they need Clang")
+  message(STATUS "Skipping the fuzz targets: requires Clang")
   return()
 endif()
 

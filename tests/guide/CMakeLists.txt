@@ -3,7 +3,7 @@
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT LIFERING_BUILD_EXAMPLES)
-  message(STATUS "Tests of the guide left out: they need Python and LIFERING_BUILD_EXAMPLES")
+  message(STATUS "Skipping the guide tests: requires Python and LIFERING_BUILD_EXAMPLES")
   return()
 endif()
 
@@ -84,5 +84,5 @@ if(LIFERING_DOXYGEN AND LIFERING_STYLESHEET)
     COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/search_test.py ${PROJECT_BINARY_DIR}/docs/html
     PROPERTIES FIXTURES_REQUIRED site SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 else()
-  message(STATUS "Tests of the documentation site left out: they need Doxygen and doxygen-awesome-css")
+  message(STATUS "Skipping the documentation site tests: requires Doxygen and doxygen-awesome-css")
 endif()

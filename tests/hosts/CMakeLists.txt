@@ -1,7 +1,7 @@
 # Agents on several hosts, which are network namespaces of this machine: needs root, iproute2 and nftables.
 
 if(NOT TARGET lifering-agent OR NOT CMAKE_SYSTEM_NAME STREQUAL Linux)
-  message(STATUS "Tests on hosts left out: they need lifering-agent, and Linux")
+  message(STATUS "Skipping the multi-host tests: requires lifering-agent and Linux")
   return()
 endif()
 

@@ -4,7 +4,7 @@
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT TARGET lifering-cli OR NOT TARGET lifering-cache-server OR NOT LIFERING_CONTROL OR NOT TARGET lifering::tenants
     OR LIFERING_SANITIZE)
-  message(STATUS "Tests of examples/deploy left out: they need Python and all of lifering, without sanitizers")
+  message(STATUS "Skipping the examples/deploy tests: requires Python and all of lifering, without sanitizers")
   return()
 endif()
 

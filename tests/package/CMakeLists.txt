@@ -143,7 +143,7 @@ mark_as_advanced(LIFERING_BEAST_INCLUDE_DIR)
 if(LIFERING_BEAST_INCLUDE_DIR)
   program_test(boost_beast_in_the_same_file static with_beast.cpp ARGUMENTS -I ${LIFERING_BEAST_INCLUDE_DIR})
 else()
-  message(STATUS "The test with Boost.Beast is left out: it needs Boost")
+  message(STATUS "Skipping the Boost.Beast test: requires Boost")
 endif()
 
 # --- The version ---

@@ -1,7 +1,7 @@
 # lifering-agent and the examples as separate processes.
 
 if(NOT TARGET lifering-agent OR NOT TARGET hello_cluster)
-  message(STATUS "Tests of processes left out: they need LIFERING_BUILD_PROGRAMS and LIFERING_BUILD_EXAMPLES")
+  message(STATUS "Skipping the process tests: requires LIFERING_BUILD_PROGRAMS and LIFERING_BUILD_EXAMPLES")
   return()
 endif()
 

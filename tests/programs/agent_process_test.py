@@ -160,7 +160,7 @@ class Commands(Case):
         first, second = a.ask("keys")["keys"]
         self.assertEqual([a.ask(f"key use {second}"), a.ask(f"key remove {first}")], [dict(ok=True)] * 2)
         self.assertEqual(a.ask("keys"), dict(keys=[second], encryption="accept"))
-        self.assertEqual(a.ask("encryption on"), dict(error='encryption takes off, accept or require, not "on"'))
+        self.assertEqual(a.ask("encryption on"), dict(error='encryption: expected off, accept or require, got "on"'))
 
     def test_a_member_that_does_not_answer_is_named_as_lagging(self):
         a, b = self.start_two()

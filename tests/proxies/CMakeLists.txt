@@ -2,7 +2,7 @@
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT LIFERING_CONTROL OR NOT TARGET lifering-agent OR LIFERING_SANITIZE)
-  message(STATUS "Tests of the proxies left out: they need Python, lifering::control, the programs, and no sanitizer")
+  message(STATUS "Skipping the proxy tests: requires Python, lifering::control and the programs, without sanitizers")
   return()
 endif()
 

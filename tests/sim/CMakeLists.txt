@@ -7,7 +7,7 @@ foreach(layer base ring swim wire life)
 endforeach()
 
 if(NOT TARGET CLI11::CLI11 OR NOT TARGET nlohmann_json::nlohmann_json)
-  message(STATUS "The simulator left out: it needs CLI11 2.1 and nlohmann-json 3.10, or later")
+  message(STATUS "Skipping the simulator: requires CLI11 2.1 or later and nlohmann-json 3.10 or later")
   return()
 endif()
 if(NOT TARGET lifering_command_line)

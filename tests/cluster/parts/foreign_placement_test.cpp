@@ -39,7 +39,7 @@ TEST_CASE("a member that the other system couldn't have doesn't start", "[option
   config.name = "cache-1";
   REQUIRE(config.validate());
   CHECK(config.validate()->code == errc::invalid_placement);
-  CHECK(config.validate()->text.find("\"cache-1\" is no address") != std::string::npos);
+  CHECK(config.validate()->text.find("\"cache-1\" is not a valid address") != std::string::npos);
 }
 
 TEST_CASE("impossible parameters of another system's placement are found before the start",
@@ -47,7 +47,7 @@ TEST_CASE("impossible parameters of another system's placement are found before 
   auto config = valid();
   config.placement = compat::kafka{}.placement();
   REQUIRE(config.validate());
-  CHECK(config.validate()->text == "kafka: partitions is 0; use 1 to 1000000");
+  CHECK(config.validate()->text == "kafka: invalid partitions 0: expected 1 to 1000000");
   config.placement = compat::parse("kafka:partitions=12");
   CHECK_FALSE(config.validate());
   config.placement.vnodes = 40;
