@@ -11,7 +11,7 @@ check() {
   awk '
     NR == FNR {
       if (/^## /) in_table = /Warnings/
-      if (in_table && /^\| `/ && split($0, cells, "|"))
+      if (in_table && /^\| +`/ && split($0, cells, "|"))
         for (i = split(cells[2], parts, "`") - 1; i > 0; i -= 2) quoted[parts[i]]
       next
     }

@@ -1,6 +1,10 @@
 # The guide: its pages show the real code and the real output. All of these tests are `long`, so the short run doesn't
 # build the guide's programs.
 
+lifering_add_test(guide.markdown_is_formatted LABELS long
+  COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/format_markdown.sh --check ${PROJECT_BINARY_DIR}/prettier
+  PROPERTIES SKIP_RETURN_CODE 77)
+
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT LIFERING_BUILD_EXAMPLES)
   message(STATUS "Skipping the guide tests: requires Python and LIFERING_BUILD_EXAMPLES")

@@ -15,7 +15,7 @@ class PageChecks(unittest.TestCase):
         (self.root / "x.cpp").write_text("int a;\n  int b;\nint c;\n")
 
     def show(self, comment, text, language="cpp"):
-        (self.root / "README.md").write_text(f"{comment}\n```{language}\n{text}```\n")
+        (self.root / "README.md").write_text(f"{comment}\n\n```{language}\n{text}```\n")
 
     def test_true_blocks_pass(self):
         for comment, text in [("<!-- file: x.cpp -->", "int a;\n  int b;\nint c;\n"),
@@ -33,6 +33,12 @@ class PageChecks(unittest.TestCase):
                               ("Code from nowhere:", "int a;\n")]:
             self.show(comment, text)
             self.assertEqual(len(pages.check(self.root)), 1, (comment, text))
+
+    def test_update_changes_only_the_code(self):
+        self.show("<!-- file: x.cpp -->", "int a;\n")
+        self.assertEqual(pages.update(self.root, []), [])
+        self.assertEqual((self.root / "README.md").read_text(),
+                         "<!-- file: x.cpp -->\n\n```cpp\nint a;\n  int b;\nint c;\n```\n")
 
     def test_output_is_compared(self):
         echo = pathlib.Path("/bin/echo")

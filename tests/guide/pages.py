@@ -4,7 +4,7 @@
     pages.py run PROGRAM         runs a program, and compares what it prints with the page
     pages.py update [PROGRAM...] copies whole files, and the output of these programs, into the pages
 
-A comment on the line before a fenced block says where the block comes from. Paths are relative to the page.
+A comment directly above a fenced block says where the block comes from. Paths are relative to the page.
 
     <!-- file: code/x.cpp -->      the whole file
     <!-- excerpt: code/x.cpp -->   consecutive lines of the file, however indented; a line `// ...` or `# ...` skips some
@@ -24,7 +24,7 @@ import sys
 import tempfile
 
 BLOCK = re.compile(
-    r"^(?:<!-- (?P<kind>\w+): (?P<source>[^\n]+?) -->\n)?```(?P<language>\S*)\n(?P<text>.*?)^```$", re.M | re.S)
+    r"^(?:<!-- (?P<kind>\w+): (?P<source>[^\n]+?) -->\n+)?```(?P<language>\S*)\n(?P<text>.*?)^```$", re.M | re.S)
 LANGUAGES_THAT_NEED_A_SOURCE = {"cpp", "c++", "python"}
 GAP = re.compile(r"^\s*(?://|#) \.\.\.$", re.M)
 

@@ -26,7 +26,7 @@ def fields_of(header, struct):
 
 
 # An option is listed if the first cell of a row, or an item of a list, quotes both its name and that of its part.
-page = (ROOT / "examples/guide/settings.md").read_text()
+page = re.sub(r"\n +(?=[^ -])", " ", (ROOT / "examples/guide/settings.md").read_text())  # Unwraps the items.
 entries = [set(re.findall(r"\w+", " ".join(re.findall(r"`.*?`", entry)))) for entry in re.findall(r"^[|-] ([^|\n]*)", page, re.M)]
 sys.exit("\n".join(f"settings.md lacks {struct}::{field}" for part, structs in PARTS.items() for header, struct in structs
                    for field in fields_of(header, struct) if not any({part, field} <= entry for entry in entries)) or None)

@@ -64,7 +64,10 @@ class Monitoring(unittest.TestCase):
         wait_until(lambda: ask_prometheus("rules"), "Prometheus runs")
 
     def test_page_lists_the_metrics_that_members_serve(self):
-        self.assertEqual(metrics_page.PAGE.read_text(), metrics_page.page_of(self.metrics),
+        def words(page):  # The formatter wraps lines and escapes characters.
+            return page.replace("\\", "").split()
+
+        self.assertEqual(words(metrics_page.PAGE.read_text()), words(metrics_page.page_of(self.metrics)),
                          "To renew the page: cmake --build --preset dev --target metrics_page")
 
     def test_alerts_and_their_tests_name_real_metrics_and_labels(self):
@@ -75,7 +78,7 @@ class Monitoring(unittest.TestCase):
     def test_each_alert_has_a_test_and_a_row_in_the_runbook(self):
         names = set(re.findall(r"- alert: (\w+)", ALERTS))
         self.assertEqual(names, set(re.findall(r'alertname="(\w+)"', ALERTS_TEST)))
-        self.assertEqual(names, set(re.findall(r"^\| `(Lifering\w+)` \|", (EXAMPLES / "guide/runbook.md").read_text(), re.M)))
+        self.assertEqual(names, set(re.findall(r"^\| +`(Lifering\w+)` +\|", (EXAMPLES / "guide/runbook.md").read_text(), re.M)))
 
     def test_prometheus_evaluates_each_alert(self):
         def health():

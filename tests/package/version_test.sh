@@ -38,7 +38,7 @@ if [[ -n $prefix ]]; then
 fi
 
 protocol=$(sed -n 's/.* protocol_version = \([0-9]*\);/\1/p' "$root/lib/wire/envelope.hpp")
-if ! grep -q "protocol version $protocol\b" "$root/CHANGELOG.md"; then
+if ! grep -Pzq "protocol\s+version\s+$protocol\b" "$root/CHANGELOG.md"; then
   echo "CHANGELOG.md doesn't say which release speaks protocol version $protocol"
   status=1
 fi
