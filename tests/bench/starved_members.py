@@ -7,37 +7,19 @@ clusters run side by side. In each, K members are repeatedly stopped with SIGSTO
 same moments. Every member's report counts. Requires root, golang-go and golang-github-hashicorp-memberlist-dev.
 """
 import argparse
-import json
 import os
 import pathlib
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 import namespaces
+from agents import Agent
 from servers import wait_until
-
-
-class Member:
-    """A running agent of either system, and what it has reported."""
-
-    def __init__(self, name, command):
-        self.name, self.present, self.failures = name, {name}, []
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        threading.Thread(target=self.read_events, daemon=True).start()
-
-    def read_events(self):
-        for event in map(json.loads, self.process.stdout):
-            if event.get("event") == "joined":
-                self.present.add(event["member"]["name"])
-            elif event.get("event") == "failed":
-                self.present.discard(event["member"]["name"])
-                self.failures.append(event["member"]["name"])
 
 
 def start_clusters(agent, memberlist, size, clusters):
@@ -54,7 +36,7 @@ def start_clusters(agent, memberlist, size, clusters):
         first_port = 20000 + 1000 * number
         members = clusters.setdefault(title, [])
         for i in range(size):
-            members.append(Member(f"m{i}", command(f"m{i}", first_port + i, f"127.0.0.1:{first_port}")))
+            members.append(Agent(f"m{i}", command(f"m{i}", first_port + i, f"127.0.0.1:{first_port}")))
 
 
 def starve(members, pause, run, seconds):

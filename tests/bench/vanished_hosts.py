@@ -7,37 +7,19 @@ has a namespace of its own on a bridge. One after the other, these are unplugged
 nothing answers for them, not even with an error.
 """
 import argparse
-import json
 import pathlib
 import random
 import statistics
-import subprocess
 import sys
-import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 import namespaces
+from agents import Agent
 from namespaces import NODE
 from servers import wait_until
 
 SEED = f"{NODE}:20000"
-
-
-class Agent:
-    """A running agent, and the events that it has printed."""
-
-    def __init__(self, command):
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self.joined, self.failed_at = set(), {}
-        threading.Thread(target=self.read_events, daemon=True).start()
-
-    def read_events(self):
-        for event in map(json.loads, self.process.stdout):
-            if event.get("event") == "joined":
-                self.joined.add(event["member"]["name"])
-            elif event.get("event") == "failed":
-                self.failed_at.setdefault(event["member"]["name"], event["t"])
 
 
 def measure(program, members, hosts, flags, agents):
@@ -47,12 +29,14 @@ def measure(program, members, hosts, flags, agents):
     namespaces.isolate()
     namespaces.make_bridge()
     for number in range(members):
-        agents.append(Agent(command(f"survivor-{number}", f"{NODE}:{20000 + number}")))
+        name = f"survivor-{number}"
+        agents.append(Agent(name, command(name, f"{NODE}:{20000 + number}")))
         time.sleep(0.05)
     networks = [namespaces.Host(number, f"10.9.0.{number + 1}") for number in range(hosts)]
     for number, network in enumerate(networks):
-        agents.append(Agent(network.inside(*command(f"host-{number}", f"{network.ip}:20000"))))
-    wait_until(lambda: all(len(each.joined) >= len(agents) - 1 for each in agents), "all see all")
+        name = f"host-{number}"
+        agents.append(Agent(name, network.inside(*command(name, f"{network.ip}:20000"))))
+    wait_until(lambda: all(len(each.present) == len(agents) for each in agents), "all see all")
     survivors, times = agents[:members], []
     time.sleep(10)  # The gossip about the joins must have ended.
     for number, victim in enumerate(agents[members:]):
