@@ -114,6 +114,7 @@ set(rules
   "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/tenants_frames.cpp : std public base tenants local"
   "tests/fuzz/tenants_message.cpp : std public base tenants local"
+  "tests/fuzz/datagram_stream.cpp : std net local asio"
   "tests/fuzz/control.cpp        : std impure system public base local"
   "tests/fuzz                    : std impure system value base ring swim wire net cache sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"

@@ -49,7 +49,7 @@ groups:
       - alert: LiferingDecoys
         expr: |
           sum by (job) (increase(lifering_dropped_total{
-            reason=~"wrong_cluster|wrong_version|wrong_placement|not_encrypted|cannot_decrypt|not_allowed"}[2m])) > 0
+            reason=~"wrong_cluster|wrong_version|wrong_placement|wrong_transport|not_encrypted|cannot_decrypt|not_allowed"}[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -170,8 +170,8 @@ class LIFERING_API cluster {
   ///
   /// After these errors the member runs alone and keeps trying:
   ///   - no_seed_answered, which is normal for a cluster's first member;
-  ///   - wrong_cluster, wrong_version, wrong_placement, wrong_key, too_many_members, and
-  ///     invalid_address (the seed can't reach the advertised address).
+  ///   - wrong_cluster, wrong_version, wrong_placement, wrong_key, wrong_transport,
+  ///     too_many_members, and invalid_address (the seed can't reach the advertised address).
   ///
   /// Other errors: name_in_use, which stops the member; busy during another join(); stopped once a
   /// leave has begun. Throws invalid_seed.

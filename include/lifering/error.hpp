@@ -83,6 +83,9 @@ enum class errc {
 
   // Tenants.
   idempotency_key_reused,  ///< The idempotency key was already used for a different request.
+
+  // Transports.
+  wrong_transport,  ///< The peer has another `options::transport`, or the transport rejected it.
 };
 
 /// The category of errc, named "lifering".

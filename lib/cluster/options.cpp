@@ -9,6 +9,7 @@
 #include "cluster/validation.hpp"
 #include "net/address.hpp"
 #include "net/advertise.hpp"
+#include "net/carrier.hpp"
 #include "net/dns/seed.hpp"
 #include "swim/values/message.hpp"
 
@@ -79,7 +80,7 @@ void check_addresses(const options& config, option_checks& check) {
            "; IP:PORT or HOST:PORT of one machine would be right, such as 10.0.0.1:7946";
   });
   const bool is_family_mismatch =
-      address && !address->is_v4() && bind && bind->is_v4() && !config.transport;
+      address && !address->is_v4() && bind && bind->is_v4() && !net::is_custom(config.transport);
   check.require(!is_family_mismatch, errc::invalid_address, [&] {
     return "we would advertise the IPv6 address " + base::quoted(config.advertise) +
            ", but listen only on IPv4, at " + base::quoted(config.bind) +

@@ -26,11 +26,14 @@ constexpr misconfiguration misconfigurations[] = {
      "restart it with our cluster id, or with the seeds of its own cluster"},
     {errc::wrong_version, "wrong_version", "speaks another protocol version",
      "install a release there that is at most one step from ours"},
+    {errc::wrong_transport, "wrong_transport",
+     "has another transport, or is rejected by the transport",
+     "restart it with the transport settings of the members"},
     {errc::wrong_placement, "wrong_placement", "has another placement",
      "restart it with the placement options of the members"},
     {errc::invalid_address, "wrong_address",
      "advertises an address at which members can't reach it",
-     "correct its advertised address, or open that one for UDP and TCP"},
+     "correct its advertised address, or open that address in the firewall"},
     {errc::name_in_use, "name_in_use", "wants a name that is in use",
      "give it another name, or stop the member that has the name first"},
     {errc::too_many_members, "cluster_full", "exceeds the limit of members",
@@ -63,6 +66,11 @@ std::string describe_target(const process_evidence& evidence) {
                           evidence.address);
 }
 
+/// What to call the network protocol: the transport's name, or `by_default` if there is none.
+std::string protocol_name(const process_evidence& evidence, const char* by_default) {
+  return evidence.transport.empty() ? by_default : evidence.transport;
+}
+
 member_names names_without_answer(const reachability_by_member& peers, protocol_field protocol) {
   std::vector<std::string> names;
   for (const auto& [name, result] : peers)
@@ -74,8 +82,8 @@ member_names names_without_answer(const reachability_by_member& peers, protocol_
 std::optional<finding> compare_settings(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   const auto target = describe_target(evidence);
-  for (const auto code :
-       {errc::wrong_key, errc::wrong_cluster, errc::wrong_version, errc::not_a_member})
+  for (const auto code : {errc::wrong_key, errc::wrong_cluster, errc::wrong_version,
+                          errc::wrong_transport, errc::not_a_member})
     if (inspected.tcp == code) return misconfigured(code, target, inspected.detail);
   if (!evidence.has_answered()) return std::nullopt;
   if (!inspected.same_placement)
@@ -121,7 +129,7 @@ finding explain_silence(const process_evidence& evidence) {
             " is not running: its host is up and reports the port closed; start it there (if it "
             "does run, check its bind address and firewall rules that reject)."};
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
-  std::string text = " gives no answer over UDP or TCP";
+  std::string text = " gives no answer over " + protocol_name(evidence, "UDP or TCP");
   if (!peers.empty()) text += ", nor to " + base::name_list(peers);
   if (!evidence.isolation_advice.empty())
     return {"host_gone", "unknown",
@@ -167,10 +175,14 @@ std::optional<finding> check_protocol(const process_evidence& evidence, protocol
   const auto directions = blocked_directions(evidence, protocol);
   if (directions.empty()) return std::nullopt;
   const bool is_udp = protocol == &reachability::udp;
-  const std::string name = is_udp ? "UDP" : "TCP";
+  const bool is_default = evidence.transport.empty();
+  // Another transport uses one protocol for datagrams and streams, so one finding covers both.
+  if (!is_default && is_udp && !blocked_directions(evidence, &reachability::tcp).empty())
+    return std::nullopt;
+  const std::string name = protocol_name(evidence, is_udp ? "UDP" : "TCP");
   const auto blocked = [&](const char* side, const char* reason, const endpoint& address,
                            const char* where) {
-    return finding{is_udp ? "udp_blocked" : "tcp_blocked", side,
+    return finding{is_udp && is_default ? "udp_blocked" : "tcp_blocked", side,
                    name + " is blocked " + directions + reason + ": allow " + name + " port " +
                        std::to_string(address.port) + ", in and out, on " + where + '.'};
   };
@@ -280,7 +292,9 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
   const member subject = evidence.member_with_name.value_or(evidence.self);
   const bool is_unheard = std::ranges::count(evidence.health.unheard, subject.name) > 0;
   std::string text = describe_target(evidence) + (is_unheard ? " is a " : " is a healthy, ") +
-                     std::string(to_string(subject.phase)) + " member; UDP and TCP work " +
+                     std::string(to_string(subject.phase)) + " member; " +
+                     protocol_name(evidence, "UDP and TCP") +
+                     (evidence.transport.empty() ? " work " : " works ") +
                      (evidence.target_to_us ? "in both directions." : "from here to there.");
   if (is_unheard) text += " It has said nothing about its health.";
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)

@@ -65,6 +65,8 @@ struct process_evidence {
   verdict health{};
   /// If this member is isolated, what its operator should do. Otherwise empty.
   std::string isolation_advice{};
+  /// The name of this member's transport. Empty for the default, UDP and TCP.
+  std::string transport{};
 
   /// Whether the target has answered over UDP or TCP. The two fields are error codes, so an empty
   /// one means success.

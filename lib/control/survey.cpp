@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <future>
 #include <iterator>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/ring/hash.hpp>
 #include <thread>
 
@@ -232,6 +233,11 @@ survey take_survey(cluster& local, const member_names& names, const std::string&
   return surveyor(local, names, depth).results;
 }
 
+std::string transport_name(const cluster& local) {
+  const auto selected = monitor(local).settings().transport;
+  return selected ? selected->traits().name : std::string();
+}
+
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   const question query{topic::reach, path.to, {path.from}};
   const auto answers = messenger(local).query(query, query_timeout(local, 1)).or_throw().answers;
@@ -240,6 +246,7 @@ std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   // Even with both protocols blocked, the two can remain members, because a third member relays
   // their probes.
   path.protocol = reach->tcp ? "UDP" : reach->udp ? "TCP" : "all traffic";
+  if (const auto name = transport_name(local); !name.empty()) path.protocol = name;
   return path;
 }
 

@@ -28,7 +28,7 @@ enum class absence_rule {
 struct blocked_path {
   std::string from;
   std::string to;
-  std::string protocol{};  ///< "UDP", "TCP" or "all traffic".
+  std::string protocol{};  ///< "UDP", "TCP", "all traffic", or the transport's name.
 };
 
 /// The results of one survey.
@@ -66,6 +66,9 @@ inline constexpr char routine[] = "routine";
 /// differ briefly after every change. So a member that disagrees with us is asked again, until it
 /// agrees or a change would have had time to spread.
 survey take_survey(cluster& local, const member_names& names, const std::string& depth);
+
+/// The name of the member's transport, or an empty string for the default, UDP and TCP.
+std::string transport_name(const cluster& local);
 
 /// Asks the member `path.from` to test UDP and TCP to `path.to` once more. If that fails, returns
 /// the path with the failing protocol filled in.

@@ -150,6 +150,7 @@ class investigation {
     process_evidence evidence{cluster_.self(), own == connectivity::joined, address, listed_member};
     if (own == connectivity::isolated)
       evidence.isolation_advice = advice_when_isolated(cluster_.name(), cluster_.members());
+    evidence.transport = transport_name(cluster_);
     explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
       if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;

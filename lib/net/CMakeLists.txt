@@ -5,7 +5,7 @@ set(carriers operations.cpp transport_carrier.cpp
 
 lifering_layer(net
   SOURCES
-    ${carriers} advertise.cpp driver.cpp own_address.cpp stream.cpp stream_set.cpp
+    ${carriers} advertise.cpp datagram_pool.cpp driver.cpp own_address.cpp stream.cpp stream_set.cpp tcp_transport.cpp
     dns/name_lookup.cpp dns/queries.cpp dns/resolver.cpp dns/seed.cpp
   USES base swim wire
   LINKS lifering::cares Threads::Threads)

@@ -86,6 +86,8 @@ class carrier {
     /// Reports an error of accept(). The carrier tries again after a pause.
     std::function<void(std::error_code)> accept_failed;
     std::size_t datagram_max;  ///< Larger datagrams are dropped and counted.
+    /// Whether a datagram_pool sends the datagrams, so that the carrier requires no UDP socket.
+    bool has_pool = false;
 
     /// Counts a datagram that could not be sent. If the error shows a problem of our own host, also
     /// calls the handler's datagram_failed(). Errors that concern only this datagram or its
@@ -122,11 +124,16 @@ class carrier {
 };
 
 /// Creates a carrier (the network interface above) on a TCP socket, plus a UDP socket on the same
-/// port unless `with.datagrams` is null. Port 0 chooses a port that is free for both. `option` is
-/// the name of the setting that `bind` comes from, for error messages. After an error nothing is
-/// left open.
+/// port unless `with.datagrams` is null or `with.has_pool` is set. Port 0 chooses a port that is
+/// free for both. `option` is the name of the setting that `bind` comes from, for error messages.
+/// After an error nothing is left open.
 std::optional<problem> open_sockets(const endpoint& bind, std::string_view option,
                                     const carrier::settings& with, std::unique_ptr<carrier>& out);
+
+/// Whether `selected` is implemented by the application, as opposed to null or tcp_transport().
+inline bool is_custom(const std::shared_ptr<transport>& selected) {
+  return selected && selected != tcp_transport();
+}
 
 /// Creates the carrier that uses the application's transport. Throws the error of
 /// transport::open().

@@ -1,10 +1,12 @@
 // A byte stream to a peer: a TCP connection, or a stream of the application's transport.
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <span>
+#include <string>
 #include <system_error>
 
 namespace lifering::net {
@@ -42,6 +44,13 @@ class connection {
   /// operation. No write may be pending. After an error it returns 0, and write() then reports the
   /// error.
   virtual std::size_t try_write(std::span<const std::uint8_t>) { return 0; }
+
+  /// Asks the system to buffer only about `bytes` for sending, and to fail the connection if they
+  /// stay unacknowledged for `timeout`. Call it after the connection is established.
+  virtual void limit_backlog(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
+
+  /// After a failed read or write, and before close(): see transport_stream::rejection().
+  virtual std::string rejection() const { return {}; }
 
   /// Closes our direction only. The peer reads the bytes written so far, and then the end of the
   /// stream.

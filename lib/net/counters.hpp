@@ -31,6 +31,7 @@ struct counters {
   base::counter dropped_over_limit = base::dropped("over_limit");  ///< A field was too long.
   base::counter dropped_wrong_cluster = base::dropped("wrong_cluster");
   base::counter dropped_wrong_version = base::dropped("wrong_version");
+  base::counter dropped_wrong_transport = base::dropped("wrong_transport");
   base::counter dropped_too_large = base::dropped("too_large");
   /// Input from the application's transport that was dropped because our queue for it was full.
   base::counter dropped_no_room = base::dropped("no_room");

@@ -8,6 +8,7 @@
 
 #include "base/check.hpp"
 #include "base/rng.hpp"
+#include "base/text.hpp"
 #include "net/address.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/encryption/vouchers.hpp"
@@ -33,10 +34,22 @@ constexpr base::duration timer_postponement_min = std::chrono::milliseconds(10);
 /// to run.
 constexpr int deferred_rounds_max = 8;
 
+/// A pooled connection is replaced if it makes no progress for this many probe intervals. With the
+/// default interval, TCP has retransmitted three times by then.
+constexpr int stall_intervals = 4;
+
 /// A placeholder seed that stands for the peers that we knew before a restart
 /// (`driver_options::peers`). We add it to the seeds of every join, and "resolve" it to the
 /// addresses of those peers. It contains blanks, so it can't collide with a real host name.
 constexpr const char* last_run_seed = "peers of the last run";
+
+std::size_t max_received_datagram(const driver_options& options) {
+  return std::max(options.protocol.limits.datagram, receive_size_min);
+}
+
+bool has_only_streams(const driver_options& options) {
+  return options.custom_transport && !options.custom_transport->traits().carries_datagrams;
+}
 
 /// The address family that a socket with this local address can reach; AF_UNSPEC means both.
 int family_of(const endpoint& local) {
@@ -67,7 +80,7 @@ driver::driver(asio::any_io_executor executor, driver_options options, batch_han
       options_(std::move(options)),
       on_batch_(std::move(on_batch)),
       limited_log_(options_.log),
-      codec_(options_.cluster, options_.keys),
+      codec_(options_.cluster, options_.keys, has_only_streams(options_)),
       handshake_(codec_, options_.protocol.limits.datagram),
       timer_(strand_) {
   auto& config = options_.protocol;
@@ -76,11 +89,13 @@ driver::driver(asio::any_io_executor executor, driver_options options, batch_han
   config.datagram_budget = config.limits.datagram - overhead;
   config.vouching_room = options_.keys ? wire::vouchers_size_max : 0;
   config.allows = [this](const endpoint& address) { return options_.allow.allows(address); };
+  if (options_.custom_transport) config.transport_name = options_.custom_transport->traits().name;
 }
 
 std::optional<problem> driver::open() {
   LIFERING_CHECK(state_ == state::closed);
-  if (!options_.custom_transport && options_.bind.is_v4() && options_.bind.is_unspecified() &&
+  const bool uses_sockets = !is_custom(options_.custom_transport);
+  if (uses_sockets && options_.bind.is_v4() && options_.bind.is_unspecified() &&
       host_has_only_ipv6()) {
     return problem{errc::invalid_address,
                    "no other host could reach us at " + options_.bind.to_string() +
@@ -96,20 +111,29 @@ std::optional<problem> driver::open() {
              error.message();
     });
   };
-  const auto receive_size = std::max(config.limits.datagram, receive_size_min);
-  const carrier::settings with{strand_,  pending_,      count_,      this,
-                               accepted, accept_failed, receive_size};
-  auto found = options_.custom_transport
-                   ? open_transport(options_.custom_transport, options_.bind, with, carrier_)
-                   : open_sockets(options_.bind, "options.bind (--bind)", with, carrier_);
+  const carrier::settings with{strand_,
+                               pending_,
+                               count_,
+                               this,
+                               accepted,
+                               accept_failed,
+                               max_received_datagram(options_),
+                               has_only_streams(options_)};
+  auto found = uses_sockets
+                   ? open_sockets(options_.bind, "options.bind (--bind)", with, carrier_)
+                   : open_transport(options_.custom_transport, options_.bind, with, carrier_);
   if (found) return found;
+  if (with.has_pool) {
+    pool_ = std::make_unique<datagram_pool>(*carrier_, with,
+                                            stall_intervals * config.timing.probe_interval);
+  }
 
   pending_.set_owner(weak_from_this());
   const stream_set::settings limits{config.limits.streams, config.limits.streams_per_source,
                                     config.timing.stream_timeout};
   streams_.emplace(strand_, limits, *carrier_, pending_, static_cast<stream_handler&>(*this),
                    count_);
-  const int family = options_.custom_transport ? AF_UNSPEC : family_of(local_address());
+  const int family = uses_sockets ? family_of(local_address()) : AF_UNSPEC;
   resolver_.emplace(strand_,
                     lookup_settings{options_.name_server, config.timing.stream_timeout, family},
                     std::bind_front(&driver::seed_resolved, this));
@@ -120,8 +144,13 @@ std::optional<problem> driver::open() {
   }
   options_.self.address = own_address_->get();
   protocol_.emplace(config, std::move(options_.self), base::rng(options_.seed), now());
+  update_greeting();
   state_ = state::open;
+  log_listening();
+  return std::nullopt;
+}
 
+void driver::log_listening() const {
   const auto advertised = own_address_->get().to_string();
   if (!options_.allow.allows(own_address_->get())) {
     options_.log(log_level::warning, "our own address " + advertised +
@@ -130,8 +159,9 @@ std::optional<problem> driver::open() {
                                          "one inside");
   }
   const bool has_key = options_.keys && !options_.keys->ids().empty();
-  if (!has_key && options_.allow.empty() && !options_.custom_transport &&
-      !local_address().is_loopback()) {
+  const bool is_authenticated =
+      options_.custom_transport && options_.custom_transport->traits().authenticates_peers;
+  if (!has_key && options_.allow.empty() && !is_authenticated && !local_address().is_loopback()) {
     options_.log(log_level::warning,
                  "Listening without an encryption key or an allow list: anybody who reaches " +
                      local_address().to_string() +
@@ -140,7 +170,6 @@ std::optional<problem> driver::open() {
   options_.log(log_level::info, "listening on " + local_address().to_string() + ", advertised as " +
                                     advertised + " (" + std::string(own_address_->origin()) +
                                     "); by " + carrier_->describe());
-  return std::nullopt;
 }
 
 void driver::start() {
@@ -153,6 +182,7 @@ void driver::start() {
 void driver::stop(std::function<void()> done) {
   if (state_ == state::open || state_ == state::running) {
     streams_->stop();
+    if (pool_) pool_->close();
     carrier_->close();
     resolver_->close();
     timer_.cancel();
@@ -173,7 +203,7 @@ gauges driver::gauges() const {
   if (!carrier_) return {};
   return {.streams_open = streams_->size(),
           .stream_bytes_queued = streams_->queued(),
-          .datagram_bytes_queued = carrier_->datagrams().queued(),
+          .datagram_bytes_queued = datagrams().queued(),
           .lookups_waiting = resolver_->waiting()};
 }
 
@@ -200,7 +230,7 @@ void driver::carry_out_effects() {
   for (const auto& each : list)
     std::visit(dispatch, each);
   if (concerns_application) {
-    carrier_->datagrams().flush();
+    datagrams().flush();
     on_batch_(list);
     if (std::ranges::any_of(list, is_superseded_event)) stop({});
   }
@@ -211,7 +241,7 @@ void driver::carry_out_effects() {
 /// inputs (`deferred_`) to the protocol, and sets the timer.
 void driver::batch_ended() {
   for (int round = 0; !effects_ && state_ == state::running; ++round) {
-    carrier_->datagrams().flush();
+    datagrams().flush();
     if (deferred_.empty() || round == deferred_rounds_max) return arm_timer();
     for (const auto& each : std::exchange(deferred_, {}))
       apply(each);
@@ -232,8 +262,9 @@ void driver::timer_expired() {
   // If we are late, acks that arrived in time may still be waiting in the socket. Read them before
   // handling timeouts, so that we don't suspect a healthy member.
   if (now() - std::exchange(timer_deadline_, base::never) >= stall_threshold) {
-    carrier_->datagrams().receive_pending();
+    datagrams().receive_pending();
   }
+  if (pool_) pool_->expire(datagram_pool::clock::now());
   if (const auto time = now(); time >= protocol_->next_deadline() && begin_input()) {
     protocol_->advance(time, **effects_);
     carry_out_effects();
@@ -248,6 +279,7 @@ void driver::refresh_address() {
     return "advertised as " + own_address_->get().to_string() + " from now on (" +
            std::string(own_address_->origin()) + ')';
   });
+  update_greeting();
   swim::update_command moved{};
   moved.address = own_address_->get();
   apply(moved);
@@ -284,8 +316,8 @@ bool driver::check_allowed(const endpoint& peer) {
   return false;
 }
 
-/// Counts a packet that the codec has refused, and logs it if the sender's cluster id, version or
-/// key differs from ours. Returns the error for the stream, in case the packet came on one.
+/// Counts a packet that the codec has refused, and logs it if the sender's cluster id, version,
+/// transport or key differs from ours. Returns the error for the stream, if the packet came on one.
 /// `is_listening_port` is false if `from` has the ephemeral source port of a TCP connection.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
                                        const endpoint& from, bool is_listening_port) {
@@ -302,6 +334,8 @@ std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_vie
       return mismatch(count_.dropped_wrong_cluster, log_topic::cluster, errc::wrong_cluster);
     case wire::decode_error::wrong_version:
       return mismatch(count_.dropped_wrong_version, log_topic::version, errc::wrong_version);
+    case wire::decode_error::wrong_transport:
+      return mismatch(count_.dropped_wrong_transport, log_topic::transport, errc::wrong_transport);
     case wire::decode_error::not_encrypted:
       return mismatch(count_.dropped_not_encrypted, log_topic::not_encrypted, errc::wrong_key);
     case wire::decode_error::cannot_decrypt:
@@ -323,12 +357,28 @@ std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_vie
 
 // --- Datagrams ---
 
+void driver::update_greeting() {
+  if (!pool_) return;
+  std::vector<std::uint8_t> greeting;
+  codec_.encode_greeting(own_address_->get(), greeting);
+  pool_->set_greeting(std::move(greeting));
+}
+
 void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
+  receive_datagram(from, bytes, nullptr);
+}
+
+void driver::receive_datagram(const endpoint& from, wire::bytes_view bytes, stream* via) {
   if (!check_allowed(from)) return;
   const base::scratch<swim::packet> packet;
   if (const auto error = codec_.decode(bytes, *packet); error != wire::decode_error::none) {
-    report_dropped(error, bytes, from, true);
-    if (error == wire::decode_error::cannot_decrypt) apply(swim::packet_undecryptable{from});
+    // Anybody can claim a member's address in a greeting, without forging an IP packet.
+    const bool is_plausible = !via || via->is_kept() || via->peer().bytes == from.bytes;
+    const auto code = report_dropped(error, bytes, is_plausible ? from : via->peer(), is_plausible);
+    if (error == wire::decode_error::cannot_decrypt && is_plausible)
+      apply(swim::packet_undecryptable{from});
+    // A member can send such packets during a key rotation, or after a delay. All else is garbage.
+    if (via && code != errc::wrong_key && error != wire::decode_error::repeated) via->drop();
     return;
   }
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
@@ -344,10 +394,22 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
       ++count_.replies_withheld;
     }
   }
-  if (!deliver) return;
-  reply_budget_ = bytes.size();
-  apply(swim::packet_received{from, *packet, codec_.last_receipt().verified});
-  reply_budget_ = 0;
+  if (deliver) {
+    reply_budget_ = bytes.size();
+    apply(swim::packet_received{from, *packet, codec_.last_receipt().verified});
+    reply_budget_ = 0;
+  }
+  if (via && state_ == state::running) keep_if_trusted(*via, *packet);
+}
+
+void driver::keep_if_trusted(stream& via, const swim::packet& received) {
+  const endpoint& from = via.datagram_source().value();
+  const bool is_trusted =
+      codec_.last_receipt().verified ||
+      (!codec_.requires_encryption() && protocol_->is_member_at(received.from.name, from));
+  if (!is_trusted) return;
+  streams_->keep(via);
+  if (std::holds_alternative<swim::ack>(received.body)) pool_->ack_received(from);
 }
 
 void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) {
@@ -373,7 +435,7 @@ void driver::probe_after_unchecked_icmp(const endpoint& peer) {
 
 void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
   sent_datagrams_.add(to, bytes);
-  carrier_->datagrams().send(to, bytes);
+  datagrams().send(to, bytes);
 }
 
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
@@ -408,6 +470,7 @@ void driver::carry_out(const swim::send_datagram& effect) {
     if (!codec_.encode_within(packet, numbers, padded, out->bytes)) return;
   }
   send_datagram(effect.to, out->bytes);
+  if (pool_ && std::holds_alternative<swim::ping>(packet.body)) pool_->ping_sent(effect.to);
 }
 
 /// Sends a reply to an unknown sender, using no more bytes than its request had. The source address
@@ -426,8 +489,7 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
 /// refusal. Such an address may be forged, so we refuse while the send buffer is filling up. A host
 /// that has a TCP connection to us is exempt, because the connection proves that it exists.
 bool driver::check_send_to_non_member(const endpoint& to) {
-  const bool has_room =
-      !carrier_->datagrams().is_congested() || streams_->has_accepted_from(host_of(to));
+  const bool has_room = !datagrams().is_congested() || streams_->has_accepted_from(host_of(to));
   if (!has_room) ++count_.replies_withheld;
   return has_room;
 }
@@ -459,11 +521,18 @@ bool driver::has_member_at(const endpoint& source) {
 /// Until a peer has proved that it has our key, it may send only small frames. Otherwise anybody
 /// could make us buffer a megabyte per stream by never finishing a frame.
 std::size_t driver::frame_max(stream& peer_stream) {
+  if (peer_stream.datagram_source()) return max_received_datagram(options_);
   const bool is_trusted = peer_stream.handshake().has_proved_key() || !codec_.requires_encryption();
   return is_trusted ? wire::packet_max : wire::handshake_frame_max;
 }
 
 void driver::frame_received(stream& from, wire::bytes_view frame) {
+  if (const auto& source = from.datagram_source()) {
+    ++count_.datagrams_received;
+    return receive_datagram(*source, frame, &from);
+  }
+  if (const auto claimed = codec_.decode_greeting(frame); claimed && swim::is_accepted(from.id()))
+    return greeting_received(from, *claimed);
   const base::scratch<swim::packet> packet;
   const auto error = codec_.decode_frame(frame, *packet);
   if (error != wire::decode_error::none) return frame_refused(from, error, frame);
@@ -500,12 +569,31 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
   from.drop();
 }
 
+void driver::greeting_received(stream& from, const endpoint& claimed) {
+  // We will connect to this address, so another host must not direct us to our own loopback.
+  const bool is_valid = is_unicast(claimed) && claimed.port != 0 &&
+                        (!claimed.is_loopback() || from.peer().is_loopback());
+  if (!is_valid) ++count_.dropped_malformed;
+  apply(swim::stream_ended{from.id(), {}});  // The protocol has no further use for this stream.
+  if (!is_valid || !check_allowed(claimed)) return from.drop();
+  from.set_datagram_source(claimed);
+}
+
+void driver::stream_rejected(stream& ended, const std::string& reason) {
+  const std::string detail = "the connection was rejected: " + base::in_one_line(reason);
+  rejections_.add(errc::wrong_transport, ended.peer(), !swim::is_accepted(ended.id()));
+  limited_log_(log_topic::transport, log_level::warning, now(), [&] {
+    return "Failed to communicate with " + ended.peer().to_string() + ": " + detail;
+  });
+  apply(swim::stream_ended{ended.id(), errc::wrong_transport, detail});
+}
+
 void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
   const auto code = report_dropped(error, bytes, from.peer(), !swim::is_accepted(from.id()));
   if (code == errc::wrong_key)
     rejections_.add_key_mismatch(from.peer(), !swim::is_accepted(from.id()));
-  if (code == errc::wrong_key && swim::is_accepted(from.id())) {
+  if ((code == errc::wrong_key || code == errc::wrong_transport) && swim::is_accepted(from.id())) {
     const base::scratch<base::byte_buffer> notice;
     codec_.encode_key_mismatch(protocol_->cluster_age_ms(now()), notice->bytes);
     from.send(notice->bytes);

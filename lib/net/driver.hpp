@@ -22,6 +22,7 @@
 #include "base/containers/scratch.hpp"
 #include "base/limited_log.hpp"
 #include "net/carrier.hpp"
+#include "net/datagram_pool.hpp"
 #include "net/dns/resolver.hpp"
 #include "net/own_address.hpp"
 #include "net/rejection_log.hpp"
@@ -37,7 +38,7 @@ struct driver_options {
   /// The cluster id. Packets with another id are dropped.
   std::string cluster;
   endpoint bind;  ///< The address for UDP and TCP. With port 0, the system chooses a port.
-  std::shared_ptr<transport> custom_transport;  ///< If set, it is used instead of sockets.
+  std::shared_ptr<transport> custom_transport;  ///< See `options::transport`.
   /// If set, this IPv4 DNS server is used instead of the system's resolver.
   std::optional<endpoint> name_server;
 
@@ -56,7 +57,7 @@ struct driver_options {
   std::vector<endpoint> peers;
 
   /// The settings of the gossip protocol. The driver overwrites its fields `datagram_budget`,
-  /// `vouching_room` and `allows` with values that follow from the other options.
+  /// `vouching_room`, `allows` and `transport_name` with values that follow from the other options.
   swim::config protocol;
 
   std::shared_ptr<const keyring> keys;  ///< If null, nothing is encrypted or decrypted.
@@ -121,6 +122,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
     version,
     not_encrypted,
     key,
+    transport,
     send,
     accept,
     moved,
@@ -135,6 +137,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
     carry_out_effects();
   }
 
+  /// Logs our addresses, and warns of unsafe settings.
+  void log_listening() const;
   // The current time of the steady clock, as the protocol's time type.
   static base::time_point now();
   /// Prepares `effects_` to collect the protocol's response to an input. Returns false if the
@@ -161,6 +165,14 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
                                  const endpoint& from, bool is_listening_port);
 
   // Datagrams.
+  datagram_port& datagrams() const { return pool_ ? *pool_ : carrier_->datagrams(); }
+  /// Passes our advertised address to the pool, if there is one.
+  void update_greeting();
+  /// Handles a datagram. `via` is the stream on which it came, or null.
+  void receive_datagram(const endpoint& from, wire::bytes_view bytes, stream* via);
+  /// Lifts the limits for unknown senders from `via` if the datagram that has just arrived on it
+  /// was made with our encryption key or, if none is required, comes from a member.
+  void keep_if_trusted(stream& via, const swim::packet& received);
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
   void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) override;
   void datagram_failed(const endpoint& to, std::error_code error) override;
@@ -179,7 +191,10 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// The size limit for the next frame from this peer; it is small until the peer is trusted.
   std::size_t frame_max(stream& peer_stream) override;
   void frame_received(stream& from, wire::bytes_view frame) override;
+  /// Makes `from` a stream that carries datagrams, unless the address in its greeting is invalid.
+  void greeting_received(stream& from, const endpoint& claimed);
   void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) override;
+  void stream_rejected(stream& ended, const std::string& reason) override;
   void stream_ended(swim::stream_id id, std::error_code error) override;
   /// Whether an alive or suspected member runs on the host `source`.
   bool has_member_at(const endpoint& source) override;
@@ -223,6 +238,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   /// The sockets, or the application's transport.
   std::unique_ptr<carrier> carrier_;
+  /// Sends the datagrams if the transport has only streams. Otherwise null.
+  std::unique_ptr<datagram_pool> pool_;
   std::optional<stream_set> streams_;
   std::optional<resolver> resolver_;  ///< Looks up the addresses of seeds in DNS.
   /// Chooses the address that we advertise to other members.

@@ -157,10 +157,16 @@ void stream::finish_sending() {
 
 void stream::fail(std::error_code error) {
   if (phase_ == phase::ended) return;
+  const std::string rejection = error && connection_ ? connection_->rejection() : std::string();
   // end() removes this stream from its set. `this` stays valid, because the handler of the failed
   // operation holds a shared_ptr to it.
   end();
-  if (is_released_) return;
+  if (is_released_ || datagram_source_) return;
+  if (!rejection.empty()) {
+    ++set_.count_.streams_failed;
+    set_.handler_.stream_rejected(*this, rejection);
+    return set_.handler_.batch_ended();
+  }
   error = io::to_standard(error);
   // If a stream that we opened is reset before any data has arrived, report a normal close. That is
   // how a peer with too many streams turns us away, so the protocol should retry instead of
@@ -194,6 +200,7 @@ void stream::end() {
   deadline_.cancel();
   if (connection_) connection_->close();
   set_.queued_ -= queued_.size() + in_flight_.size() + std::exchange(held_bytes_, 0);
+  if (is_kept_) return static_cast<void>(set_.kept_.erase(endpoint(*datagram_source_)));
   if (swim::is_accepted(id_)) set_.incoming_stream_ended(peer_);
   set_.streams_.erase(id_);
 }

@@ -8,6 +8,7 @@
 #include <functional>
 #include <lifering/cluster/endpoint.hpp>
 #include <memory>
+#include <optional>
 #include <span>
 #include <system_error>
 #include <vector>
@@ -33,6 +34,13 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   swim::stream_id id() const noexcept { return id_; }
   const endpoint& peer() const noexcept { return peer_; }
+
+  /// If the stream has begun with a greeting, and so carries datagrams, the sender's claimed
+  /// address.
+  const std::optional<endpoint>& datagram_source() const noexcept { return datagram_source_; }
+  void set_datagram_source(const endpoint& claimed) noexcept { datagram_source_ = claimed; }
+  /// Whether stream_set::keep() has been called for this stream.
+  bool is_kept() const noexcept { return is_kept_; }
 
   /// The stream fails with errc::timed_out unless it has ended by then.
   void set_deadline(base::duration from_now);
@@ -74,6 +82,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   void abort();
 
  private:
+  friend class stream_set;
+
   enum class phase : std::uint8_t { connecting, open, ended };
 
   void connected(std::error_code error) override;
@@ -96,6 +106,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   const endpoint peer_;
   const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
+  std::optional<endpoint> datagram_source_;
+  bool is_kept_ = false;
   phase phase_ = phase::connecting;
   /// Whether close() or abort() has been called. The handler then gets no more callbacks.
   bool is_released_ = false;

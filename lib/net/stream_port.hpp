@@ -57,6 +57,12 @@ class stream_port {
     const carrier::settings with{
         strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};
     const auto custom = member.transport ? member.transport->another_port() : nullptr;
+    if (!custom && member.transport && member.transport->traits().authenticates_peers) {
+      throw_if(problem{errc::invalid_option,
+                       std::string("cannot open the port for ") + option +
+                           ": transport::another_port() returned null, and plain sockets would "
+                           "bypass the transport's authentication; implement another_port()"});
+    }
     throw_if(custom ? open_transport(custom, bind, with, carrier_)
                     : open_sockets(bind, option, with, carrier_));
   }

@@ -1,10 +1,12 @@
 #include "net/stream_set.hpp"
 
+#include <algorithm>
 #include <asio/error.hpp>
 #include <utility>
 
 #include "base/check.hpp"
 #include "net/address.hpp"
+#include "net/datagram_pool.hpp"
 
 namespace lifering::net {
 
@@ -62,6 +64,26 @@ void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) 
   added->start();
 }
 
+void stream_set::keep(stream& incoming) {
+  // The sender closes an idle connection first, so that no datagram is lost. Our deadline is for a
+  // sender whose host has become unreachable.
+  constexpr auto idle_timeout = datagram_pool::idle_timeout;
+  if (!incoming.is_kept_ ||
+      incoming.deadline_.expiry() < io::timer::clock_type::now() + idle_timeout)
+    incoming.set_deadline(2 * idle_timeout);
+  if (std::exchange(incoming.is_kept_, true)) return;
+  const endpoint& source = incoming.datagram_source().value();
+  auto replaced = kept_.find(source);
+  if (replaced == kept_.end() && kept_.size() == datagram_pool::max_connections) {
+    replaced = std::ranges::min_element(
+        kept_, {}, [](const auto& each) { return each.second->deadline_.expiry(); });
+  }
+  if (replaced != kept_.end()) std::shared_ptr(replaced->second)->abort();
+  kept_.emplace(source, incoming.shared_from_this());
+  incoming_stream_ended(incoming.peer());
+  streams_.erase(incoming.id());
+}
+
 std::shared_ptr<stream> stream_set::find(swim::stream_id id) const {
   const auto found = streams_.find(id);
   return found == streams_.end() ? nullptr : found->second;
@@ -79,6 +101,8 @@ void stream_set::stop() {
     const auto ending = streams_.begin()->second;
     ending->abort();
   }
+  while (!kept_.empty())
+    std::shared_ptr(kept_.begin()->second)->abort();
 }
 
 }  // namespace lifering::net

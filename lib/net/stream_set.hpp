@@ -7,6 +7,7 @@
 #include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
+#include <string>
 #include <system_error>
 
 #include "base/time.hpp"
@@ -32,6 +33,10 @@ class stream_handler {
   /// The stream has ended. The error is errc::unreachable if the connection was refused, and
   /// std::errc::host_unreachable if there was no route.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
+  /// The stream has ended because the transport rejected it; see transport_stream::rejection().
+  virtual void stream_rejected(stream& ended, const std::string& /*reason*/) {
+    stream_ended(ended.id(), errc::wrong_transport);
+  }
   /// Whether a cluster member runs on the host `source` (an address without its port; see
   /// host_of()). Near its limit of streams, the set accepts connections only from such hosts.
   virtual bool has_member_at(const endpoint& source) = 0;
@@ -69,6 +74,13 @@ class stream_set {
   /// - One host may have `per_source_max` incoming streams.
   void accept(std::unique_ptr<connection> made, const endpoint& from);
 
+  /// Reports that a trusted peer has sent a datagram on this incoming stream. Until then, a stream
+  /// that carries datagrams has the limits and the deadline of any other. From then on, it stays
+  /// open while it is in use, and these limits apply instead:
+  /// - It replaces an earlier stream with the same datagram_source().
+  /// - Beyond `datagram_pool::max_connections`, it replaces the stream that would expire first.
+  void keep(stream& incoming);
+
   /// The stream, or null if it has ended.
   std::shared_ptr<stream> find(swim::stream_id id) const;
 
@@ -98,6 +110,8 @@ class stream_set {
   stream_handler& handler_;
   counters& count_;  ///< The network statistics, for the metrics.
   std::map<swim::stream_id, std::shared_ptr<stream>> streams_;
+  /// The streams that keep() has moved out of `streams_`, by their datagram_source().
+  std::map<endpoint, std::shared_ptr<stream>> kept_;
   /// How many of the open streams are incoming ones.
   std::size_t accepted_count_ = 0;
   std::map<endpoint, std::size_t> accepted_from_;  // The open incoming streams of each host.

@@ -187,6 +187,8 @@ class transport_connection final : public connection {
     stream_->async_write(buffer->bytes, once_on_strand(buffer, std::move(done)));
   }
 
+  std::string rejection() const override { return stream_ ? stream_->rejection() : std::string(); }
+
   void end_sending() override { stream_->shutdown_send(); }
 
   void close() override {
@@ -228,15 +230,17 @@ class transport_carrier final : public carrier, private datagram_port {
   std::optional<problem> open(const endpoint& bind) {
     local_ = transport_->open(bind, inbox_).or_throw();
     is_open_ = true;
-    if (local_.port != 0 && is_unicast(local_)) return std::nullopt;
+    if (local_.port != 0 && (is_unicast(local_) || local_.is_unspecified())) return std::nullopt;
     return problem{errc::invalid_address,
-                   "The transport says that its address is " + local_.to_string() +
-                       ", at which no peer could reach it; it must have one, with a port."};
+                   "invalid transport address " + local_.to_string() +
+                       ": expected a unicast or wildcard IP address and a nonzero port"};
   }
 
   endpoint local() const override { return local_; }
   datagram_port& datagrams() noexcept override { return *this; }
-  std::string describe() const override { return "a transport of the application"; }
+  std::string describe() const override {
+    return transport_->traits().name + " of the application";
+  }
   void start() override { inbox_->wake(); }
 
   void close() override {

@@ -66,8 +66,9 @@ class links::driver {
         envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
                   options.name),
         shared_bytes_max_(shared_bytes_min + 4 * std::max(options.request_max, options.state_max)),
-        mask_(monitor(members).settings().transport ? base::signal_mask::of_this_thread()
-                                                    : base::signal_mask::of_library()),
+        mask_(net::is_custom(monitor(members).settings().transport)
+                  ? base::signal_mask::of_this_thread()
+                  : base::signal_mask::of_library()),
         port_(io_, monitor(members).settings(),
               net::stream_port::bind_address(options.bind, monitor(members).settings(),
                                              monitor(members).local_address(), default_port_offset),

@@ -52,6 +52,12 @@ bool is_key_mismatch(bytes_view payload) noexcept {
   return payload.size() == 1 + age_size && payload[0] == 0;
 }
 
+/// The payload of a greeting is this byte, an IPv6 or IPv4-mapped address, and a port. No Protobuf
+/// message begins with this byte either.
+constexpr std::uint8_t greeting_tag = 1;
+constexpr std::size_t port_size = 2;
+constexpr std::size_t greeting_size = 1 + sizeof(endpoint::bytes) + port_size;
+
 }  // namespace
 
 std::uint64_t cluster_age_in(bytes_view frame) noexcept {
@@ -61,8 +67,8 @@ std::uint64_t cluster_age_in(bytes_view frame) noexcept {
   return base::read_big_endian(outer.payload.last(age_size));
 }
 
-codec::codec(std::string cluster_id, std::shared_ptr<const keyring> keys)
-    : cluster_id_(std::move(cluster_id)), keys_(std::move(keys)) {
+codec::codec(std::string cluster_id, std::shared_ptr<const keyring> keys, bool streams_only)
+    : cluster_id_(std::move(cluster_id)), keys_(std::move(keys)), streams_only_(streams_only) {
   LIFERING_CHECK(!cluster_id_.empty() && cluster_id_.size() <= swim::cluster_id_max);
 }
 
@@ -83,9 +89,28 @@ void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& ou
 
 void codec::encode_key_mismatch(std::uint64_t cluster_age_ms,
                                 std::vector<std::uint8_t>& out) const {
-  append_header(cluster_id_, encrypts(), 1 + age_size, out);
+  append_header(cluster_id_, encrypts(), 1 + age_size, out, streams_only_);
   out.push_back(0);
   base::append_big_endian(out, cluster_age_ms, age_size);
+}
+
+void codec::encode_greeting(const endpoint& sender, std::vector<std::uint8_t>& out) const {
+  append_header(cluster_id_, false, greeting_size, out, streams_only_);
+  out.push_back(greeting_tag);
+  out.insert(out.end(), sender.bytes.begin(), sender.bytes.end());
+  base::append_big_endian(out, sender.port, port_size);
+}
+
+std::optional<endpoint> codec::decode_greeting(bytes_view frame) const noexcept {
+  envelope outer;
+  if (!streams_only_ || read_envelope(frame, outer) != decode_error::none) return std::nullopt;
+  if (outer.cluster_id != cluster_id_ || !outer.streams_only || outer.encrypted ||
+      outer.payload.size() != greeting_size || outer.payload[0] != greeting_tag)
+    return std::nullopt;
+  endpoint sender;
+  std::copy_n(outer.payload.begin() + 1, sender.bytes.size(), sender.bytes.begin());
+  sender.port = static_cast<std::uint16_t>(base::read_big_endian(outer.payload.last(port_size)));
+  return sender;
 }
 
 bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
@@ -139,7 +164,7 @@ bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
   const std::size_t begin = out.size();
   const std::size_t payload_size = encryption_bytes + body_size;
   out.reserve(begin + header_size + payload_size);
-  append_header(cluster_id_, encrypted, payload_size, out);
+  append_header(cluster_id_, encrypted, payload_size, out, streams_only_);
   out.resize(out.size() + payload_size);
   const auto payload = std::span(out).last(payload_size);
   std::uint8_t* const body = payload.data() + (encrypted ? nonce_size : 0);
@@ -153,6 +178,7 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   envelope outer;
   if (const auto error = read_envelope(from, outer); error != decode_error::none) return error;
   if (outer.cluster_id != cluster_id_) return decode_error::wrong_cluster;
+  if (outer.streams_only != streams_only_) return decode_error::wrong_transport;
   receipt_ = {};
   if (is_key_mismatch(outer.payload))
     return outer.encrypted ? decode_error::cannot_decrypt : decode_error::not_encrypted;
@@ -222,6 +248,11 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
              base::quoted(cluster_id_);
     case decode_error::wrong_version:
       return describe_versions(bytes);
+    case decode_error::wrong_transport:
+      return std::string(streams_only_
+                             ? "it uses the default transport, and this member uses only TCP"
+                             : "it uses only TCP, and this member uses the default transport") +
+             "; set the same --transport (LIFERING_TRANSPORT) on all members";
     case decode_error::not_encrypted:
       return "its packets are not encrypted; " + describe_keys();
     case decode_error::cannot_decrypt:

@@ -53,8 +53,11 @@ std::uint64_t cluster_age_in(bytes_view frame) noexcept;
 class codec {
  public:
   /// `cluster_id` has 1 to `swim::cluster_id_max` bytes. If `keys` is null, nothing is encrypted,
-  /// and encrypted packets are refused.
-  explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr);
+  /// and encrypted packets are refused. `streams_only` indicates that this member sends its
+  /// datagrams on streams. Packets of a member that differs in this are rejected as
+  /// `wrong_transport`.
+  explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr,
+                 bool streams_only = false);
 
   /// The most bytes that the codec adds to a datagram, beyond its content (swim::size_bound()) and
   /// the handshake's challenge and echo. With a keyring, this includes the room for encryption even
@@ -80,8 +83,15 @@ class codec {
   /// Appends a key mismatch notice: the frame that tells a peer that we can't read its frames. It
   /// decodes as `cannot_decrypt`, or as `not_encrypted` if we don't encrypt. Its only content is
   /// the age of our cluster in plain text, from which the peer can tell which of us is the
-  /// newcomer.
+  /// newcomer. A peer with another transport gets the same notice, and decodes `wrong_transport`.
   void encode_key_mismatch(std::uint64_t cluster_age_ms, std::vector<std::uint8_t>& out) const;
+
+  /// Appends a greeting: the first frame of a stream that carries datagrams. It contains the
+  /// address to which replies are to be sent. Like a UDP header, it is not encrypted.
+  void encode_greeting(const endpoint& sender, std::vector<std::uint8_t>& out) const;
+
+  /// Returns the sender's address if the frame is a greeting for this cluster and transport.
+  std::optional<endpoint> decode_greeting(bytes_view frame) const noexcept;
 
   /// Appends a datagram that is padded to about `size` bytes. It may be up to `padding_slack` bytes
   /// shorter, and gets at most 16 KiB of padding. If the packet needs more than `size` bytes,
@@ -143,6 +153,7 @@ class codec {
 
   std::string cluster_id_;
   std::shared_ptr<const keyring> keys_;
+  bool streams_only_;
   replay_guard replay_guard_{senders_max};
   /// How many packets we have encrypted. This count is also each packet's sequence number.
   std::uint64_t packets_encrypted_ = 0;

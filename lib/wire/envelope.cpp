@@ -12,6 +12,7 @@ namespace {
 
 constexpr std::array<std::uint8_t, 2> magic{'l', 'r'};
 constexpr std::uint8_t encrypted_flag = 1;
+constexpr std::uint8_t streams_only_flag = 2;
 
 constexpr std::size_t version_offset = 2;
 /// The byte with the oldest protocol version that can read the packet.
@@ -36,7 +37,8 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept {
   const bool is_readable =
       version >= oldest_version && reader != 0 && reader <= version && reader <= protocol_version;
   if (!is_readable) return decode_error::wrong_version;
-  if ((bytes[flags_offset] & ~encrypted_flag) != 0) return decode_error::bad_field;
+  if ((bytes[flags_offset] & ~(encrypted_flag | streams_only_flag)) != 0)
+    return decode_error::bad_field;
   const std::size_t id_size = bytes[id_size_offset];
   if (id_size == 0) return decode_error::bad_field;
   if (id_size > swim::cluster_id_max) return decode_error::over_limit;
@@ -55,6 +57,7 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept {
   const std::size_t id_size = bytes[id_size_offset];
   const auto id = bytes.subspan(envelope_prefix_size, id_size);
   out.encrypted = (bytes[flags_offset] & encrypted_flag) != 0;
+  out.streams_only = (bytes[flags_offset] & streams_only_flag) != 0;
   out.cluster_id = {reinterpret_cast<const char*>(id.data()), id.size()};
   out.header = bytes.first(envelope_prefix_size + id_size);
   out.payload = bytes.subspan(envelope_prefix_size + id_size);
@@ -70,13 +73,14 @@ std::string describe_versions(bytes_view bytes) {
 }
 
 void append_header(std::string_view cluster_id, bool encrypted, std::size_t payload_size,
-                   std::vector<std::uint8_t>& out) {
+                   std::vector<std::uint8_t>& out, bool streams_only) {
   LIFERING_CHECK(!cluster_id.empty() && cluster_id.size() <= swim::cluster_id_max);
   LIFERING_CHECK(payload_size <= packet_max);
   out.insert(out.end(), magic.begin(), magic.end());
   out.push_back(protocol_version);
   out.push_back(oldest_reader);
-  out.push_back(encrypted ? encrypted_flag : 0);
+  out.push_back(static_cast<std::uint8_t>((encrypted ? encrypted_flag : 0) |
+                                          (streams_only ? streams_only_flag : 0)));
   out.push_back(static_cast<std::uint8_t>(cluster_id.size()));
   base::append_big_endian(out, payload_size, 4);
   out.insert(out.end(), cluster_id.begin(), cluster_id.end());

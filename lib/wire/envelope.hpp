@@ -4,7 +4,7 @@
 //        0      2  "lr"
 //        2      1  version of the sender's protocol
 //        3      1  oldest version whose reader understands this packet
-//        4      1  flags: bit 0 is "encrypted", the others are 0
+//        4      1  flags: bit 0 is "encrypted", bit 1 is "streams only", the others are 0
 //        5      1  c, the length of the cluster id, 1 to 64
 //        6      4  n, the length of the payload, big-endian
 //       10      c  cluster id
@@ -39,6 +39,7 @@ using bytes_view = std::span<const std::uint8_t>;
 /// The parts of an envelope; views into the bytes that were read.
 struct envelope {
   bool encrypted = false;
+  bool streams_only = false;  ///< The sender's transport carries datagrams on streams.
   std::string_view cluster_id;
   bytes_view header;  ///< All bytes before the payload; encryption authenticates them too.
   bytes_view payload;
@@ -57,6 +58,6 @@ std::string describe_versions(bytes_view bytes);
 
 /// Appends the header of a payload of that size.
 void append_header(std::string_view cluster_id, bool encrypted, std::size_t payload_size,
-                   std::vector<std::uint8_t>& out);
+                   std::vector<std::uint8_t>& out, bool streams_only = false);
 
 }  // namespace lifering::wire

@@ -45,6 +45,28 @@ process_evidence& without_tcp(process_evidence& c) {
   return c;
 }
 
+TEST_CASE("the findings of a member with another transport never mention UDP") {
+  // clang-format off
+  const std::pair<const char*, void (*)(process_evidence&)> rows[] = {
+      {"none", [](process_evidence&) {}},
+      {"host_gone", [](process_evidence& c) { silent(c); }},
+      {"tcp_blocked", [](process_evidence& c) { c.inspected.udp = errc::timed_out; }},
+      {"tcp_blocked", [](process_evidence& c) { c.target_to_us = {false, false}; }},
+      {"wrong_address", [](process_evidence& c) { c.answers_as_advertised = false; }},
+      {"wrong_transport", [](process_evidence& c) { c.inspected.tcp = errc::wrong_transport; }}};
+  // clang-format on
+  for (const auto& [cause, change] : rows) {
+    auto evidence = evidence_after(change);
+    evidence.transport = "TLS";
+    auto findings = diagnose(evidence);
+    if (findings.empty()) findings.push_back(healthy_finding(evidence, ring_snapshot()));
+    REQUIRE(findings.size() == 1);
+    CHECK(findings[0].cause == cause);
+    CAPTURE(findings[0].explanation);
+    CHECK(findings[0].explanation.find("UDP") == std::string::npos);
+  }
+}
+
 TEST_CASE("each kind of evidence has its own cause, and its own side to repair") {
   // clang-format off
   const std::pair<const char*, void (*)(process_evidence&)> rows[] = {

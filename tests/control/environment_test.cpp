@@ -104,6 +104,7 @@ TEST_CASE("each variable refuses a wrong value, and says what would be right", "
   const lifering_test::scratch_file empty(""), two_words("two words");
   const std::pair<variables, const char*> rows[] = {
       {{{"PROFILE", "x"}}, "takes lan, wan or local"},
+      {{{"TRANSPORT", "quic"}}, "takes udp or tcp"},
       {{{"LOG", "x"}}, "takes debug, info, warning, error or off"},
       {{{"ENCRYPTION", "x"}}, "takes off, accept or require"},
       {{{"ENCRYPTION", "require"}}, "--encryption require: "},

@@ -202,6 +202,19 @@ class Why(Case):
         foreign = Agent(self, "foreign", "--cluster", "other")
         self.check_causes(a, foreign.address, "wrong_cluster")
 
+    def test_a_newcomer_with_another_transport_is_unready_and_both_sides_say_why(self):
+        for ours, theirs in ("tcp", "udp"), ("udp", "tcp"):
+            seed = Agent(self, f"{ours}-seed", "--transport", ours)
+            member = Agent(self, f"{ours}-member", "--transport", ours, seed=seed)
+            healthy = self.check_causes(seed, member.name, "none")
+            self.assertEqual("UDP" in healthy, ours == "udp", healthy)
+            newcomer = Agent(self, f"{theirs}-newcomer", "--transport", theirs, seed=seed)
+            eventually(lambda: "another transport" in newcomer.ask("GET", "/ready")[1], lambda: newcomer.ask("GET", "/ready"))
+            self.assertEqual(newcomer.ask("GET", "/ready")[0], 503)
+            eventually(lambda: "set the same --transport" in str(newcomer.get("/status")["problems"]), lambda: newcomer.get("/status"))
+            self.check_causes(seed, newcomer.address, "wrong_transport")
+            self.assertEqual(seed.ask("GET", "/ready")[0], 200)
+
     def test_a_process_that_is_alone_says_why_its_join_has_failed(self):
         a = Agent(self, "a")
         eventually(lambda: "lifering join with a member's address" in a.why("a")["findings"][0]["explanation"], lambda: a.why("a"))

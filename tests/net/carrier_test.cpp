@@ -234,7 +234,7 @@ TEST_CASE("A transport is flushed only after a send, and not used after it is cl
 
 TEST_CASE("A transport whose address no peer could reach is refused and closed") {
   recorded_carrier test;
-  for (const char* address : {"10.0.0.1:0", "0.0.0.0:1"}) {
+  for (const char* address : {"10.0.0.1:0", "224.0.0.1:1"}) {
     const auto other = std::make_shared<fake_transport>();
     other->address = address_of(address);
     std::unique_ptr<carrier> opened;

@@ -46,6 +46,7 @@ class fake_stream final : public transport_stream {
   }
   void shutdown_send() override { calls += " shutdown"; }
   void close() override { calls += " close"; }
+  std::string rejection() const override { return reason; }
 
   /// Completes the last read with these bytes. Without bytes, that is the end of the stream.
   void receive(const std::vector<std::uint8_t>& bytes) {
@@ -57,6 +58,7 @@ class fake_stream final : public transport_stream {
   std::vector<completion> reads;
   std::vector<completion> writes;
   std::size_t last_write_size = 0;
+  std::string reason;
   std::string calls;  ///< One word for each call of the library, with a blank before it.
 
  private:
@@ -65,6 +67,7 @@ class fake_stream final : public transport_stream {
 
 class fake_transport final : public transport {
  public:
+  transport_traits traits() const override { return properties; }
   result<endpoint> open(const endpoint&, std::shared_ptr<listener> given) override {
     receiver = std::move(given);
     return {{}, address};
@@ -87,6 +90,7 @@ class fake_transport final : public transport {
     return incoming;
   }
 
+  transport_traits properties;
   endpoint address = address_of("10.0.0.1");
   std::error_code send_error;
   std::shared_ptr<listener> receiver;
@@ -132,7 +136,9 @@ inline swim::packet ping_for(driver& receiver) {
 
 /// A running driver on a fake_transport, which keeps its warnings.
 struct faked_member {
-  explicit faked_member(driver_options options = slow_options()) {
+  explicit faked_member(driver_options options = slow_options(),
+                        transport_traits properties = {.authenticates_peers = true}) {
+    network->properties = std::move(properties);
     options.custom_transport = network;
     options.log = base::logger(log.sink(), log_level::warning);
     member.emplace(context, std::move(options));

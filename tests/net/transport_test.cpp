@@ -3,6 +3,7 @@
 #include <asio/executor_work_guard.hpp>
 
 #include "net/fake_transport.hpp"
+#include "net/stream_port.hpp"
 #include "support/name_server.hpp"
 #include "wire/codec.hpp"
 
@@ -82,6 +83,58 @@ TEST_CASE("A packet that can't be accepted is counted by its reason, and a misma
     CHECK(rejected[0].reason == each.rejection);
     CHECK(rejected[0].address.port == (is_stream ? 0 : 5));
   }
+}
+
+TEST_CASE("A transport may listen on a wildcard address") {
+  asio::io_context context;
+  const auto network = std::make_shared<fake_transport>();
+  network->address = address_of("[::]:7000");
+  auto options = slow_options();
+  options.custom_transport = network;
+  peer member(context, options);
+  REQUIRE_FALSE(member.driver().open());
+  CHECK_FALSE(member.driver().protocol().self()->address.is_unspecified());
+  CHECK(member.driver().protocol().self()->address.port == 7000);
+}
+
+TEST_CASE("Only a transport that authenticates peers silences the warning about a missing key") {
+  const bool authenticates = GENERATE(false, true);
+  faked_member test(slow_options(), {.authenticates_peers = authenticates});
+  CHECK(test.log.says("without an encryption key") != authenticates);
+}
+
+TEST_CASE("A component never bypasses an authenticating transport with plain sockets") {
+  asio::io_context context;
+  const auto network = std::make_shared<fake_transport>();
+  const lifering::options member{.transport = network};
+  const auto open = [&] { stream_port(context, member, address_of("127.0.0.1:0"), "bind", {}); };
+  CHECK_NOTHROW(open());
+  network->properties.authenticates_peers = true;
+  CHECK_THROWS_AS(open(), std::system_error);
+}
+
+TEST_CASE("A stream that the transport rejects fails the join, and both ends log the reason") {
+  const bool is_outgoing = GENERATE(false, true);
+  faked_member test;
+  auto stream = std::make_shared<fake_stream>();
+  swim::command_id join{};
+  if (is_outgoing) {
+    join = test.member->join({"10.0.0.2:7946"});
+    REQUIRE(run_until(test.context, [&] { return !test.network->connects.empty(); }));
+    test.network->connects.front()({}, stream);
+  } else {
+    stream = test.network->accept_from("10.0.0.2:5");
+  }
+  run_ready(test.context);
+  stream->reason = "certificate has expired";
+  stream->reads.at(0)(make_error_code(std::errc::protocol_error), 0);
+  run_ready(test.context);
+  CHECK(test.log.says("the connection was rejected: certificate has expired"));
+  CHECK(test.driver().rejections().entries().at(0).reason == errc::wrong_transport);
+  CHECK((test.driver().protocol().rejection() == errc::wrong_transport) == is_outgoing);
+  if (!is_outgoing) return;
+  CHECK(test.member->completion(join)->error == errc::wrong_transport);
+  CHECK(test.driver().protocol().seed_reports().back().why.ends_with("certificate has expired"));
 }
 
 TEST_CASE("An ack is sent and flushed in the batch of its ping, unless the sender isn't allowed") {

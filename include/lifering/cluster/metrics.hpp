@@ -23,7 +23,8 @@ namespace lifering {
 ///     `options::allow`, `not_allowed` and `member_not_allowed`;
 ///   - broken packets: `malformed`, `over_limit` (a field is too long), `too_large` (beyond
 ///     `limits.datagram`);
-///   - other settings: `wrong_version`, `wrong_placement`, `not_encrypted`, `cannot_decrypt`;
+///   - other settings: `wrong_version`, `wrong_placement`, `wrong_transport`, `not_encrypted`,
+///     `cannot_decrypt`;
 ///   - replayed or late packets: `repeated`, `unknown_sequence`, `not_for_us` (for an earlier
 ///     process at this address);
 ///   - unknown senders: `unverified` (before the handshake; a few at each start are normal),

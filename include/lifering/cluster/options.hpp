@@ -200,8 +200,9 @@ struct LIFERING_API options {
   /// every network.
   std::vector<std::string> allow{};
 
-  /// Carries packets and streams instead of the library's sockets; see
-  /// <lifering/cluster/transport.hpp>. If null, sockets are used.
+  /// How members communicate: over UDP and TCP if null, over TCP alone with tcp_transport(), or
+  /// through your own implementation; see <lifering/cluster/transport.hpp>. It must be the same on
+  /// all members.
   std::shared_ptr<lifering::transport> transport{};
 
   /// The DNS server for the names in `seeds` and `advertise`, as IPv4 `IP` or `IP:PORT`. Empty: the
@@ -312,7 +313,7 @@ struct LIFERING_API options {
 ///
 ///     LIFERING_NAME, LIFERING_CLUSTER   required unless `defaults` has them
 ///     LIFERING_JOIN                     `seeds`, separated by commas
-///     LIFERING_BIND, LIFERING_ADVERTISE, LIFERING_SERVICE, LIFERING_CONTROL
+///     LIFERING_BIND, LIFERING_ADVERTISE, LIFERING_SERVICE, LIFERING_CONTROL, LIFERING_TRANSPORT
 ///     LIFERING_KEY_FILE, LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
 ///
 /// An empty variable counts as unset. The phase is always `joining`, for

@@ -1,18 +1,22 @@
-// Carries a member's traffic over something other than the library's sockets, such as QUIC or an
-// in-process bus. Assign yours to `options::transport`. testing::network is an example.
+// Replaces the UDP and TCP sockets that a member uses by default. Set `options::transport` to
+// tcp_transport() to run without UDP, or to your own implementation of `transport`, for example
+// for TLS, QUIC or an in-process bus. All members of a cluster must use the same transport.
 //
-// A transport only moves bytes. The library does the framing and encryption, and applies its
-// limits, deadlines and allow list. Datagrams may be lost, reordered or duplicated, but not
-// changed.
+// A transport only moves bytes. The library does the framing and encryption. It applies its
+// deadlines, limits and allow list to each datagram and stream that the transport passes to it.
+//
+// If your protocol is connection-oriented, implement only streams, and set
+// `transport_traits::carries_datagrams` to false. The library then pools connections for its
+// datagrams, as it does for tcp_transport().
 //
 // Each member has one `endpoint`, at which all peers reach it. It need not be a real IP address,
-// but must look like a unicast one, with a port other than 0. Seeds, `options::advertise` and
+// but must look like a unicast one, with a nonzero port. Seeds, `options::advertise` and
 // `options::allow` refer to these addresses.
 //
-// Threads. The library calls a transport from one thread at a time, except for another_port(). No
-// function may throw, and only open() may block. The transport may call the listener and the
-// completions from any thread, also concurrently or from within a call. That is safe because those
-// functions only queue their arguments.
+// Thread safety. The library calls a transport and its streams from one thread at a time, except
+// for traits() and another_port(). No function may throw, and only open() may block. The transport
+// may call the listener and the completions from any thread, also concurrently or from within a
+// call. That is safe because those functions only queue their arguments.
 #pragma once
 
 #include <cstddef>
@@ -23,18 +27,21 @@
 #include <lifering/error.hpp>
 #include <memory>
 #include <span>
+#include <string>
 #include <system_error>
 
 namespace lifering {
 
 /// One connection, which carries bytes in both directions, reliably and in order, as TCP does.
 ///
-/// At most one read and one write are pending at a time. The library closes every stream that stays
-/// silent, so a transport needs no timers. After close() the library releases its pointer.
+/// At most one read and one write are pending at a time. The library closes a stream that is
+/// unresponsive, so reads and writes, and a handshake that they wait for, require no timers. The
+/// library then releases its pointer. If it is overloaded or stopping, it may release a stream that
+/// it has never used without calling close(), so the destructor must close the connection too.
 class LIFERING_API transport_stream {
  public:
   /// Reports the end of a read or write, with its error and byte count. Only the first call counts,
-  /// and none is needed after close().
+  /// and none is required after close().
   using completion = std::function<void(std::error_code, std::size_t)>;
 
   virtual ~transport_stream() = default;
@@ -50,12 +57,39 @@ class LIFERING_API transport_stream {
   /// stream.
   virtual void shutdown_send() = 0;
 
-  /// Ends both directions at once. Bytes that were written before shutdown_send() should still
+  /// Ends both directions immediately. Bytes that were written before shutdown_send() should still
   /// reach the peer.
   virtual void close() = 0;
+
+  /// Called if the stream fails or times out. If one end rejected the other, return the reason,
+  /// such as "certificate has expired". For a network fault, return an empty string.
+  ///
+  /// The library logs the reason, and `lifering why` shows it. If a seed's stream is rejected
+  /// during a join, the join fails with errc::wrong_transport, and the member is unready until a
+  /// seed admits it. A member whose join has already ended stays ready.
+  virtual std::string rejection() const { return {}; }
+};
+
+/// The fixed properties of a transport.
+struct transport_traits {
+  /// The protocol's name in logs and diagnostics, as in "gives no answer over TLS".
+  std::string name = "the transport";
+
+  /// Whether the transport implements send(). If false, the library sends its datagrams on up to
+  /// 256 long-lived outgoing streams, and receives them on up to 256 incoming ones.
+  bool carries_datagrams = true;
+
+  /// Set this only if nobody but a legitimate member can send through the transport, as with mutual
+  /// TLS. The member then logs no warning about a missing encryption key, and never falls back to
+  /// plain sockets; see transport::another_port().
+  bool authenticates_peers = false;
 };
 
 /// Carries the datagrams and streams of one cluster object.
+///
+/// A peer that uses different sockets or another protocol may not be able to read your rejection.
+/// To that peer, your members look like unresponsive seeds, so it becomes ready as a cluster of one
+/// unless it has `options::serve_alone = false`.
 class LIFERING_API transport {
  public:
   /// The callbacks by which a transport reports to the library. Calls after close() are ignored.
@@ -63,15 +97,20 @@ class LIFERING_API transport {
    public:
     virtual ~listener() = default;
 
-    /// A datagram has arrived; replies will go to `from`. It is dropped if 4 MiB are waiting
-    /// already.
+    /// A datagram has arrived. Replies will go to `from`, so it must be an address at which send()
+    /// reaches the sender. The datagram is dropped if 4 MiB are waiting already.
     virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
     /// Reports that nothing listens at `peer`, like ICMP's "port unreachable". Optional; it speeds
     /// up the detection of crashes.
     virtual void peer_refused(const endpoint& peer) = 0;
 
-    /// A peer has opened a stream. The port of `from` is ignored.
+    /// A peer has opened a stream. The port of `from` is ignored. The stream is dropped if 128 are
+    /// waiting already.
+    ///
+    /// The library applies `options::allow` and `options::limits` before its first read or write.
+    /// So call this as soon as you have accepted the connection, and begin any handshake at the
+    /// first read or write. The library cannot limit the work that you do before then.
     virtual void stream_accepted(const endpoint& from,
                                  std::shared_ptr<transport_stream> stream) = 0;
   };
@@ -81,34 +120,69 @@ class LIFERING_API transport {
 
   virtual ~transport() = default;
 
-  /// Begins to listen, and returns this member's address: `return {{}, address};`. `bind` is
-  /// `options::bind`, and may be ignored. `receiver` may be called at once. If you return an error,
-  /// cluster::start() throws it, and a later start() calls open() again.
+  /// Called from any thread, also before open(). The result must never change.
+  virtual transport_traits traits() const { return {}; }
+
+  /// Begins to listen, and returns the bound address: `return {{}, address};`. `bind` is
+  /// `options::bind`, and may be ignored. The address requires a nonzero port. If it is a wildcard
+  /// such as [::], the member advertises `options::advertise` or an IP address of this host.
+  ///
+  /// `receiver` may be called immediately. If you return an error, cluster::start() throws it, and
+  /// a later start() calls open() again.
   virtual result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> receiver) = 0;
 
   /// Sends a datagram of at most `limits.datagram` bytes, or drops it rather than wait. The bytes
-  /// are valid only during the call.
+  /// are valid only during the call. Datagrams may be lost, reordered or duplicated, but not
+  /// changed. Override this unless `transport_traits::carries_datagrams` is false.
   ///
-  /// These errors mean a local fault, and make the member slower to suspect peers: no_buffer_space,
-  /// network_down, network_unreachable, host_unreachable, permission_denied and
+  /// These errors indicate a local fault, and make the member slower to suspect peers:
+  /// no_buffer_space, network_down, network_unreachable, host_unreachable, permission_denied and
   /// operation_not_permitted.
-  virtual std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) = 0;
+  virtual std::error_code send(const endpoint& /*to*/, std::span<const std::uint8_t> /*bytes*/) {
+    return std::make_error_code(std::errc::operation_not_supported);
+  }
 
   /// Called after the last of several consecutive calls of send(). A transport that buffers
   /// datagrams sends them now.
   virtual void flush() {}
 
-  /// Opens a stream to the member at `to`. The library closes a stream that opens after its
-  /// deadline.
+  /// Opens a stream to the member at `to`. Call `done` as soon as the peer's host has accepted the
+  /// connection, before any handshake that requires the peer's process. The library relies on this
+  /// to tell a hung process from an unreachable host. Report a closed port with an error that
+  /// equals std::errc::connection_refused.
+  ///
+  /// The library cannot cancel the attempt, so abandon it after a timeout, such as 10 s. If the
+  /// stream opens after the library's own deadline, the library closes it.
+  ///
+  /// Each stream must be independent of the others. When a ping gets no ack, the library retries it
+  /// on a new stream, which bypasses a stalled connection.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
-  /// Makes a transport for another port of the same member. Each cache_node or `tenants` calls this
-  /// from its constructor, on any thread, and uses TCP sockets if the result is null. It passes its
-  /// preferred address to open(), with port 0 for any free port, and sends no datagrams.
+  /// Creates a transport for another port of the same member. Each cache_node or `tenants` calls
+  /// this from its constructor, on any thread. It passes its preferred address to open(), with port
+  /// 0 for any free port, and sends no datagrams.
+  ///
+  /// If the result is null, the component uses plain TCP sockets. If `authenticates_peers` is set,
+  /// its constructor throws errc::invalid_option instead.
   virtual std::shared_ptr<transport> another_port() { return nullptr; }
 
   /// The last call after a successful open(). All streams are closed by then.
   virtual void close() = 0;
 };
+
+/// Experimental. The transport for networks that block UDP, and for service meshes. It uses only
+/// the TCP side of `options::bind`, and has been measured with up to 30 members.
+///
+///     options.transport = lifering::tcp_transport();    // or LIFERING_TRANSPORT=tcp
+///
+/// A member uses two file descriptors for each peer, and at most 512, in addition to
+/// `limits.streams`. The transport does not encrypt; use `options::keys` or the mesh's TLS. Members
+/// with this transport and members with the default one reject each other with
+/// errc::wrong_transport, and the newer of the two is unready.
+///
+/// Thread-safe. Every call returns the same stateless object, which any number of members may
+/// share. It selects sockets that run on the member's own thread, so another transport cannot wrap
+/// it: its open() returns errc::invalid_option.
+LIFERING_API std::shared_ptr<transport> tcp_transport();
 
 }  // namespace lifering

@@ -47,8 +47,8 @@ struct inspection {
   std::error_code udp{};
 
   /// Empty if the process answered over TCP. Otherwise `unreachable`, `timed_out`, `wrong_version`,
-  /// `wrong_cluster`, `wrong_key`, `not_a_member`, `busy` (closed without an answer),
-  /// `invalid_address` (outside of `options::allow`), or an error of the system.
+  /// `wrong_cluster`, `wrong_key`, `wrong_transport`, `not_a_member`, `busy` (closed without an
+  /// answer), `invalid_address` (outside of `options::allow`), or an error of the system.
   std::error_code tcp{};
   std::string detail{};        ///< If settings differ, names the values on both sides.
   bool tcp_connected = false;  ///< The host accepted the connection.
@@ -67,7 +67,7 @@ struct inspection {
 /// A sender that this member has rejected, or a process that has refused our encryption key.
 /// If `name` is empty, only the source address of its packets is known, which anybody can forge.
 struct rejection {
-  /// `wrong_version`, `wrong_cluster` or `wrong_key` for unreadable packets;
+  /// `wrong_version`, `wrong_cluster`, `wrong_key` or `wrong_transport` for unreadable packets;
   /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
   std::error_code reason;
   endpoint address;  ///< Its advertised or source address. The port is 0 if it is unknown.

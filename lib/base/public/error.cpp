@@ -44,6 +44,8 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::name_in_use, "a running member already has this name"},
     {errc::too_many_members, "the cluster is at its limit of members"},
     {errc::wrong_key, "the peer holds no key of ours, or only one side encrypts its packets"},
+    {errc::wrong_transport,
+     "the peer uses another transport, or the transport rejected the connection"},
     {errc::not_listening, "the application of that member takes no messages"},
     {errc::invalid_claim, "a pinned key or a claimed segment is outside its range"},
     {errc::too_many_claims, "the member's record has no room for more pins or claims"},

@@ -126,8 +126,9 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
   const auto bits = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
   if (bits.error == errc::too_many_claims) bits.or_throw();
   cluster_.update({.services = {{settings().name, gossip_.own_address}}});
-  const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
-                                                          : base::signal_mask::of_library();
+  const auto mask = net::is_custom(monitor(members).settings().transport)
+                        ? base::signal_mask::of_this_thread()
+                        : base::signal_mask::of_library();
   {
     // The lock keeps the new thread from running until attach() below has registered us with the
     // cluster, which would otherwise ignore our first status report.

@@ -113,7 +113,7 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
 }
 
 void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
-                               base::time_point now) {
+                               base::time_point now, const std::string& transport) {
   // At most this many blocked peers are logged per minute. Without a limit, a firewall on our own
   // host would cause a line for every peer.
   constexpr std::size_t lines_max = 8;
@@ -124,9 +124,14 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
     if (!is_certain || now - seen > recent || paths_logged_.size() == lines_max) continue;
     if (!paths_logged_.try_emplace({std::string(peer->name()), protocol}, now).second) continue;
     const bool is_udp = protocol == swim::transport_protocol::udp;
-    const std::string blocked = is_udp ? "UDP" : "TCP";
-    log_(log_level::warning, name_and_address(peer->name(), peer->address) + " answers over " +
-                                 (is_udp ? "TCP" : "UDP") + " but not over " + blocked +
+    std::string blocked = is_udp ? "UDP" : "TCP";
+    std::string symptom = is_udp ? "over TCP but not over UDP" : "over UDP but not over TCP";
+    if (!transport.empty()) {
+      blocked = transport;
+      symptom = is_udp ? "on new connections but not by datagram"
+                       : "by datagram but not on new connections";
+    }
+    log_(log_level::warning, name_and_address(peer->name(), peer->address) + " answers " + symptom +
                                  "; check that firewalls allow " + blocked + " port " +
                                  std::to_string(peer->address.port) + " there and " +
                                  std::to_string(self.port) + " here.");

@@ -42,8 +42,9 @@ class status_log {
   void connectivity(lifering::connectivity current, const endpoint& self,
                     std::span<const swim::seed_report> seeds, base::time_point now);
   /// Logs the peers that answer over only one of UDP and TCP, which suggests a firewall.
+  /// `transport` is the transport's name, or empty for the default.
   void blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
-                     base::time_point now);
+                     base::time_point now, const std::string& transport = {});
 
  private:
   /// The kinds of log line that are rate-limited, each separately.

@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <ctime>
 #include <filesystem>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/control.hpp>
 #include <lifering/detail/member_flags.hpp>
 #include <memory>
@@ -27,6 +28,11 @@ void read_profile(const flag_value& given, member_settings& settings) {
                                                : options::local();
   settings.options.protocol = preset.protocol;
   settings.options.limits.streams_per_source = preset.limits.streams_per_source;
+}
+
+void read_transport(const flag_value& given, member_settings& settings) {
+  if (given.text != "udp" && given.text != "tcp") given.reject("udp or tcp");
+  settings.options.transport = given.text == "tcp" ? tcp_transport() : nullptr;
 }
 
 void read_seed(const flag_value& given, member_settings& settings) {
@@ -204,6 +210,10 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "where to listen for gossip, UDP and TCP (default [::]:7946, all IPv4 and IPv6 addresses; "
        "port 0: any free one)",
        store(options.bind)},
+      {"transport", "T",
+       "udp (default; uses UDP and TCP) or tcp (experimental; uses only TCP); the same on all "
+       "members",
+       with(read_transport)},
       {"join", "HOST:PORT",
        "a seed to join through; also HOST, [IPV6]:PORT, or a service: srv:_lifering._udp.DOMAIN",
        with(read_seed), is_list},

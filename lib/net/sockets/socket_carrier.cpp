@@ -15,7 +15,7 @@ class socket_carrier final : public carrier {
   explicit socket_carrier(const settings& with) : settings_(with) {}
 
   std::optional<problem> open(const endpoint& bind, std::string_view option) {
-    if (settings_.datagrams == nullptr)
+    if (settings_.datagrams == nullptr || settings_.has_pool)
       return net::open_port({bind, SOCK_STREAM, option, SOMAXCONN}, acceptor_, local_);
     io::udp_socket socket(settings_.executor);
     if (auto found = net::open_port({bind, SOCK_DGRAM, option}, socket, local_)) return found;
@@ -28,10 +28,10 @@ class socket_carrier final : public carrier {
   datagram_port& datagrams() noexcept override { return *udp_; }
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
-    // If we have a UDP socket, connect from its address, so that peers see one source address for
-    // all our traffic. Otherwise let the system choose.
-    return tcp_connection::open(settings_.executor, udp_ ? local_ : endpoint{}, to,
-                                settings_.pending, error);
+    // The gossip port connects from its own address, so that peers see one source address for all
+    // our traffic. Other ports let the system choose.
+    const endpoint from = settings_.datagrams != nullptr ? local_ : endpoint{};
+    return tcp_connection::open(settings_.executor, from, to, settings_.pending, error);
   }
 
   void start() override {
@@ -49,6 +49,7 @@ class socket_carrier final : public carrier {
   }
 
   std::string describe() const override {
+    if (!udp_) return "TCP only";
     return "UDP and TCP; UDP buffers: " + std::to_string(udp_->receive_buffer()) +
            " bytes to receive, " + std::to_string(udp_->send_buffer()) + " to send";
   }

@@ -1,6 +1,7 @@
 #include "net/sockets/tcp_connection.hpp"
 
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 
 #include <array>
@@ -143,6 +144,14 @@ std::size_t tcp_connection::try_write(std::span<const std::uint8_t> bytes) {
   const auto sent =
       ::send(socket_.native_handle(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
   return sent < 0 ? 0 : static_cast<std::size_t>(sent);
+}
+
+void tcp_connection::limit_backlog(std::size_t bytes, std::chrono::milliseconds timeout) {
+  const int size = static_cast<int>(bytes / 2);  // Linux doubles the value.
+  ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_SNDBUF, &size, sizeof size);
+  const auto timeout_ms = static_cast<unsigned>(timeout.count());
+  ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms,
+               sizeof timeout_ms);
 }
 
 void tcp_connection::end_sending() {

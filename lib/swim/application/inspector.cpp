@@ -48,7 +48,7 @@ void inspector::open_stream(std::uint64_t sequence, attempt& pending) {
     }
     // A process that cannot read our frames cannot read our datagrams either.
     if (outcome.error == errc::wrong_key || outcome.error == errc::wrong_cluster ||
-        outcome.error == errc::wrong_version)
+        outcome.error == errc::wrong_version || outcome.error == errc::wrong_transport)
       ended.next_try = base::never;
     report_finished_inspections();
   };

@@ -566,7 +566,10 @@ void admission::advance() {
       send_ping(waiting);
     } else {
       ++shared_.counters.dropped_unanswered;
-      const std::string protocols = waiting.tried_stream ? "by UDP or TCP" : "by UDP";
+      const std::string& transport = shared_.settings.transport_name;
+      const std::string protocols = !transport.empty()     ? "by " + transport
+                                    : waiting.tried_stream ? "by UDP or TCP"
+                                                           : "by UDP";
       refuse_address(waiting,
                      is_closed ? "nobody listens there " + protocols + ", or a firewall rejects it"
                                : "nobody there answers " + protocols + ", or a firewall drops it");

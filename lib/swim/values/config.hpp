@@ -25,6 +25,9 @@ struct config {
   std::uint64_t placement = 0;
   std::string placement_name;
 
+  /// The transport's name, for error messages. Empty for the default, UDP and TCP.
+  std::string transport_name;
+
   /// Bytes that a packet may take in a datagram: the datagram limit less the codec's overhead.
   std::size_t datagram_budget = 1400;
   /// Extra bytes, beyond `datagram_budget`, for a datagram that carries no member records.

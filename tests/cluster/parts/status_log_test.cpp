@@ -145,6 +145,18 @@ info This member is still alone.
 )");
 }
 
+TEST_CASE("a blocked path of another transport is logged without mentioning UDP", "[status_log]") {
+  using lifering::swim::transport_protocol;
+  logged_status test;
+  lifering::swim::record_fields peer;
+  peer.name = "b";
+  const auto blocked = GENERATE(transport_protocol::udp, transport_protocol::tcp);
+  const lifering::swim::blocked_path path{make_record(peer), blocked, test.start, true};
+  test.status.blocked_paths({&path, 1}, test.self, test.start, "TLS");
+  CHECK(test.log.says("firewalls allow TLS port"));
+  CHECK_FALSE(test.log.says("UDP"));
+}
+
 TEST_CASE("at most eight blocked paths are logged in a minute, if seen within 5 s",
           "[status_log]") {
   logged_status test;

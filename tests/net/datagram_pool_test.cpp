@@ -1,0 +1,330 @@
+// Datagrams on pooled connections, shown with a transport that the test drives.
+#include "net/datagram_pool.hpp"
+
+#include "net/fake_transport.hpp"
+#include "wire/keys.hpp"
+
+namespace lifering::net::datagram_pool_test {
+namespace {
+
+using namespace std::chrono_literals;
+using namespace test;
+using bytes = std::vector<std::uint8_t>;
+
+endpoint host(std::size_t number) {
+  return endpoint::v4({10, 1, std::uint8_t(number >> 8), std::uint8_t(number)}, 7946);
+}
+
+bool is_closed(const std::shared_ptr<fake_stream>& stream) {
+  return stream->calls.ends_with("close");
+}
+
+/// A pool whose connections make progress only when the test completes their operations.
+struct scripted_pool final : datagram_handler {
+  static constexpr std::chrono::minutes stall_timeout{2};
+  static constexpr std::size_t greeting_size = 3;
+
+  scripted_pool() {
+    const carrier::settings with{strand, pending, count, this, {}, {}, 0, true};
+    REQUIRE_FALSE(open_transport(network, {}, with, opened));
+    pool.emplace(*opened, with, stall_timeout);
+    pool->set_greeting(bytes(greeting_size));
+  }
+
+  void datagram_received(const endpoint&, std::span<const std::uint8_t>) override {}
+  void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view>) override {
+    refused.push_back(peer);
+  }
+  void datagram_failed(const endpoint& to, std::error_code) override { failed.push_back(to); }
+  void batch_ended() override {}
+
+  void send(std::size_t to, std::size_t size = 10) { pool->send(host(to), bytes(size)); }
+
+  std::shared_ptr<fake_stream> complete_connect(std::size_t attempt) {
+    const auto made = std::make_shared<fake_stream>();
+    network->connects.at(attempt)({}, made);
+    run_ready(context);
+    return made;
+  }
+
+  /// Returns a connection that has written its first datagram.
+  std::shared_ptr<fake_stream> establish(std::size_t to) {
+    send(to);
+    const auto made = complete_connect(network->connects.size() - 1);
+    made->complete_write();
+    run_ready(context);
+    return made;
+  }
+
+  asio::io_context context;
+  const io::executor strand{context.get_executor()};
+  pending_operations pending{strand};
+  counters count;
+  const std::shared_ptr<fake_transport> network = std::make_shared<fake_transport>();
+  std::unique_ptr<carrier> opened;
+  std::optional<datagram_pool> pool;
+  std::vector<endpoint> refused;
+  std::vector<endpoint> failed;
+};
+
+TEST_CASE("Datagrams to one peer share a connection, which begins with the greeting") {
+  scripted_pool test;
+  const auto stream = test.establish(1);
+  CHECK(stream->last_write_size == scripted_pool::greeting_size + 10);
+  test.send(1, 20);
+  CHECK(stream->last_write_size == 20);
+  CHECK(test.network->connected_to == std::vector{host(1)});
+
+  test.pool->set_greeting(bytes(5));  // The member's address has changed.
+  CHECK(is_closed(stream));
+  CHECK(test.establish(1)->last_write_size == 5 + 10);
+}
+
+TEST_CASE("A stalled connection drops datagrams beyond its backlog, and delays no other peer") {
+  scripted_pool test;
+  const auto stalled = test.establish(1);
+  const auto healthy = test.establish(2);
+  constexpr std::size_t fitting = datagram_pool::max_backlog / 1000;
+  for (std::size_t i = 0; i < fitting + 7; ++i)
+    test.send(1, 1000);
+  CHECK(test.pool->queued() == fitting * 1000);
+  CHECK(test.count.send_errors == 7);
+  CHECK(test.failed.empty());
+  test.send(2, 33);
+  CHECK(healthy->last_write_size == 33);
+}
+
+TEST_CASE("A connection that makes no progress is replaced, and its datagrams are dropped") {
+  const std::string stall = GENERATE("connect", "write", "ack");
+  CAPTURE(stall);
+  scripted_pool test;
+  if (stall != "connect") test.establish(1);
+  const auto before = datagram_pool::clock::now();
+  stall == "ack" ? test.pool->ping_sent(host(1)) : test.send(1);
+  const auto after = datagram_pool::clock::now();
+
+  test.pool->expire(before + scripted_pool::stall_timeout - 1ns);
+  test.send(1);
+  test.pool->ping_sent(host(1));  // Neither of these two extends the deadline.
+  CHECK(test.network->connects.size() == 1);
+  test.pool->expire(after + scripted_pool::stall_timeout);
+  CHECK(test.pool->queued() == 0);
+  CHECK(test.establish(1)->last_write_size == scripted_pool::greeting_size + 10);
+}
+
+TEST_CASE("A connection whose pings are acknowledged stays open until it is idle") {
+  scripted_pool test;
+  const auto before = datagram_pool::clock::now();
+  const auto stream = test.establish(1);
+  test.pool->ping_sent(host(1));
+  test.pool->ack_received(host(1));
+  test.pool->expire(before + datagram_pool::idle_timeout - 1ns);
+  CHECK_FALSE(is_closed(stream));
+  test.pool->expire(datagram_pool::clock::now() + datagram_pool::idle_timeout);
+  CHECK(is_closed(stream));
+}
+
+TEST_CASE("Only a refused connection counts as a closed port") {
+  scripted_pool test;
+  using enum std::errc;
+  std::size_t to = 0;
+  for (const auto error : {connection_refused, host_unreachable, timed_out, network_unreachable}) {
+    test.send(++to);
+    test.network->connects.back()(make_error_code(error), nullptr);
+  }
+  // A sidecar accepts the connection, and resets it if the peer is not there.
+  const auto proxied = test.establish(5);
+  proxied->reads.back()(make_error_code(connection_reset), 0);
+  run_ready(test.context);
+  CHECK(is_closed(proxied));
+  CHECK(test.refused == std::vector{host(1)});
+  CHECK(test.failed == std::vector{host(4)});
+  CHECK(test.pool->queued() == 0);
+}
+
+TEST_CASE("A full pool closes its least recently used connection") {
+  scripted_pool test;
+  std::vector<std::shared_ptr<fake_stream>> streams;
+  for (std::size_t to = 0; to < datagram_pool::max_connections; ++to)
+    streams.push_back(test.establish(to));
+  test.send(0);
+  CHECK(std::ranges::count_if(streams, is_closed) == 0);
+  test.send(1000);
+  CHECK(std::ranges::count_if(streams, is_closed) == 1);
+  CHECK(is_closed(streams[1]));
+}
+
+TEST_CASE("Unreachable addresses replace each other, and no established connection") {
+  scripted_pool test;
+  const auto established = test.establish(0);
+  for (std::size_t to = 1; to <= 2 * datagram_pool::max_connections; ++to)
+    test.send(to);
+  CHECK(test.pool->queued() == datagram_pool::max_connecting * (scripted_pool::greeting_size + 10));
+  CHECK_FALSE(is_closed(established));
+}
+
+/// A member whose transport has only streams, and the means to play its peers.
+struct receiving_member : faked_member {
+  explicit receiving_member(driver_options options = slow_options())
+      : faked_member(std::move(options), {.carries_datagrams = false}) {}
+
+  /// Connects from the host `source`, and claims to be the member at `claimed`.
+  std::shared_ptr<fake_stream> greet(const endpoint& source, const endpoint& claimed) {
+    const auto stream = network->accept_from(source.to_string());
+    run_ready(context);
+    bytes greeting;
+    codec.encode_greeting(claimed, greeting);
+    if (!stream->reads.empty()) receive(stream, greeting);
+    return stream;
+  }
+
+  /// Connects as the member that add_members() has put at `address`, and sends one ping.
+  std::shared_ptr<fake_stream> ping_as(const endpoint& address, const endpoint& source) {
+    const auto stream = greet(source, address);
+    if (!is_closed(stream)) receive(stream, ping_from(address));
+    return stream;
+  }
+
+  bytes ping_from(const endpoint& address) {
+    auto packet = ping_for(driver());
+    packet.from.name = address.to_string();
+    packet.from.epoch = 1;
+    bytes encoded;
+    codec.encode(packet, encoded);
+    return encoded;
+  }
+
+  void receive(const std::shared_ptr<fake_stream>& stream, const bytes& data) {
+    stream->receive(data);
+    run_ready(context);
+  }
+
+  wire::codec codec{"test", nullptr, /*streams_only=*/true};
+};
+
+TEST_CASE("The bytes of a greeting are stable") {
+  const bytes recorded{'l', 'r', 1, 1, 2, 1, 0, 0,   0,   19, 'c', 1, 0, 0,    0,
+                       0,   0,   0, 0, 0, 0, 0, 255, 255, 10, 1,   0, 7, 0x1f, 0x0a};
+  const wire::codec codec("c", nullptr, /*streams_only=*/true);
+  bytes encoded;
+  codec.encode_greeting(host(7), encoded);
+  CHECK(encoded == recorded);
+  CHECK(codec.decode_greeting(recorded) == host(7));
+  CHECK_FALSE(wire::codec("c").decode_greeting(recorded));
+  CHECK_FALSE(wire::codec("d", nullptr, /*streams_only=*/true).decode_greeting(recorded));
+}
+
+TEST_CASE("A member closes a connection that accepts its pings but produces no ack") {
+  auto options = slow_options();
+  options.protocol.timing.probe_interval = 20ms;
+  options.protocol.timing.probe_timeout = 10ms;
+  receiving_member test(options);
+  add_members(test.driver(), {host(1).to_string()});
+  REQUIRE(run_until(test.context, [&] { return !test.network->connects.empty(); }));
+  const auto proxied = std::make_shared<fake_stream>();
+  test.network->connects.front()({}, proxied);
+  CHECK(run_until(test.context, [&] {
+    if (!proxied->writes.empty()) proxied->complete_write();
+    return is_closed(proxied);
+  }));
+}
+
+TEST_CASE("A reply goes to the claimed address on a new connection, never to the claimant") {
+  receiving_member test;
+  add_members(test.driver(), {host(1).to_string()});
+  const auto claimant = test.ping_as(host(1), host(2));
+  CHECK(test.network->connected_to == std::vector{host(1)});
+  CHECK(claimant->writes.empty());
+  CHECK(test.network->sent_to.empty());
+}
+
+TEST_CASE("The allow list applies before the first read, and to the claimed address") {
+  auto options = slow_options();
+  options.allow = base::allow_list({"10.0.0.0/16", "10.1.0.0/24"});
+  receiving_member test(options);
+  CHECK(test.greet(host(256), host(1))->calls == " close");
+  CHECK(test.greet(host(1), host(256))->calls == " read close");
+  CHECK(test.greet(host(1), host(1))->calls == " read read");
+}
+
+TEST_CASE("A greeting with an address that no peer can have closes the connection") {
+  receiving_member test;
+  for (const char* claimed : {"10.0.0.2:0", "0.0.0.0:1", "224.0.0.1:1", "127.0.0.1:22"}) {
+    CAPTURE(claimed);
+    CHECK(is_closed(test.greet(host(1), address_of(claimed))));
+  }
+  CHECK_FALSE(is_closed(test.greet(address_of("127.0.0.6"), address_of("127.0.0.1:22"))));
+}
+
+TEST_CASE(
+    "The limits for streams apply to the connections of unknown senders, but not of members") {
+  auto options = slow_options();
+  options.protocol.limits.streams_per_source = 2;
+  const bool requires_key = GENERATE(false, true);
+  if (requires_key) options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
+  receiving_member test(options);
+  test.codec = wire::codec("test", options.keys, /*streams_only=*/true);
+  add_members(test.driver(), {host(1).to_string(), host(2).to_string(), host(3).to_string()});
+  const endpoint sidecar = address_of("127.0.0.6");
+  // With a key, a member's name is not enough. These packets could be replays.
+  if (!requires_key) {
+    for (std::size_t number = 1; number <= 3; ++number)
+      CHECK_FALSE(is_closed(test.ping_as(host(number), sidecar)));
+  }
+  const std::size_t untrusted = requires_key ? 1 : 4;
+  CHECK_FALSE(is_closed(test.ping_as(host(untrusted), sidecar)));
+  CHECK_FALSE(is_closed(test.ping_as(host(untrusted + 1), sidecar)));
+  CHECK(test.ping_as(host(untrusted + 2), sidecar)->calls == " close");
+}
+
+TEST_CASE("A member has one incoming connection, and all members together a limited number") {
+  receiving_member test;
+  std::vector<std::string> addresses;
+  for (std::size_t number = 0; number <= datagram_pool::max_connections; ++number)
+    addresses.push_back(host(number).to_string());
+  add_members(test.driver(), addresses);
+  const auto replaced = test.ping_as(host(0), host(0));
+  std::vector<std::shared_ptr<fake_stream>> streams;
+  for (std::size_t number = 0; number < datagram_pool::max_connections; ++number)
+    streams.push_back(test.ping_as(host(number), host(number)));
+  CHECK(is_closed(replaced));
+  CHECK(std::ranges::count_if(streams, is_closed) == 0);
+  streams.push_back(test.ping_as(host(streams.size()), host(streams.size())));
+  CHECK(std::ranges::count_if(streams, is_closed) == 1);
+  CHECK(is_closed(streams.front()));
+  test.member->kill();
+  CHECK(std::ranges::all_of(streams, is_closed));
+}
+
+TEST_CASE("Garbage closes only the connection on which it arrives") {
+  receiving_member test;
+  add_members(test.driver(), {host(1).to_string(), host(2).to_string()});
+  const auto bystander = test.ping_as(host(1), host(1));
+  bytes malformed, oversized, second_greeting;
+  wire::append_header("test", false, 1, malformed, /*streams_only=*/true);
+  malformed.push_back(0xff);
+  wire::append_header("test", false, 10'000, oversized, /*streams_only=*/true);
+  test.codec.encode_greeting(host(1), second_greeting);
+  for (const bytes& garbage : {bytes{'G', 'E', 'T'}, malformed, oversized, second_greeting}) {
+    const auto stream = test.ping_as(host(2), host(2));
+    REQUIRE_FALSE(is_closed(stream));
+    test.receive(stream, garbage);
+    CHECK(is_closed(stream));
+  }
+  CHECK_FALSE(is_closed(bystander));
+}
+
+TEST_CASE("An undecryptable datagram is attributed to a member only if it comes from that host") {
+  auto options = slow_options();
+  options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
+  receiving_member test(options);
+  test.codec =
+      wire::codec("test", wire::testing::test_keyring(encryption_mode::require, {2}), true);
+  const endpoint source = GENERATE(host(1), host(2));
+  CHECK_FALSE(is_closed(test.ping_as(host(1), source)));  // A key rotation may be in progress.
+  REQUIRE(test.driver().rejections().entries().size() == 1);
+  CHECK(test.driver().rejections().entries().front().address.bytes == source.bytes);
+}
+
+}  // namespace
+}  // namespace lifering::net::datagram_pool_test
