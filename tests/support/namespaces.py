@@ -52,9 +52,9 @@ class Host:
     def __init__(self, number, ip):
         """No two hosts have the same number. One may get the address of another that has been removed."""
         self.ip, self.link, self.namespace = ip, f"p{number}", f"host{number}"
-        mac = "02:00:00:00:00:%02x" % int(ip.split(".")[3])  # So no neighbour cache is stale when the address is reused.
+        self.mac = "02:00:00:00:00:%02x" % int(ip.split(".")[3])  # So no neighbour cache is stale when the address is reused.
         run("ip -batch -", f"netns add {self.namespace}\n"
-                           f"link add {self.link} up master hub type veth peer name eth0 address {mac} netns {self.namespace}\n")
+                           f"link add {self.link} up master hub type veth peer name eth0 address {self.mac} netns {self.namespace}\n")
         self.run("ip -batch -", f"link set lo up\nlink set eth0 addrgenmode none\nlink set eth0 up\naddress add {ip}/24 dev eth0\n")
 
     def inside(self, *words):
