@@ -8,6 +8,7 @@
 #include <span>
 #include <string>
 #include <system_error>
+#include <utility>
 
 namespace lifering::net {
 
@@ -33,6 +34,9 @@ class connection {
   /// Starts to connect. Call it only on a connection that came from carrier::make_connection(), not
   /// on an accepted one.
   virtual void connect(std::shared_ptr<connection_user> user) = 0;
+
+  /// Like connect(), but uses only one socket, so it takes longer to recover from a lost packet.
+  virtual void connect_once(std::shared_ptr<connection_user> user) { connect(std::move(user)); }
 
   /// Start an asynchronous read or write. The buffer must be owned by `user`: the connection keeps
   /// `user` alive until the operation has ended, and so the buffer stays valid.

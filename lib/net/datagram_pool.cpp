@@ -13,8 +13,9 @@ class datagram_pool::link final : public connection_user,
   link(datagram_pool& pool, const endpoint& peer, std::unique_ptr<connection> unconnected)
       : pool_(pool), peer_(peer), connection_(std::move(unconnected)), queued_(pool.greeting_) {}
 
-  void connect() {
+  void connect(bool uses_one_socket) {
     write_deadline_ = stall_deadline();
+    if (uses_one_socket) return connection_->connect_once(shared_from_this());
     connection_->connect(shared_from_this());
   }
 
@@ -128,7 +129,10 @@ void datagram_pool::send(const endpoint& to, std::span<const std::uint8_t> bytes
 }
 
 datagram_pool::link* datagram_pool::connect(const endpoint& to) {
-  make_room();
+  const auto connecting = static_cast<std::size_t>(
+      std::ranges::count_if(links_, [](const auto& each) { return each.second->is_connecting(); }));
+  const bool has_many_connecting = connecting >= many_connecting;
+  if (links_.size() == max_connections) make_room(has_many_connecting);
   std::error_code error;
   auto made = carrier_.make_connection(to, error);
   if (!made) {
@@ -136,15 +140,11 @@ datagram_pool::link* datagram_pool::connect(const endpoint& to) {
     return nullptr;
   }
   const auto& added = links_[to] = std::make_shared<link>(*this, to, std::move(made));
-  added->connect();
+  added->connect(has_many_connecting);
   return added.get();
 }
 
-void datagram_pool::make_room() {
-  const auto connecting = static_cast<std::size_t>(
-      std::ranges::count_if(links_, [](const auto& each) { return each.second->is_connecting(); }));
-  const bool spares_established = connecting >= max_connecting;
-  if (!spares_established && links_.size() < max_connections) return;
+void datagram_pool::make_room(bool spares_established) {
   const auto rank = [spares_established](const auto& each) {
     return std::pair(spares_established && !each.second->is_connecting(), each.second->last_used());
   };

@@ -27,9 +27,10 @@ class datagram_pool final : public datagram_port {
 
   /// A further connection replaces the least recently used one.
   static constexpr std::size_t max_connections = 256;
-  /// The limit for connections that are not established yet, each of which can have several
-  /// sockets. A further one replaces the least recently used of them.
-  static constexpr std::size_t max_connecting = 64;
+  /// A connection that is not established yet can have several sockets. While there are this many,
+  /// a further one uses only one socket, and a full pool replaces one of them instead of an
+  /// established connection.
+  static constexpr std::size_t many_connecting = 64;
   /// The bytes that one connection may queue. Further datagrams are dropped. The largest datagram
   /// and a greeting must fit.
   static constexpr std::size_t max_backlog = std::size_t{65} << 10;
@@ -63,7 +64,8 @@ class datagram_pool final : public datagram_port {
 
   /// Returns a new link that has begun to connect, or null if no socket could be opened.
   link* connect(const endpoint& to);
-  void make_room();
+  /// Closes the least recently used link.
+  void make_room(bool spares_established);
 
   carrier& carrier_;
   const carrier::settings settings_;

@@ -154,12 +154,23 @@ TEST_CASE("A full pool closes its least recently used connection") {
   CHECK(is_closed(streams[1]));
 }
 
+TEST_CASE("A burst of datagrams to new peers loses none while the pool has room") {
+  scripted_pool test;
+  for (std::size_t to = 0; to < datagram_pool::max_connections; ++to)
+    test.send(to);
+  std::size_t written = 0;
+  for (std::size_t to = 0; to < datagram_pool::max_connections; ++to)
+    written += test.complete_connect(to)->writes.size();
+  CHECK(written == datagram_pool::max_connections);
+}
+
 TEST_CASE("Unreachable addresses replace each other, and no established connection") {
   scripted_pool test;
   const auto established = test.establish(0);
   for (std::size_t to = 1; to <= 2 * datagram_pool::max_connections; ++to)
     test.send(to);
-  CHECK(test.pool->queued() == datagram_pool::max_connecting * (scripted_pool::greeting_size + 10));
+  CHECK(test.pool->queued() ==
+        (datagram_pool::max_connections - 1) * (scripted_pool::greeting_size + 10));
   CHECK_FALSE(is_closed(established));
 }
 

@@ -74,6 +74,10 @@ void tcp_connection::connect(std::shared_ptr<connection_user> user) {
   schedule_attempt(user);
 }
 
+void tcp_connection::connect_once(std::shared_ptr<connection_user> user) {
+  start_attempt(socket_, user);
+}
+
 void tcp_connection::start_attempt(io::tcp_socket& socket,
                                    const std::shared_ptr<connection_user>& user) {
   socket.async_connect(attempts_->to,

@@ -31,6 +31,7 @@ class tcp_connection final : public connection {
   ~tcp_connection() override;
 
   void connect(std::shared_ptr<connection_user> user) override;
+  void connect_once(std::shared_ptr<connection_user> user) override;
   void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) override;
   void write(std::span<const std::uint8_t> bytes, std::shared_ptr<connection_user> user) override;
   std::size_t try_write(std::span<const std::uint8_t> bytes) override;
