@@ -33,6 +33,12 @@ class datagram_pool::link final : public connection_user,
   void ping_sent() { ack_deadline_ = std::min(ack_deadline_, stall_deadline()); }
   void ack_received() { ack_deadline_ = never; }
 
+  void postpone(clock::duration delay) {
+    for (clock::time_point* deadline : {&write_deadline_, &ack_deadline_}) {
+      if (*deadline != never) *deadline = std::min(*deadline + delay, stall_deadline());
+    }
+  }
+
   /// Removes this link from the pool, which may destroy it.
   void close() {
     if (std::exchange(phase_, phase::closed) == phase::closed) return;
@@ -164,6 +170,11 @@ void datagram_pool::ping_sent(const endpoint& peer) {
 
 void datagram_pool::ack_received(const endpoint& peer) {
   if (const auto found = links_.find(peer); found != links_.end()) found->second->ack_received();
+}
+
+void datagram_pool::postpone(clock::duration delay) {
+  for (const auto& [peer, each] : links_)
+    each->postpone(delay);
 }
 
 void datagram_pool::expire(clock::time_point now) {

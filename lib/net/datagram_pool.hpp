@@ -53,6 +53,10 @@ class datagram_pool final : public datagram_port {
   void ping_sent(const endpoint& peer);
   void ack_received(const endpoint& peer);
 
+  /// Reports that this thread has just been paused for `delay`. That time doesn't count towards the
+  /// stall timeout, because completions and acks may be waiting unread.
+  void postpone(clock::duration delay);
+
   /// Closes the connections that are stalled or idle, and drops their datagrams. The next datagram
   /// opens a new connection, which doesn't inherit TCP's retransmission backoff.
   void expire(clock::time_point now);

@@ -252,6 +252,10 @@ void driver::arm_timer() {
   const auto due =
       deferred_.empty() ? protocol_->next_deadline() : std::min(now(), timer_deadline_);
   if (due >= timer_deadline_ && due - timer_deadline_ < timer_postponement_min) return;
+  // After a pause, an input can get here before timer_expired() has noticed the pause.
+  if (pool_) {
+    if (const auto time = now(); time > timer_deadline_) pool_->postpone(time - timer_deadline_);
+  }
   timer_deadline_ = due;
   timer_.expires_at(io::timer::time_point(due.time_since_epoch()));
   pending_.wait(timer_, [this] { timer_expired(); });
@@ -261,8 +265,10 @@ void driver::timer_expired() {
   if (state_ != state::running) return;
   // If we are late, acks that arrived in time may still be waiting in the socket. Read them before
   // handling timeouts, so that we don't suspect a healthy member.
-  if (now() - std::exchange(timer_deadline_, base::never) >= stall_threshold) {
+  if (const auto late = now() - std::exchange(timer_deadline_, base::never);
+      late >= stall_threshold) {
     datagrams().receive_pending();
+    if (pool_) pool_->postpone(late);
   }
   if (pool_) pool_->expire(datagram_pool::clock::now());
   if (const auto time = now(); time >= protocol_->next_deadline() && begin_input()) {

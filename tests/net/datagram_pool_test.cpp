@@ -1,6 +1,8 @@
 // Datagrams on pooled connections, shown with a transport that the test drives.
 #include "net/datagram_pool.hpp"
 
+#include <thread>
+
 #include "net/fake_transport.hpp"
 #include "wire/keys.hpp"
 
@@ -238,6 +240,22 @@ TEST_CASE("A member closes a connection that accepts its pings but produces no a
     if (!proxied->writes.empty()) proxied->complete_write();
     return is_closed(proxied);
   }));
+}
+
+TEST_CASE("A member doesn't blame a connection for its own pause") {
+  auto options = slow_options();
+  options.protocol.timing.probe_interval = 250ms;  // The stall timeout is 1 s.
+  options.protocol.timing.probe_timeout = 100ms;
+  receiving_member test(options);
+  add_members(test.driver(), {host(1).to_string()});
+  while (test.network->connects.empty())
+    test.context.run_one();
+  std::this_thread::sleep_for(1100ms);
+  run_ready(test.context);
+  const auto stream = std::make_shared<fake_stream>();
+  test.network->connects.front()({}, stream);
+  run_ready(test.context);
+  CHECK(stream->writes.size() == 1);
 }
 
 TEST_CASE("A reply goes to the claimed address on a new connection, never to the claimant") {
