@@ -175,10 +175,10 @@ class LIFERING_API transport {
 ///
 ///     options.transport = lifering::tcp_transport();    // or LIFERING_TRANSPORT=tcp
 ///
-/// A member uses two file descriptors for each peer, and at most 512, in addition to
-/// `limits.streams`. The transport does not encrypt; use `options::keys` or the mesh's TLS. Members
-/// with this transport and members with the default one reject each other with
-/// errc::wrong_transport, and the newer of the two is unready.
+/// A member uses two file descriptors for each peer, up to 512, in addition to `limits.streams`.
+/// Retries of slow connection attempts can briefly use 192 more. The transport does not encrypt;
+/// use `options::keys` or the mesh's TLS. Members with this transport and members with the default
+/// one reject each other with errc::wrong_transport, and the newer of the two is unready.
 ///
 /// Thread-safe. Every call returns the same stateless object, which any number of members may
 /// share. It selects sockets that run on the member's own thread, so another transport cannot wrap
