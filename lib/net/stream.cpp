@@ -157,7 +157,7 @@ void stream::finish_sending() {
 
 void stream::fail(std::error_code error) {
   if (phase_ == phase::ended) return;
-  const std::string rejection = error && connection_ ? connection_->rejection() : std::string();
+  const std::string rejection = connection_ ? connection_->rejection() : std::string();
   // end() removes this stream from its set. `this` stays valid, because the handler of the failed
   // operation holds a shared_ptr to it.
   end();

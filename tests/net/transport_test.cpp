@@ -127,7 +127,9 @@ TEST_CASE("A stream that the transport rejects fails the join, and both ends log
   }
   run_ready(test.context);
   stream->reason = "certificate has expired";
-  stream->reads.at(0)(make_error_code(std::errc::protocol_error), 0);
+  const bool ends_cleanly = GENERATE(false, true);
+  stream->reads.at(0)(ends_cleanly ? std::error_code() : make_error_code(std::errc::protocol_error),
+                      0);
   run_ready(test.context);
   CHECK(test.log.says("the connection was rejected: certificate has expired"));
   CHECK(test.driver().rejections().entries().at(0).reason == errc::wrong_transport);

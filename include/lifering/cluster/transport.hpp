@@ -1,6 +1,6 @@
 // Replaces the UDP and TCP sockets that a member uses by default. Set `options::transport` to
 // tcp_transport() to run without UDP, or to your own implementation of `transport`, for example
-// for TLS, QUIC or an in-process bus. All members of a cluster must use the same transport.
+// for TLS, QUIC or an in-process bus. All members of a cluster must use the same kind of transport.
 //
 // A transport only moves bytes. The library does the framing and encryption. It applies its
 // deadlines, limits and allow list to each datagram and stream that the transport passes to it.
@@ -16,7 +16,9 @@
 // Thread safety. The library calls a transport and its streams from one thread at a time, except
 // for traits() and another_port(). No function may throw, and only open() may block. The transport
 // may call the listener and the completions from any thread, also concurrently or from within a
-// call. That is safe because those functions only queue their arguments.
+// call. Those functions only queue their arguments, but may destroy a stream that you pass to them,
+// so do not hold a lock that its destructor takes. Holding a lock briefly does not count as
+// blocking.
 #pragma once
 
 #include <cstddef>
@@ -61,12 +63,15 @@ class LIFERING_API transport_stream {
   /// reach the peer.
   virtual void close() = 0;
 
-  /// Called if the stream fails or times out. If one end rejected the other, return the reason,
-  /// such as "certificate has expired". For a network fault, return an empty string.
+  /// Called before close() if the stream ends, fails with any error, or times out. If one end
+  /// rejected the other, return the reason, such as "certificate has expired". Otherwise, return an
+  /// empty string. The library does not send the reason to the peer: your protocol must tell the
+  /// connecting end that it was rejected, or that member treats the seed as unresponsive.
   ///
   /// The library logs the reason, and `lifering why` shows it. If a seed's stream is rejected
-  /// during a join, the join fails with errc::wrong_transport, and the member is unready until a
-  /// seed admits it. A member whose join has already ended stays ready.
+  /// during a join, the join fails with errc::wrong_transport and the reason in its message. The
+  /// member is then unready until a seed admits it; under cluster::serve_when_joined(), it leaves
+  /// instead. A rejected background retry does not make a ready member unready.
   virtual std::string rejection() const { return {}; }
 };
 
@@ -85,7 +90,7 @@ struct transport_traits {
   bool authenticates_peers = false;
 };
 
-/// Carries the datagrams and streams of one cluster object.
+/// Carries the datagrams and streams of one cluster object. Each member requires its own instance.
 ///
 /// A peer that uses different sockets or another protocol may not be able to read your rejection.
 /// To that peer, your members look like unresponsive seeds, so it becomes ready as a cluster of one
@@ -105,8 +110,8 @@ class LIFERING_API transport {
     /// up the detection of crashes.
     virtual void peer_refused(const endpoint& peer) = 0;
 
-    /// A peer has opened a stream. The port of `from` is ignored. The stream is dropped if 128 are
-    /// waiting already.
+    /// A peer has opened a stream. `from` is used only for `options::allow` and the limits per
+    /// source, and its port is ignored. The stream is dropped if 128 are waiting already.
     ///
     /// The library applies `options::allow` and `options::limits` before its first read or write.
     /// So call this as soon as you have accepted the connection, and begin any handshake at the
@@ -149,7 +154,8 @@ class LIFERING_API transport {
   /// Opens a stream to the member at `to`. Call `done` as soon as the peer's host has accepted the
   /// connection, before any handshake that requires the peer's process. The library relies on this
   /// to tell a hung process from an unreachable host. Report a closed port with an error that
-  /// equals std::errc::connection_refused.
+  /// equals std::errc::connection_refused. An error never counts as a rejection. To reject, return
+  /// a stream that fails its first read or write; see transport_stream::rejection().
   ///
   /// The library cannot cancel the attempt, so abandon it after a timeout, such as 10 s. If the
   /// stream opens after the library's own deadline, the library closes it.
