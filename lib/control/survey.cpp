@@ -23,9 +23,10 @@ std::uint32_t view_checksum(const member_list& members) {
   return crc32(text);
 }
 
-/// The addresses at which the other side of a cluster that is split by its encryption key may be,
-/// the latest evidence first. They are those of absent members and of seeds, so that a stranger
-/// can't make the cluster unhealthy. The evidence may be old, and needs confirmation.
+/// The addresses at which the other side of a cluster that is split by its encryption key or
+/// transport may be, the latest evidence first. They are those of absent members and of seeds, so
+/// that a stranger can't make the cluster unhealthy. The evidence may be old, and needs
+/// confirmation.
 std::vector<endpoint> suspects_of_other_key(const cluster& local) {
   // A seed is tried again every few minutes, but an absent member that has refused us is not.
   constexpr std::chrono::minutes seed_evidence_age_max{10};
@@ -137,9 +138,11 @@ class surveyor {
     }
     // A refusal takes only a round trip, so there is no need to wait long for a vanished host.
     const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0) / 2;
-    for (auto& [address, pending] : all)
-      if (await(pending, deadline).tcp == errc::wrong_key)
-        results.with_other_key.push_back(address);
+    for (auto& [address, pending] : all) {
+      const std::error_code error = await(pending, deadline).tcp;
+      if (error == errc::wrong_key) results.with_other_key.push_back(address);
+      if (error == errc::wrong_transport) results.with_other_transport.push_back(address);
+    }
   }
 
   /// Members without lifering::control decline a survey, but still say how they are.

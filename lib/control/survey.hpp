@@ -45,6 +45,8 @@ struct survey {
   std::set<std::string> held_down;
   /// The addresses of absent members and of seeds at which our encryption key was just refused.
   std::vector<endpoint> with_other_key;
+  /// The addresses of absent members and of seeds that have just rejected our transport.
+  std::vector<endpoint> with_other_transport;
   /// What the members' load balancers are doing, as sentences for the operator.
   std::vector<std::string> balancers;
   std::string join_problem;  ///< If this member is alone, why its last join failed.

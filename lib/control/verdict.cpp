@@ -89,18 +89,26 @@ void add_members_fault(verdict& health, const char* cause, const member_names& m
     health.headline = std::to_string(members.size()) + " members" + plural + '.';
 }
 
-/// Adds the fault that absent members or seeds are running, but with another encryption key.
+/// Adds the fault that absent members or seeds are running, but with another encryption key or
+/// transport.
 void add_split(verdict& health, const cluster& local, const survey& responses) {
-  if (responses.with_other_key.empty()) return;
+  const bool is_by_key = !responses.with_other_key.empty();
+  const auto& addresses = is_by_key ? responses.with_other_key : responses.with_other_transport;
+  if (addresses.empty()) return;
   std::vector<member> known(health.members.begin(), health.members.end());
   std::ranges::copy(monitor(local).tombstones(), std::back_inserter(known));
   member_names names;
   std::string places;
-  for (const endpoint& address : responses.with_other_key) {
+  for (const endpoint& address : addresses) {
     const auto found = std::ranges::find(known, address, &member::address);
     if (found != known.end()) names.push_back(found->name);
     places += (places.empty() ? "" : ", ") + address.to_string();
     if (found != known.end()) places += " for " + base::quoted(found->name);
+  }
+  if (!is_by_key) {
+    return add_fault(health, "split", names, "the cluster is split by its transport",
+                     "a different transport is in use at " + places +
+                         "; set the same --transport on all members");
   }
   const auto& keys = monitor(local).settings().keys;
   const auto ids = keys ? keys->ids() : std::vector<std::string>();

@@ -410,9 +410,13 @@ void driver::receive_datagram(const endpoint& from, wire::bytes_view bytes, stre
 
 void driver::keep_if_trusted(stream& via, const swim::packet& received) {
   const endpoint& from = via.datagram_source().value();
-  const bool is_trusted =
-      codec_.last_receipt().verified ||
-      (!codec_.requires_encryption() && protocol_->is_member_at(received.from.name, from));
+  // A member's packet may be a copy of one that it sent to another peer, so it vouches only for
+  // that member's address. A newcomer has no known address yet.
+  const bool is_verified = codec_.last_receipt().verified;
+  swim::view_row known;
+  const bool is_trusted = protocol_->is_member_at(received.from.name, from)
+                              ? is_verified || !codec_.requires_encryption()
+                              : is_verified && !protocol_->find_member(received.from.name, known);
   if (!is_trusted) return;
   streams_->keep(via);
   if (std::holds_alternative<swim::ack>(received.body)) pool_->ack_received(from);
@@ -564,7 +568,8 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       break;
     case step::refuse:
       // On a stream that we have accepted, this may be only the replay of a recording.
-      if (!swim::is_accepted(from.id())) rejections_.add_key_mismatch(from.peer(), true);
+      if (!swim::is_accepted(from.id()))
+        rejections_.add_over_tcp(errc::wrong_key, from.peer(), true);
       apply(swim::stream_ended{from.id(), errc::wrong_key,
                                "it lacks our key, or requires encryption that we don't apply; " +
                                    codec_.describe_keys()});
@@ -597,9 +602,9 @@ void driver::stream_rejected(stream& ended, const std::string& reason) {
 void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
   const auto code = report_dropped(error, bytes, from.peer(), !swim::is_accepted(from.id()));
-  if (code == errc::wrong_key)
-    rejections_.add_key_mismatch(from.peer(), !swim::is_accepted(from.id()));
-  if ((code == errc::wrong_key || code == errc::wrong_transport) && swim::is_accepted(from.id())) {
+  const bool is_mismatch = code == errc::wrong_key || code == errc::wrong_transport;
+  if (is_mismatch) rejections_.add_over_tcp(code, from.peer(), !swim::is_accepted(from.id()));
+  if (is_mismatch && swim::is_accepted(from.id())) {
     const base::scratch<base::byte_buffer> notice;
     codec_.encode_key_mismatch(protocol_->cluster_age_ms(now()), notice->bytes);
     from.send(notice->bytes);

@@ -25,10 +25,10 @@ class rejection_log {
     add({reason, address, std::chrono::steady_clock::now(), std::move(name)});
   }
 
-  /// Records that the other end of a TCP connection has another encryption key.
-  void add_key_mismatch(endpoint peer, bool is_listening_port) {
+  /// Records that the other end of a TCP connection has another encryption key or transport.
+  void add_over_tcp(std::error_code reason, endpoint peer, bool is_listening_port) {
     if (!is_listening_port) peer.port = 0;
-    add({errc::wrong_key, peer, std::chrono::steady_clock::now(), {}, /*is_over_tcp=*/true});
+    add({reason, peer, std::chrono::steady_clock::now(), {}, /*is_over_tcp=*/true});
   }
 
   const std::vector<rejection>& entries() const noexcept { return entries_; }

@@ -215,6 +215,12 @@ class Why(Case):
             self.check_causes(seed, newcomer.address, "wrong_transport")
             self.assertEqual(seed.ask("GET", "/ready")[0], 200)
 
+    def test_newcomers_with_another_transport_that_form_their_own_cluster_report_the_split(self):
+        serving = Agent(self, "serving")
+        first = Agent(self, "first", "--transport", "tcp")
+        second = Agent(self, "second", "--transport", "tcp", "--join", first.address, seed=serving)
+        eventually(lambda: "split by its transport" in second.get("/status")["summary"], lambda: second.get("/status"))
+
     def test_a_process_that_is_alone_says_why_its_join_has_failed(self):
         a = Agent(self, "a")
         eventually(lambda: "lifering join with a member's address" in a.why("a")["findings"][0]["explanation"], lambda: a.why("a"))

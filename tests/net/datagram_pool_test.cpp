@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "net/fake_transport.hpp"
+#include "wire/frame_reader.hpp"
 #include "wire/keys.hpp"
 
 namespace lifering::net::datagram_pool_test {
@@ -198,12 +199,12 @@ struct receiving_member : faked_member {
     return stream;
   }
 
-  bytes ping_from(const endpoint& address) {
+  bytes ping_from(const endpoint& address, const wire::handshake_numbers& numbers = {}) {
     auto packet = ping_for(driver());
     packet.from.name = address.to_string();
     packet.from.epoch = 1;
     bytes encoded;
-    codec.encode(packet, encoded);
+    codec.encode(packet, encoded, numbers);
     return encoded;
   }
 
@@ -304,6 +305,33 @@ TEST_CASE(
   CHECK_FALSE(is_closed(test.ping_as(host(untrusted), sidecar)));
   CHECK_FALSE(is_closed(test.ping_as(host(untrusted + 1), sidecar)));
   CHECK(test.ping_as(host(untrusted + 2), sidecar)->calls == " close");
+}
+
+TEST_CASE("A copy of a member's encrypted packet earns no trust for another address") {
+  auto options = slow_options();
+  options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
+  receiving_member test(options);
+  test.codec = wire::codec("test", options.keys, /*streams_only=*/true);
+  add_members(test.driver(), {host(1).to_string()});
+  const auto genuine = test.ping_as(host(1), host(1));
+  const auto replies = std::make_shared<fake_stream>();
+  test.network->connects.at(0)({}, replies);
+  run_ready(test.context);
+  wire::frame_reader reader;
+  reader.feed(replies->written);
+  reader.next();  // The greeting.
+  swim::packet challenge;
+  REQUIRE(test.codec.decode(reader.next(), challenge) == wire::decode_error::none);
+  test.receive(genuine,
+               test.ping_from(host(1), {0, test.codec.last_receipt().handshake.challenge}));
+
+  // A trusted connection replaces the earlier one that claims the same address.
+  const bool claims_own_address = GENERATE(false, true);
+  const endpoint claimed = host(claims_own_address ? 1 : 2);
+  const auto first = test.greet(host(3), claimed);
+  test.receive(first, test.ping_from(host(1)));
+  test.receive(test.greet(host(3), claimed), test.ping_from(host(1)));
+  CHECK(is_closed(first) == claims_own_address);
 }
 
 TEST_CASE("A member has one incoming connection, and all members together a limited number") {

@@ -41,6 +41,7 @@ class fake_stream final : public transport_stream {
   }
   void async_write(std::span<const std::uint8_t> bytes, completion done) override {
     last_write_size = bytes.size();
+    written.insert(written.end(), bytes.begin(), bytes.end());
     writes.push_back(std::move(done));
     calls += " write";
   }
@@ -58,6 +59,7 @@ class fake_stream final : public transport_stream {
   std::vector<completion> reads;
   std::vector<completion> writes;
   std::size_t last_write_size = 0;
+  std::vector<std::uint8_t> written;
   std::string reason;
   std::string calls;  ///< One word for each call of the library, with a blank before it.
 
