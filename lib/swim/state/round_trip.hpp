@@ -64,11 +64,8 @@ class congestion {
     last_seen_ = now;
   }
 
-  /// Called when a peer's ack has come in time. If that peer was the last to be late, the
-  /// congestion is over.
-  void on_prompt_ack(std::uint32_t peer) noexcept {
-    if (peer == last_peer_) *this = {};
-  }
+  /// Called when a peer whose last ack was late has responded in time, which ends the congestion.
+  void on_recovery() noexcept { *this = {}; }
 
   /// The round trip to expect of any peer; zero if there is no congestion.
   base::duration round_trip(base::time_point now) const noexcept {
