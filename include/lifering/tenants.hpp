@@ -33,8 +33,8 @@
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
 //   - A member takes no tenants, and is not ready, if its state store is not the one that its group
 //     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
-//     So does any store in the first seconds after the lease store has been wiped, if its member
-//     starts then.
+//     The lease store and the running members both remember the group's store. If the lease store
+//     is wiped and no such member is reachable, the group is new, and accepts any store.
 //   - A member that alone can't read the state store hands its tenants to the others after about
 //     5 s, or 15 s if its calls hang. One that only can't write reports that, but keeps them.
 //   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
@@ -66,8 +66,12 @@ class shell;  ///< The implementation of `tenants`.
 /// again to a fresh object. Requests, responses and states are any bytes.
 ///
 /// These functions, the destructor and the factory must not make a request to any `tenants` object,
-/// not even a read. Such a request fails immediately with errc::would_deadlock. To use data from
-/// two tenants, read one of them first, and pass the result in the request to the other:
+/// not even a read. Such a request fails immediately with errc::would_deadlock. If the function
+/// then throws, for example from or_throw(), the outer request is rejected as after any exception:
+/// with std::errc::invalid_argument, and the inner error's message.
+///
+/// To use data from two tenants, read one of them first, and pass the result in the request to the
+/// other:
 ///
 ///     const std::string price = all.read("prices", "anvil").or_throw();
 ///     all.change("acme", "add anvil at " + price);
@@ -120,7 +124,9 @@ struct LIFERING_API tenants_options {
   std::function<void(const std::string& key)> on_request{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
-  /// UTF-8. Services that share a state store need different names.
+  /// UTF-8. Services that share a state store need different names. Each `tenants` object adds
+  /// entries to member::services, which count against its size limit: about 180 bytes plus five
+  /// times the length of the name.
   std::string name = "tenants";
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
@@ -163,10 +169,12 @@ struct request_options {
   /// The client's name for this change, up to 255 bytes, or empty. A retry with the same key, for
   /// the same tenant and through any member, changes nothing and gets the first response. That is
   /// how a client retries safely after an error. A rejection by tenant::change() is a response too,
-  /// so a corrected request needs a new key. Reads ignore the key.
+  /// so a corrected request needs a new key. After erase(), a retry with an earlier key still
+  /// changes nothing, but fails with errc::not_found, because the response was erased too. Reads
+  /// ignore the key.
   std::string idempotency_key{};
-  /// The request's time limit, up to 1 h. The default is enough for a failed member's tenants to
-  /// move.
+  /// The request's time limit, from 1 ms to 1 h. The default is enough for a failed member's
+  /// tenants to move.
   std::chrono::milliseconds timeout{15000};
 };
 
@@ -199,6 +207,7 @@ struct tenants_status {
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
+///   - errc::invalid_option: the timeout is out of range.
 ///   - errc::busy: the requests made through this member have reached `queue_max`.
 ///
 /// After these errors it may have been applied, so retry a change only with its idempotency key:
@@ -215,8 +224,9 @@ class LIFERING_API tenants {
  public:
   /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
   /// have been started, and must outlive this object. The member takes tenants while its phase is
-  /// `serving`, and the first request of a new group waits for about one `lease`. Throws what the
-  /// constructor of `ownership` throws, and the error of a port that can't be opened.
+  /// `serving`. The first request of a new group waits until the seeds have responded or timed out,
+  /// and for about one `lease`. Throws what the constructor of `ownership` throws, and the error of
+  /// a port that can't be opened.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 
@@ -242,6 +252,10 @@ class LIFERING_API tenants {
   /// Calls tenant::read() on the member that holds the key. For a tenant in memory, the state store
   /// is not called. But the read waits for a save in progress and, if a save has failed, until the
   /// state has been reloaded.
+  ///
+  /// If another member holds the tenant, the response must fit into that member's send buffer:
+  /// 64 MiB plus four times the larger of `request_max` and `state_max`, so 68 MiB by default. A
+  /// larger response fails with errc::message_too_large.
   result<std::string> read(std::string_view key, std::string_view request,
                            const request_options& options = {});
   pending_call read(std::string_view key, std::string_view request,
@@ -254,6 +268,9 @@ class LIFERING_API tenants {
   /// decoded. The tenant's key stays in the store for a minute, and with each idempotency key until
   /// that expires. They prevent a former holder, or a retry of an earlier change, from bringing
   /// the state back.
+  ///
+  /// An erasure with an idempotency key fails with errc::not_found if it is retried after a later
+  /// erasure. That includes the library's own retry after a lost response.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);

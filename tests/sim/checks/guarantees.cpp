@@ -15,6 +15,7 @@ using namespace std::chrono_literals;
 
 constexpr duration look_interval = 500ms;
 constexpr ppm assumed_loss_max = 100'000;
+constexpr duration assumed_round_trip_max = 200ms;
 
 bool owns_keys(const swim::record_ptr& subject) {
   return share_of(*subject) != 0;
@@ -85,7 +86,12 @@ duration guarantees::time(duration stated) const {
 
 duration guarantees::deadline(duration stated) const {
   if (stated > guaranteed::unresponsive_member) return time(stated);
-  return time(stated) + guaranteed::round_trips * 2 * cluster_.network.options().latency_max;
+  const network_options& network = cluster_.network.options();
+  // A reordered packet can make a round trip much longer than the page assumes.
+  const duration usual = 2 * network.latency_max;
+  const duration longest = network.reorder > 0 ? usual + 10 * network.latency_max : usual;
+  return time(stated) +
+         guaranteed::round_trips * (longest < assumed_round_trip_max ? usual : longest);
 }
 
 time_point guarantees::calm_since() const {
@@ -383,12 +389,17 @@ std::string guarantees::why_not_converged(member_id at) const {
 
 bool guarantees::has_lone_survivor() const {
   if (from_events_.live() != 1) return false;
-  bool has_lost_host = false;
-  cluster_.at(running_members().front())
-      .machine()
-      .for_each_member([&](const swim::record_ptr& peer, std::uint64_t, member_state state) {
-        if (state != member_state::left && cluster_.hosts.at(peer->address) == presence::silent)
-          has_lost_host = true;
+  const simulated_member& survivor = cluster_.at(running_members().front());
+  const auto is_gone = [this](const endpoint& address) {
+    return cluster_.hosts.at(address) == presence::silent;
+  };
+  bool has_lost_host =
+      survivor.life().status().refusal && std::ranges::any_of(seeds_, [&](member_id seed) {
+        return is_gone(cluster_.hosts.address(seed));
+      });
+  survivor.machine().for_each_member(
+      [&](const swim::record_ptr& peer, std::uint64_t, member_state state) {
+        if (state != member_state::left && is_gone(peer->address)) has_lost_host = true;
       });
   return has_lost_host;
 }
@@ -420,8 +431,8 @@ void guarantees::check_damping(member_id at) {
   process& own = members_[at];
   const simulated_member& member = cluster_.at(at);
   const bool is_damped = member.machine().is_damped();
-  if (is_damped && calm_since() < now() - guaranteed::longest_damping &&
-      calm_since() >= now() - guaranteed::longest_damping - look_interval)
+  const time_point limit = now() - time(guaranteed::convergence) - guaranteed::longest_damping;
+  if (is_damped && calm_since() < limit && calm_since() >= limit - look_interval)
     violated(guarantee::convergence, at, "flap damping still excludes it");
   if (!is_damped || member.published().ring != 0 || !owns_keys(member.life().self()) ||
       cluster_.hosts.is_stalled(at)) {
@@ -440,8 +451,10 @@ std::string guarantees::why_healthy(member_id at, member_id subject) const {
   const faults& past = cluster_.faults;
   if (!is_network_good()) return {};
   if (past.was_calm(now())) return "without any fault";
-  // One of a pair can't tell whose fault it is that its peer does not count it as a member.
-  if (at == subject && cluster_.at(at).machine().peers().size() == 1) return {};
+  // A member with one running peer can't tell whose fault it is that the peer does not count it.
+  const auto is_running = [this](const swim::peer_observation& peer) { return runs(*peer.record); };
+  if (at == subject && std::ranges::count_if(cluster_.at(at).machine().peers(), is_running) == 1)
+    return {};
   if (past.is_on_one_side(now(), at, subject)) return "on its own side of a partition";
   for (member_id faulty = 1; faulty <= cluster_.size(); ++faulty) {
     if (faulty != at && faulty != subject && past.is_only_sick(now(), faulty))
@@ -515,6 +528,11 @@ void guarantees::check_no_takeover(member_id at, member_id failed) {
   if (!is_impaired || faulty_since == base::never ||
       !past.was_spared(faulty_since - excuse_time, failed, at) || past.was_rejected(now(), at) ||
       !is_network_good() || cluster_.options().profile.machine.take_all_when_isolated)
+    return;
+  // If its own paths were failing before it became isolated, and its witness was faulty too, then
+  // nobody could reach the peer. The peer was not healthy, and the isolation was not the cause.
+  if (own.isolated_since != base::never && faulty_since < own.isolated_since - look_interval &&
+      !past.is_only_sick(now(), at))
     return;
   const bool has_other_peer =
       std::ranges::any_of(*cluster_.at(at).published().members, [&](const swim::record_ptr& each) {
