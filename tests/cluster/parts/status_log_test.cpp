@@ -25,7 +25,7 @@ TEST_CASE("a datagram neither proves nor hides that a process has another key") 
   const auto address = *lifering::endpoint::parse("10.0.0.1:7946");
   rejected.add(lifering::errc::wrong_key, address, true);
   CHECK_FALSE(rejected.entries().at(0).is_over_tcp);
-  rejected.add_key_mismatch(address, true);
+  rejected.add_over_tcp(errc::wrong_key, address, true);
   rejected.add(lifering::errc::wrong_key, address, true);
   REQUIRE(rejected.entries().size() == 1);
   CHECK(rejected.entries()[0].is_over_tcp);
