@@ -9,6 +9,7 @@
 #include "cluster/validation.hpp"
 #include "net/address.hpp"
 #include "net/advertise.hpp"
+#include "net/carrier.hpp"
 #include "net/dns/seed.hpp"
 #include "swim/values/message.hpp"
 
@@ -78,7 +79,7 @@ void check_addresses(const options& config, option_checks& check) {
            ": expected a unicast IP:PORT or HOST:PORT, such as 10.0.0.1:7946";
   });
   const bool is_family_mismatch =
-      address && !address->is_v4() && bind && bind->is_v4() && !config.transport;
+      address && !address->is_v4() && bind && bind->is_v4() && !net::is_custom(config.transport);
   check.require(!is_family_mismatch, errc::invalid_address, [&] {
     return "cannot advertise the IPv6 address " + base::quoted(config.advertise) +
            " while listening only on the IPv4 address " + base::quoted(config.bind) +

@@ -1,11 +1,14 @@
 // A byte stream to a peer: a TCP connection, or a stream of the application's transport.
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <span>
+#include <string>
 #include <system_error>
+#include <utility>
 
 namespace lifering::net {
 
@@ -32,6 +35,9 @@ class connection {
   /// on an accepted one.
   virtual void connect(std::shared_ptr<connection_user> user) = 0;
 
+  /// Like connect(), but uses only one socket, so it takes longer to recover from a lost packet.
+  virtual void connect_once(std::shared_ptr<connection_user> user) { connect(std::move(user)); }
+
   /// Start an asynchronous read or write. The buffer must be owned by `user`: the connection keeps
   /// `user` alive until the operation has ended, and so the buffer stays valid.
   virtual void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) = 0;
@@ -42,6 +48,13 @@ class connection {
   /// operation. No write may be pending. After an error it returns 0, and write() then reports the
   /// error.
   virtual std::size_t try_write(std::span<const std::uint8_t>) { return 0; }
+
+  /// Asks the system to buffer only about `bytes` for sending, and to fail the connection if they
+  /// stay unacknowledged for `timeout`. Call it after the connection is established.
+  virtual void limit_backlog(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
+
+  /// After a failed read or write, and before close(): see transport_stream::rejection().
+  virtual std::string rejection() const { return {}; }
 
   /// Closes our direction only. The peer reads the bytes written so far, and then the end of the
   /// stream.

@@ -105,6 +105,7 @@ TEST_CASE("each variable refuses a wrong value, and says what would be right", "
   const lifering_test::scratch_file empty(""), two_words("two words");
   const std::pair<variables, const char*> rows[] = {
       {{{"PROFILE", "x"}}, "expected lan, wan or local"},
+      {{{"TRANSPORT", "quic"}}, "expected udp or tcp"},
       {{{"LOG", "x"}}, "expected debug, info, warning, error or off"},
       {{{"ENCRYPTION", "x"}}, "expected off, accept or require"},
       {{{"ENCRYPTION", "require"}}, "--encryption require: "},

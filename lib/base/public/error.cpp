@@ -46,6 +46,8 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::too_many_members, "the cluster has reached its member limit"},
     {errc::wrong_key,
      "no encryption key in common with the peer, or encryption is enabled on only one side"},
+    {errc::wrong_transport,
+     "the peer uses a different transport, or the transport rejected the connection"},
     {errc::not_listening, "the target member has no message listener"},
     {errc::invalid_claim,
      "the length of a pinned key or the number of a claimed segment is out of range"},

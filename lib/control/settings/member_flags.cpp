@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <ctime>
 #include <filesystem>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/control.hpp>
 #include <lifering/detail/member_flags.hpp>
 #include <memory>
@@ -27,6 +28,11 @@ void read_profile(const flag_value& given, member_settings& settings) {
                                                : options::local();
   settings.options.protocol = preset.protocol;
   settings.options.limits.streams_per_source = preset.limits.streams_per_source;
+}
+
+void read_transport(const flag_value& given, member_settings& settings) {
+  if (given.text != "udp" && given.text != "tcp") given.reject("udp or tcp");
+  settings.options.transport = given.text == "tcp" ? tcp_transport() : nullptr;
 }
 
 void read_seed(const flag_value& given, member_settings& settings) {
@@ -208,6 +214,10 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "UDP and TCP address to listen on for gossip (default [::]:7946, all IPv4 and IPv6 "
        "addresses); port 0 selects a free port",
        store(options.bind)},
+      {"transport", "T",
+       "udp (default; uses UDP and TCP) or tcp (experimental; uses only TCP); the same on all "
+       "members",
+       with(read_transport)},
       {"join", "HOST:PORT",
        "seed address to join; also accepts HOST, [IPV6]:PORT, or a DNS SRV name such as "
        "srv:_lifering._udp.DOMAIN",

@@ -569,7 +569,10 @@ void admission::advance() {
       send_ping(waiting);
     } else {
       ++shared_.counters.dropped_unanswered;
-      const std::string protocols = waiting.tried_stream ? "over UDP or TCP" : "over UDP";
+      const std::string& transport = shared_.settings.transport_name;
+      const std::string protocols = !transport.empty()     ? "over " + transport
+                                    : waiting.tried_stream ? "over UDP or TCP"
+                                                           : "over UDP";
       refuse_address(
           waiting,
           is_closed ? "connection refused " + protocols + " (port closed or rejected by a firewall)"

@@ -25,7 +25,7 @@ TEST_CASE("a datagram neither proves nor hides that a process has another key") 
   const auto address = *lifering::endpoint::parse("10.0.0.1:7946");
   rejected.add(lifering::errc::wrong_key, address, true);
   CHECK_FALSE(rejected.entries().at(0).is_over_tcp);
-  rejected.add_key_mismatch(address, true);
+  rejected.add_over_tcp(lifering::errc::wrong_key, address, true);
   rejected.add(lifering::errc::wrong_key, address, true);
   REQUIRE(rejected.entries().size() == 1);
   CHECK(rejected.entries()[0].is_over_tcp);
@@ -143,6 +143,18 @@ warning No seed has responded yet. Retrying.
 warning This member is isolated: no peers are responding.
 info This member is still alone (no live peers).
 )");
+}
+
+TEST_CASE("a blocked path of another transport is logged without mentioning UDP", "[status_log]") {
+  using lifering::swim::transport_protocol;
+  logged_status test;
+  lifering::swim::record_fields peer;
+  peer.name = "b";
+  const auto blocked = GENERATE(transport_protocol::udp, transport_protocol::tcp);
+  const lifering::swim::blocked_path path{make_record(peer), blocked, test.start, true};
+  test.status.blocked_paths({&path, 1}, test.self, test.start, "TLS");
+  CHECK(test.log.says("firewalls allow TLS port"));
+  CHECK_FALSE(test.log.says("UDP"));
 }
 
 TEST_CASE("at most eight blocked paths are logged in a minute, if seen within 5 s",

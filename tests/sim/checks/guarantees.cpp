@@ -515,6 +515,8 @@ void guarantees::check_no_takeover(member_id at, member_id failed) {
   const faults& past = cluster_.faults;
   const process& own = members_[at];
   if (own.has_forced_leaves) return;  // Its operator has overruled this guarantee.
+  // Queued packets arrive at the very moment that an isolation ends.
+  if (own.isolated_since != base::never) check_isolation(at);
   if (own.isolated_since != base::never && own.had_two_peers) {
     // It may rightly conclude what it has found earlier, or what it hears from the others.
     if (members_[failed].last_accused < own.isolated_since - excuse_time)
