@@ -85,7 +85,7 @@ enum class errc {
   idempotency_key_reused,  ///< The idempotency key was already used for a different request.
 
   // Transports.
-  wrong_transport,  ///< The peer has another `options::transport`, or the transport rejected it.
+  wrong_transport,  ///< The peer uses a different transport, or the transport rejected it.
 };
 
 /// The category of errc, named "lifering".

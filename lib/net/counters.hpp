@@ -11,8 +11,8 @@ namespace lifering::net {
 /// The network statistics of one member. Every field must be a base::counter. The gossip protocol
 /// has counters of its own, in swim::stats.
 struct counters {
-  base::counter datagrams_sent{"datagrams_sent", "Total number of UDP datagrams sent."};
-  base::counter datagrams_received{"datagrams_received", "Total number of UDP datagrams received."};
+  base::counter datagrams_sent{"datagrams_sent", "Total number of datagrams sent."};
+  base::counter datagrams_received{"datagrams_received", "Total number of datagrams received."};
   base::counter bytes_sent{"bytes_sent", "Total number of bytes sent to peers over UDP and TCP."};
   base::counter bytes_received{"bytes_received",
                                "Total number of bytes received from peers over UDP and TCP."};

@@ -209,7 +209,7 @@ class Why(Case):
             healthy = self.check_causes(seed, member.name, "none")
             self.assertEqual("UDP" in healthy, ours == "udp", healthy)
             newcomer = Agent(self, f"{theirs}-newcomer", "--transport", theirs, seed=seed)
-            eventually(lambda: "another transport" in newcomer.ask("GET", "/ready")[1], lambda: newcomer.ask("GET", "/ready"))
+            eventually(lambda: "different transport" in newcomer.ask("GET", "/ready")[1], lambda: newcomer.ask("GET", "/ready"))
             self.assertEqual(newcomer.ask("GET", "/ready")[0], 503)
             eventually(lambda: "set the same --transport" in str(newcomer.get("/status")["problems"]), lambda: newcomer.get("/status"))
             self.check_causes(seed, newcomer.address, "wrong_transport")

@@ -36,10 +36,10 @@ namespace lifering {
 
 /// One connection, which carries bytes in both directions, reliably and in order, as TCP does.
 ///
-/// At most one read and one write are pending at a time. The library closes a stream that is
-/// unresponsive, so reads and writes, and a handshake that they wait for, require no timers. The
-/// library then releases its pointer. If it is overloaded or stopping, it may release a stream that
-/// it has never used without calling close(), so the destructor must close the connection too.
+/// At most one read and one write are pending at a time. The library closes unresponsive streams,
+/// so you do not need timeouts for reads, writes or your handshake. After close(), the library
+/// releases its pointer. If the library is overloaded or stopping, it may release an unused stream
+/// without calling close(), so the destructor must also close the connection.
 class LIFERING_API transport_stream {
  public:
   /// Reports the end of a read or write, with its error and byte count. Only the first call counts,
@@ -77,16 +77,16 @@ class LIFERING_API transport_stream {
 
 /// The fixed properties of a transport.
 struct transport_traits {
-  /// The protocol's name in logs and diagnostics, as in "gives no answer over TLS".
+  /// The protocol's name in logs and diagnostics, as in "does not respond over TLS".
   std::string name = "the transport";
 
   /// Whether the transport implements send(). If false, the library sends its datagrams on up to
   /// 256 long-lived outgoing streams, and receives them on up to 256 incoming ones.
   bool carries_datagrams = true;
 
-  /// Set this only if nobody but a legitimate member can send through the transport, as with mutual
-  /// TLS. The member then logs no warning about a missing encryption key, and never falls back to
-  /// plain sockets; see transport::another_port().
+  /// Set this only if the transport accepts traffic exclusively from legitimate members, as with
+  /// mutual TLS. The member then logs no warning about a missing encryption key, and never falls
+  /// back to plain sockets; see transport::another_port().
   bool authenticates_peers = false;
 };
 
@@ -184,7 +184,7 @@ class LIFERING_API transport {
 /// A member uses two file descriptors for each peer, up to 512, in addition to `limits.streams`.
 /// Retries of slow connection attempts can briefly use 192 more. The transport does not encrypt;
 /// use `options::keys` or the mesh's TLS. Members with this transport and members with the default
-/// one reject each other with errc::wrong_transport, and the newer of the two is unready.
+/// one reject each other with errc::wrong_transport, and the newer member is not ready.
 ///
 /// Thread-safe. Every call returns the same stateless object, which any number of members may
 /// share. It selects sockets that run on the member's own thread, so another transport cannot wrap

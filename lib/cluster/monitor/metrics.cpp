@@ -68,7 +68,7 @@ void add_gauges(const measurements& now, metric_table& out) {
             now.transport_gauges.streams_open);
   out.gauge("stream_bytes_queued", "Number of bytes queued for sending over TCP.",
             now.transport_gauges.stream_bytes_queued);
-  out.gauge("datagram_bytes_queued", "Number of bytes queued for sending over UDP.",
+  out.gauge("datagram_bytes_queued", "Number of datagram bytes queued for sending.",
             now.transport_gauges.datagram_bytes_queued);
   out.gauge("lookups_waiting", "Number of pending DNS lookups for seeds.",
             now.transport_gauges.lookups_waiting);

@@ -215,8 +215,8 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "addresses); port 0 selects a free port",
        store(options.bind)},
       {"transport", "T",
-       "udp (default; uses UDP and TCP) or tcp (experimental; uses only TCP); the same on all "
-       "members",
+       "gossip transport: udp (default; uses UDP and TCP) or tcp (experimental; uses only TCP); "
+       "must be the same on all members",
        with(read_transport)},
       {"join", "HOST:PORT",
        "seed address to join; also accepts HOST, [IPV6]:PORT, or a DNS SRV name such as "
