@@ -177,7 +177,7 @@ class LIFERING_API transport {
 };
 
 /// Experimental. The transport for networks that block UDP, and for service meshes. It uses only
-/// the TCP side of `options::bind`, and has been measured with up to 30 members.
+/// the TCP side of `options::bind`, and has been measured with up to 100 members.
 ///
 ///     options.transport = lifering::tcp_transport();    // or LIFERING_TRANSPORT=tcp
 ///
