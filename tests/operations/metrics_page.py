@@ -46,21 +46,30 @@ SECTIONS = [
      "Every member exports the following metrics. The values of the `reason` label of\n"
      "`lifering_dropped_total` are described in [metrics.hpp](../../include/lifering/cluster/metrics.hpp)."),
     ("Pins and claims", "lifering_routing_",
-     "The following metrics have one time series for each [pin](balancer.md), claimed ring segment or\n"
-     "dedicated member in the cluster."),
+     "A _pin_ is a key that an operator has assigned to a member. A _claim_ is a segment (a range of key\n"
+     "hashes) that the [balancer](balancer.md) has assigned to a member. A _dedicated member_ is reserved\n"
+     "for the keys that are pinned to it. The following metrics have one time series for each pin, claim\n"
+     "or dedicated member in the cluster."),
     ("Ownership", "lifering_ownership_",
-     "A member exports the following metrics for each of its [ownership](ownership.md) objects. The `group`\n"
-     "label contains the name of the object."),
+     "A member exports the following metrics if it uses the [ownership component](ownership.md). Each\n"
+     "`ownership` object in the application has its own time series, and the `group` label contains the\n"
+     "name of that object."),
     ("Tenants", "lifering_tenants_",
-     "A member exports the following metrics for each of its [tenants](tenants.md) objects, in addition to\n"
-     "the ownership metrics."),
+     "A member exports the following metrics if it uses the [tenants component](tenants.md). Each\n"
+     "`tenants` object in the application has its own time series. The tenants component is built on the\n"
+     "ownership component, so the member also exports the [ownership metrics](#ownership)."),
     ("Cache", "lifering_cache_",
-     "A member exports the following metrics if it runs a [cache](cache.md) node. The `service` label\n"
-     "contains the name of the cache node, and the `cache` label contains the name of an individual cache.\n"
+     "A member exports the following metrics if it uses the [cache component](cache.md). The member's part\n"
+     "of the distributed cache is called a cache node, and one cache node can hold several named caches.\n"
+     "The `service` label contains the name of the cache node, and the `cache` label contains the name of\n"
+     "an individual cache.\n"
      "\n"
-     "`lifering-cache` reports hits and misses without these labels, and does not export the metrics for\n"
-     "loads. Only `lifering-cache` exports `lifering_cache_clients`."),
-    ("Balancer", "lifering_balancer_", "A member exports the following metrics if it runs a [balancer](balancer.md)."),
+     "The standalone memcached-compatible server, `lifering-cache`, exports a slightly different set of\n"
+     "metrics. Its `lifering_cache_hits_total` and `lifering_cache_misses_total` metrics have no `service`\n"
+     "or `cache` label. It does not export `lifering_cache_loads_total` or\n"
+     "`lifering_cache_load_failures_total`. It is the only program that exports `lifering_cache_clients`."),
+    ("Balancer", "lifering_balancer_",
+     "A member exports the following metrics if it uses the [balancer component](balancer.md)."),
     ("HAProxy and nginx", "lifering_table_",
      "The [Lua scripts for HAProxy and nginx](proxies.md) export the following metrics. These metrics are\n"
      "served by the proxy on its own port, not by the members."),
