@@ -197,7 +197,7 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);
   }
-  shared_.note_admission_ping(peer.name);
+  shared_.note_admission_ping(peer.name, peer.epoch);
   packet& answer = shared_.frame(state.stream);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);

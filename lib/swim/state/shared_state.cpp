@@ -207,17 +207,24 @@ void shared_state::inherit_cluster_age(std::uint64_t age_ms) noexcept {
   cluster_started_ = std::min(cluster_started_, now - age);
 }
 
-void shared_state::note_admission_ping(std::string_view sender) noexcept {
+void shared_state::note_admission_ping(std::string_view sender, std::uint64_t epoch) noexcept {
   if (is_self(sender) || is_present(table.find(sender))) return;
-  admitter_ = hash_bytes(sender);
-  admission_ping_ = now;
+  const std::uint64_t name_hash = hash_bytes(sender);
+  auto entry = std::ranges::find(admitters_, name_hash, &admitter::name_hash);
+  if (entry == admitters_.end())
+    entry = std::ranges::min_element(admitters_, {}, &admitter::pinged);
+  *entry = {name_hash, salt_of(epoch), now};
 }
 
 bool shared_state::is_being_admitted() const noexcept {
-  if (now >= admission_ping_ + timing.stream_timeout / 2) return false;
-  // A row that has changed since the ping shows that we have learned about its sender.
-  const row_id id = table.find_hash(admitter_);
-  return id == no_row || table.at(id).since < admission_ping_;
+  return std::ranges::any_of(admitters_, [this](const admitter& each) {
+    if (now >= each.pinged + timing.stream_timeout / 2) return false;
+    // A row that has changed since the ping shows that we have learned about its sender, unless it
+    // is the tombstone of an earlier process with that name.
+    const row_id id = table.find_hash(each.name_hash);
+    if (id == no_row || table.at(id).since < each.pinged) return true;
+    return !is_present(id) && salt_of(record_of(id).epoch) != each.salt;
+  });
 }
 
 update to_update(const view_row& from) {

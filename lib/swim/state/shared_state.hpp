@@ -3,6 +3,7 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <cstdint>
 #include <lifering/cluster/event.hpp>
 #include <optional>
@@ -236,15 +237,20 @@ struct shared_state {
   void inherit_cluster_age(std::uint64_t age_ms) noexcept;
 
   /// Notes a ping by which the sender may be verifying our address.
-  void note_admission_ping(std::string_view sender) noexcept;
+  void note_admission_ping(std::string_view sender, std::uint64_t epoch) noexcept;
   /// Whether a process that we don't know yet has recently verified our address, and so may have us
   /// in its ring.
   bool is_being_admitted() const noexcept;
 
  private:
   base::time_point cluster_started_ = now;
-  std::uint64_t admitter_ = 0;  ///< The hash of the name of that ping's sender.
-  base::time_point admission_ping_ = base::time_point::min();
+  struct admitter {
+    std::uint64_t name_hash = 0;
+    std::uint32_t salt = 0;  ///< Identifies the process; see salt_of().
+    base::time_point pinged = base::time_point::min();
+  };
+  /// The latest senders of such pings. A join contacts several seeds at once.
+  std::array<admitter, 8> admitters_;
   /// The random value at which the microsecond clock of next_timestamp() starts.
   std::uint64_t first_tick_;
   std::uint64_t last_tick_ = first_tick_;  ///< That clock's reading for the latest timestamp.
