@@ -73,6 +73,9 @@ class local_member {
   base::time_point damping_end() const noexcept { return damped_until_; }
 
  private:
+  /// Whether two peers deny our membership, or no other peer can be asked. A single peer may be the
+  /// faulty one, and several consecutive probes may happen to go to it.
+  bool is_denial_confirmed() const noexcept;
   /// Handles a `suspect` or `failed` update about our current epoch.
   void on_accusation(const update& item, row_id from);
   /// Gossips that we are alive, with an incarnation above the accusation's, which overrides it.
