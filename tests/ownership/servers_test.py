@@ -470,7 +470,7 @@ class Kubernetes(KubernetesTest):
                 ((404, about("leases")), "refused"), ((409, about("Lease")), "refused"),
                 ((404, about("namespaces")), "status 404, because"), ((500, about("leases")), "status 500, because"),
                 ((404, "<html>"), 'status 404, "<html>"'), ((409, []), "status 409"),
-                ((200, "<html>"), "unreadable"), ((200, {}), "unreadable")]:
+                ((200, "<html>"), "failed to parse the response"), ((200, {}), "failed to parse the response")]:
             self.assert_once(lambda: expected in ask("write"))
         server.answer = 404, about("leases")
         self.assert_once(lambda: "the Lease resource (coordination.k8s.io/v1) was not found" in ask("count"))
