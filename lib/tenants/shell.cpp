@@ -183,12 +183,6 @@ void shell::call_store(const scheduler::store_call& call) {
 // --- Starting and stopping ---
 
 void shell::start(std::shared_ptr<lease_store> leases) {
-  // Ownership rejects this too, but its message can't point to our option.
-  if (cluster_.self().services.contains(options_.name)) {
-    throw_if(problem{errc::name_in_use,
-                     "this member already has a service named " + base::quoted(options_.name) +
-                         "; set a unique tenants_options::name for each tenants object"});
-  }
   // A tenant is loaded by its first request, and every acknowledged change is already stored. So
   // ownership needs no handlers, and a move waits only for the running requests.
   const auto shared = std::make_shared<shared_leases>(

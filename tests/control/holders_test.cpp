@@ -104,7 +104,7 @@ TEST_CASE_METHOD(two_members, "status names the error of a member whose every ac
                            {.acquire = acquire}, {.lease = 500ms});
   REQUIRE(becomes_well());
   CHECK(on_a.keep_active("acme"));
-  CHECK(fails_saying("fails for \"acme\": wrong password", {"status"}));
+  CHECK(fails_saying("failed for key \"acme\": wrong password", {"status"}));
   CHECK(fails_saying("is unhealthy*wrong password", {"why", "a"}));
 }
 

@@ -136,7 +136,7 @@ TEST_CASE("the server refuses requests while 160 are under way") {
       waiting.emplace_back(http("POST /drain"));
     return status_for(http("GET /members")) == 503;
   }));
-  CHECK(http_client(http("GET /members")).receives("160 requests"));
+  CHECK(http_client(http("GET /members")).receives("requests (limit 160)"));
 }
 
 TEST_CASE("requests that only read don't keep a change from being made") {

@@ -397,7 +397,7 @@ class Commands(Case):
         return ended.returncode, ended.stdout + ended.stderr
 
     def test_every_command_has_its_own_help_with_an_example_that_is_accepted(self):
-        commands = re.findall(r"^  ([a-z]+) ", self.run_lifering("--help")[1], re.M)
+        commands = re.findall(r"^  ([a-z][a-z-]*) ", self.run_lifering("--help")[1], re.M)
         self.assertGreaterEqual(len(commands), 20)
         for command in commands:
             code, text = self.run_lifering(command, "--help")

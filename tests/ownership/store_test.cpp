@@ -132,7 +132,7 @@ TEST_CASE("the conformance test finds a call that ignores its timeout", "[long]"
   const auto faults = check_lease_store([&] { return store; }, freeze);
   REQUIRE(faults.size() == 1);
   CHECK(faults[0].starts_with("timeouts: "));
-  CHECK(faults[0].ends_with(" by list() get() write() erase()"));
+  CHECK(faults[0].ends_with(": list() get() write() erase()"));
 }
 
 TEST_CASE("the store in a file passes the conformance test, and leaves no old files", "[long]") {

@@ -69,7 +69,7 @@ TEST_CASE("The port is the gossip port plus 2000, and an error names the option"
   CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.name = "second"}),
                     Catch::Matchers::ContainsSubstring("tenants_options::bind"));
   CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.bind = own_host() + ":0"}),
-                    Catch::Matchers::ContainsSubstring("tenants_options::name"));
+                    Catch::Matchers::ContainsSubstring("each ownership or tenants object"));
   const tenants second(member, all.leases, all.states, all.make,
                        {.bind = own_host() + ":0", .name = "second"});
   all.books.clear();
