@@ -83,8 +83,9 @@ TEST_CASE("members stop trying a dead member's address when somebody else answer
   };
   cluster.run_for(12s);  // The longest pause between reconnects at this size.
   // Each member connects once. An attempt that was still timing out ends with one datagram.
+  // A lone member also sends one to find out whether its peer's port is closed.
   CHECK(tries >= size - 1);
-  CHECK(tries <= 2 * (size - 1));
+  CHECK(tries <= 2 * (size - 1) + (size == 2 ? 1 : 0));
   tries = 0;
   cluster.run_for(60s);
   CHECK(tries == 0);
