@@ -238,7 +238,10 @@ class transport_carrier final : public carrier, private datagram_port {
 
   endpoint local() const override { return local_; }
   datagram_port& datagrams() noexcept override { return *this; }
-  std::string describe() const override { return transport_->traits().name + " (custom)"; }
+  std::string describe() const override {
+    const std::string name = transport_->traits().name;
+    return name.empty() ? "custom" : name + " (custom)";
+  }
   void start() override { inbox_->wake(); }
 
   void close() override {

@@ -172,8 +172,9 @@ class memory_transport final : public transport {
                    bool is_extra_port = false)
       : network_(std::move(shared)), member_(member), is_extra_port_(is_extra_port) {}
 
-  // Only this process can reach the network.
-  transport_traits traits() const override { return {.authenticates_peers = true}; }
+  // This network stands in for UDP and TCP, and without a name the diagnostics refer to those. Only
+  // this process can reach it.
+  transport_traits traits() const override { return {.name = "", .authenticates_peers = true}; }
 
   std::shared_ptr<transport> another_port() override {
     return std::make_shared<memory_transport>(network_, member_, true);
