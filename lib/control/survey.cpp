@@ -27,7 +27,7 @@ std::uint32_t view_checksum(const member_list& members) {
 /// transport may be, the latest evidence first. They are those of absent members and of seeds, so
 /// that a stranger can't make the cluster unhealthy. The evidence may be old, and needs
 /// confirmation.
-std::vector<endpoint> suspects_of_other_key(const cluster& local) {
+std::vector<endpoint> addresses_of_other_side(const cluster& local) {
   // A seed is tried again every few minutes, but an absent member that has refused us is not.
   constexpr std::chrono::minutes seed_evidence_age_max{10};
   auto evidence = extension(local).rejections();
@@ -80,7 +80,7 @@ class surveyor {
 
     ask_for_conditions();
     if (tries_paths) describe_balancers();
-    confirm_other_keys();
+    confirm_other_side();
     for (auto& [gone, pending] : held_down) {
       const inspection found = await(pending, steady_clock::now() + 2 * query_timeout(local, 0));
       if (found.name == gone.name && found.epoch == gone.epoch) results.held_down.insert(gone.name);
@@ -122,11 +122,11 @@ class surveyor {
     return all;
   }
 
-  void confirm_other_keys() {
-    auto suspects = suspects_of_other_key(local_);
+  void confirm_other_side() {
+    auto suspects = addresses_of_other_side(local_);
     suspects.resize(std::min(suspects.size(), inspections_max - 1));  // Leave room for the peers'.
     for (const auto& [name, answer] : results.answers) {
-      const auto& address = answer.other_key_at;
+      const auto& address = answer.other_side_at;
       if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
     }
     std::vector<std::pair<endpoint, pending_inspection>> all;
@@ -279,8 +279,8 @@ void peer_service::answer_view(const incoming_query& query) {
       cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed);
   for (std::size_t i = 0; i < std::min(absent.size(), absent_ids_max); ++i)
     answer.absent_ids.push_back(absent_member_id(absent[i]));
-  if (const auto suspects = suspects_of_other_key(cluster_); !suspects.empty())
-    answer.other_key_at = suspects.front();
+  if (const auto suspects = addresses_of_other_side(cluster_); !suspects.empty())
+    answer.other_side_at = suspects.front();
 
   if (query.payload == survey_depth::full || query.payload == survey_depth::routine) {
     const auto now = std::chrono::steady_clock::now();

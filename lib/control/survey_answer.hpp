@@ -26,8 +26,8 @@ struct survey_answer {
   member_condition condition{};
   /// The failed and left members that it still expects back, each as its absent_member_id().
   std::vector<std::uint32_t> absent_ids{};
-  /// An address at which it has met another encryption key; see suspects_of_other_key().
-  std::optional<endpoint> other_key_at{};
+  /// An address at which it has met another encryption key; see addresses_of_other_side().
+  std::optional<endpoint> other_side_at{};
   /// What it has found on the path to the member that follows it in the order of names. Both are
   /// false if it has not tried.
   reachability next_member{};

@@ -13,7 +13,7 @@ survey_answer sample_answer() {
   return {.view_checksum = 0x04030201,
           .condition = {true, true, true, true, true, "jobs"},
           .absent_ids = {5, 6},
-          .other_key_at = lifering::endpoint::parse("10.0.0.9:1"),
+          .other_side_at = lifering::endpoint::parse("10.0.0.9:1"),
           .next_member = {.udp = true},
           .balancer_status = "is paused"};
 }
