@@ -77,7 +77,8 @@ class LIFERING_API transport_stream {
 
 /// The fixed properties of a transport.
 struct transport_traits {
-  /// The protocol's name in logs and diagnostics, as in "does not respond over TLS".
+  /// The protocol's name in logs and diagnostics, as in "does not respond over TLS". If the name
+  /// is empty, they refer to datagrams as UDP and to streams as TCP, as they do by default.
   std::string name = "the transport";
 
   /// Whether the transport implements send(). If false, the library sends its datagrams on up to
