@@ -495,6 +495,12 @@ void guarantees::check_isolation(member_id at) {
     // A peer that was isolated first may have had a witness against it, whom we no longer hear.
     for (process& peer : members_)
       if (peer.isolated_since < now()) peer.last_accused = now();
+    // So may a peer that this member suspects already.
+    member.machine().for_each_member(
+        [&](const swim::record_ptr& peer, std::uint64_t, member_state state) {
+          if (state == member_state::suspect && runs(*peer))
+            members_[id_of_name(peer->name())].last_accused = now();
+        });
     own.had_two_peers = std::ranges::count_if(shown, [&](const auto& each) {
                           return is_peer(each) && runs(*each);
                         }) >= 2;
