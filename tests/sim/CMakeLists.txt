@@ -203,12 +203,11 @@ if(NOT LIFERING_SANITIZE)
   lifering_add_test(sim.jerky-waking
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-waking.scenario --seeds 1..40 --jobs 1
     LABELS long)
-  lifering_add_test(sim.leave-after-two-admissions
-    COMMAND lifering-sim sweep ${file_of_leave-after-two-admissions} --seeds 1..500 --jobs 1
-    LABELS long)
-  lifering_add_test(sim.witness-too-early
-    COMMAND lifering-sim sweep ${file_of_witness-too-early} --seeds 1..500 --jobs 1
-    LABELS long)
+  foreach(scenario leave-after-two-admissions leave-during-merge leave-while-finding-seed witness-too-early)
+    lifering_add_test(sim.${scenario}
+      COMMAND lifering-sim sweep ${file_of_${scenario}} --seeds 1..500 --jobs 1
+      LABELS long)
+  endforeach()
 
   # A regression that every seed showed before the local profile allowed for it.
   lifering_add_test(sim.jerky-local

@@ -18,15 +18,11 @@ TEST_CASE(
   packet content = packet_of(tested, newcomer());
   content.updates = {item};
   tested.datagrams.clear();
-  tested.handle(packet_received{newcomer().address, content});
+  const bool is_encrypted = GENERATE(false, true);
+  tested.handle(packet_received{newcomer().address, content, is_encrypted});
   CHECK(tested.events.empty());
   CHECK(pings_for(tested, other).size() == 1);
-  const bool by_member = GENERATE(true, false);
-  if (by_member) {
-    tested.receive(2, item);
-  } else {  // An encrypted packet lets an unknown sender vouch too.
-    tested.handle(packet_received{newcomer().address, content, true});
-  }
+  tested.receive(2, item);
   CHECK(tested.count(event_kind::joined, "other") == 1);
 }
 

@@ -60,9 +60,12 @@ void agreement_tracker::on_packet(row_id peer, const packet& content) {
   if (request != nullptr && request->target_epoch != epoch_) return;
   // A peer whose member list differs may know a newcomer that has us in its ring, and whose
   // confirmation we need too before we stop. We give the lists a moment to converge.
+  const base::duration convergence_time =
+      2 * shared_.probe_interval() +
+      5 * std::chrono::microseconds(shared_.table.at(peer).round_trip);
   if (shared_.self->phase == member_phase::draining &&
       content.from.view_digest != shared_.table.digest() &&
-      shared_.now - record_asked_at_ < 2 * shared_.probe_interval())
+      shared_.now - record_asked_at_ < convergence_time)
     return;
   confirmed_.resize(shared_.table.id_limit());
   confirmed_[peer] = std::max(confirmed_[peer], content.from.ring_incarnation);

@@ -9,7 +9,7 @@ namespace lifering::swim {
 
 // Senders.
 
-judged_sender admission::judge(const sender& from, bool has_key) const noexcept {
+judged_sender admission::judge(const sender& from) const noexcept {
   const auto classify = [&from](sender_state state, row_id id = no_row) {
     return judged_sender{from.name, from.epoch, state, rights_of(state), id};
   };
@@ -23,8 +23,7 @@ judged_sender admission::judge(const sender& from, bool has_key) const noexcept 
   if (id == shared_.self_row)
     return classify(from.epoch == known ? sender_state::invalid : sender_state::same_name);
   if (from.epoch < known) return classify(sender_state::replaced);
-  if (from.epoch > known)
-    return classify(has_key ? sender_state::authenticated : sender_state::unknown_sender);
+  if (from.epoch > known) return classify(sender_state::unknown_sender);
   return classify(shared_.is_present(id) ? sender_state::member : sender_state::tombstone, id);
 }
 
@@ -43,7 +42,7 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
                                  const endpoint& source) {
   const sender& from = content.from;
   const auto judge_with_source = [&] {
-    judged_sender judged = judge(from, has_key);
+    judged_sender judged = judge(from);
     judged.is_proven = has_key || is_reply || is_member_at(from.name, source);
     judged.ring_incarnation = from.ring_incarnation;
     judged.rights.may_vouch &= judged.is_proven;
@@ -56,6 +55,7 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
                                                     : shared_.counters.dropped_bad_sender);
     return sent_by;
   }
+  members_.on_heard(from.name, from.epoch);
   if (sent_by.row != no_row) {
     const std::uint64_t last = shared_.table.at(sent_by.row).fingerprint;
     shared_.table.mark_heard(sent_by.row, shared_.now,
@@ -284,7 +284,7 @@ std::optional<refusal> admission::check_request(const sender& from,
 
 void admission::merge_view(stream_id stream, const endpoint& peer, const sender& from,
                            const sync_request& request, const view_rows& view) {
-  judged_sender sent_by = judge(from, false);
+  judged_sender sent_by = judge(from);
   sent_by.is_fetched = !is_accepted(stream);
   const auto is_own = [&sent_by](const view_row& incoming) {
     return incoming.subject && sent_by.is(*incoming.subject);
@@ -296,7 +296,7 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
     } else {
       merge_row(*own, sent_by);
     }
-    sent_by = judge(from, false);
+    sent_by = judge(from);
   }
   // We accept the members in this list without pinging them if we opened the connection, since we
   // chose the address. The list of a process that joins us is different: it was made before that

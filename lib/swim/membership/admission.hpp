@@ -8,7 +8,8 @@
 //   2. A process becomes a member only after it has answered at its address, by UDP or TCP. It must
 //      have answered either us or a sender that has the right to vouch for it. The same holds for a
 //      failed member that returns. Anybody can write a member's name into a packet, so a sender
-//      vouches only from its own address.
+//      vouches only from its own address. A sender that we don't know never vouches, even with the
+//      encryption key: a member that it names could leave without ever learning of us.
 //   3. A name belongs to the process that answers. A new process at another address replaces an
 //      alive member only after a probe of that member has failed.
 //   4. Loopback addresses are accepted only while all members run on a single host.
@@ -44,7 +45,6 @@ enum class sender_state : std::uint8_t {
   replaced,
   same_name,       ///< The sender is another process with our own name.
   unknown_sender,  ///< The sender is not in the table.
-  authenticated,   ///< The sender is not in the table, but it has the cluster's encryption key.
   tombstone,       ///< The sender is in the table as failed or left.
   member,          ///< The sender is in the table as alive or suspect.
 };
@@ -69,7 +69,6 @@ constexpr sender_rights rights_of(sender_state state) noexcept {
     case sender_state::replaced:       return {false,      false,     false,    false};
     case sender_state::same_name:      return {true,       false,     false,    false};
     case sender_state::unknown_sender: return {true,       true,      false,    false};
-    case sender_state::authenticated:  return {true,       true,      true,     false};
     case sender_state::tombstone:      return {true,       true,      true,     true};
     case sender_state::member:         return {true,       true,      true,     true};
   }
@@ -238,9 +237,8 @@ class admission {
   static constexpr unsigned closed_ports_needed = 4;
 
  private:
-  /// Looks the sender up in the member table to find its rights. `has_key` says that the packet was
-  /// encrypted with the cluster's key.
-  judged_sender judge(const sender& from, bool has_key) const noexcept;
+  /// Looks the sender up in the member table to find its rights.
+  judged_sender judge(const sender& from) const noexcept;
   /// The part that both public receive() functions share: judges the sender and applies its
   /// updates.
   judged_sender receive(const packet& content, bool has_key, bool is_reply, const endpoint& source);

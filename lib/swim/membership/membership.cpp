@@ -192,6 +192,14 @@ void membership::merge_new_tombstone(const view_row& incoming, row_id id) {
   }
 }
 
+void membership::on_heard(std::string_view name, std::uint64_t epoch) {
+  // Only the salt identifies the process, because it responds to the report with a higher epoch.
+  std::erase_if(unverified_, [&](const pending_tombstone& entry) {
+    const record_ptr& known = shared_.table.at(entry.id).subject;
+    return known && known->name() == name && salt_of(known->epoch) == salt_of(epoch);
+  });
+}
+
 void membership::replace_by_tombstone(row_id id, const view_row& newer) {
   LIFERING_CHECK(!newer.present() && newer.subject->epoch > shared_.record_of(id).epoch);
   const bool was_present = shared_.is_present(id);
@@ -248,8 +256,7 @@ void membership::advance() {
     const record& newer = *due.newer.subject;
     const bool applies = known.subject && known.subject->name() == newer.name() &&
                          known.subject->epoch < newer.epoch;
-    const bool has_answered = known.present() && known.heard >= due.notified_at;
-    if (applies && !has_answered) replace_by_tombstone(due.id, due.newer);
+    if (applies) replace_by_tombstone(due.id, due.newer);
   }
   expire_tombstones();
 }

@@ -44,6 +44,9 @@ class membership {
   /// neither. Members that we never heard from are not listed. O(members).
   std::vector<view_row> unreplaced() const;
 
+  /// Called for each packet from another process. It disproves a report that the sender is gone.
+  void on_heard(std::string_view name, std::uint64_t epoch);
+
   /// Restarts the timeouts in `unverified_`. Called after our process was paused, since the answers
   /// may be waiting unread.
   void postpone() noexcept;
