@@ -46,10 +46,13 @@ SECTIONS = [
      "Every member exports the following metrics. The values of the `reason` label of\n"
      "`lifering_dropped_total` are described in [metrics.hpp](../../include/lifering/cluster/metrics.hpp)."),
     ("Pins and claims", "lifering_routing_",
-     "A _pin_ is a key that an operator has assigned to a member. A _claim_ is a segment (a range of key\n"
-     "hashes) that the [balancer](balancer.md) has assigned to a member. A _dedicated member_ is reserved\n"
-     "for the keys that are pinned to it. The following metrics have one time series for each pin, claim\n"
-     "or dedicated member in the cluster."),
+     "The following metrics describe exceptions to the normal hash-based assignment of keys. There is one\n"
+     "time series for each pin, claim or dedicated member in the cluster:\n"
+     "\n"
+     "- A _pin_ is a key that an operator has assigned to a specific member.\n"
+     "- A _claim_ is a range of key hashes, called a segment, that the [balancer](balancer.md) has\n"
+     "  assigned to a specific member.\n"
+     "- A _dedicated member_ is reserved for the keys that are pinned to it."),
     ("Ownership", "lifering_ownership_",
      "A member exports the following metrics if it uses the [ownership component](ownership.md). Each\n"
      "`ownership` object in the application has its own time series, and the `group` label contains the\n"
@@ -59,15 +62,17 @@ SECTIONS = [
      "`tenants` object in the application has its own time series. The tenants component is built on the\n"
      "ownership component, so the member also exports the [ownership metrics](#ownership)."),
     ("Cache", "lifering_cache_",
-     "A member exports the following metrics if it uses the [cache component](cache.md). The member's part\n"
-     "of the distributed cache is called a cache node, and one cache node can hold several named caches.\n"
-     "The `service` label contains the name of the cache node, and the `cache` label contains the name of\n"
-     "an individual cache.\n"
+     "A member exports the following metrics if it uses the [cache component](cache.md). The metrics have\n"
+     "these labels:\n"
      "\n"
-     "The standalone memcached-compatible server, `lifering-cache`, exports a slightly different set of\n"
-     "metrics. Its `lifering_cache_hits_total` and `lifering_cache_misses_total` metrics have no `service`\n"
-     "or `cache` label. It does not export `lifering_cache_loads_total` or\n"
-     "`lifering_cache_load_failures_total`. It is the only program that exports `lifering_cache_clients`."),
+     "- `service` is the name of the _cache node_, which stores this member's share of the cached data.\n"
+     "- `cache` is the name of an individual cache. One cache node can hold several caches.\n"
+     "\n"
+     "The metrics of `lifering-cache`, the standalone memcached-compatible server, differ in three ways:\n"
+     "\n"
+     "- `lifering_cache_hits_total` and `lifering_cache_misses_total` have no `service` or `cache` label.\n"
+     "- `lifering_cache_loads_total` and `lifering_cache_load_failures_total` are not exported.\n"
+     "- `lifering_cache_clients` is exported only by `lifering-cache`."),
     ("Balancer", "lifering_balancer_",
      "A member exports the following metrics if it uses the [balancer component](balancer.md)."),
     ("HAProxy and nginx", "lifering_table_",
