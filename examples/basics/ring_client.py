@@ -1,16 +1,20 @@
 #!/usr/bin/env python3
-"""Finds the owner of a key from outside a lifering cluster, using only the Python standard library.
+"""Finds the owner of a key from outside a lifering cluster, using only the standard library.
+
+As a module:
 
     client = RingClient(["10.0.0.1:7947", "10.0.0.2:7947"], token=read_token, cluster="shop")
     client.wait_for_table(10)
-    owner = client.table.owner(b"tenant-42")    # A Member, or None.
+    owner = client.table.owner(b"tenant-42")  # A Member, or None.
 
-As a program, it prints the owner and its service address for each key on its standard input:
+As a program, it reads one key per line, and prints the name and service address of each owner:
 
-    echo tenant-42 | LIFERING_READ_TOKEN=... ring_client.py --cluster shop 10.0.0.1:7947 10.0.0.2:7947
+    export LIFERING_READ_TOKEN=...
+    echo tenant-42 | ring_client.py --cluster shop 10.0.0.1:7947 10.0.0.2:7947
 
-guide/ring-table.md specifies the protocol and the format.
+The table format and the polling protocol are specified in guide/ring-table.md.
 """
+
 import argparse
 import array
 import collections
@@ -28,125 +32,267 @@ import time
 import urllib.parse
 import zlib
 
-Member = collections.namedtuple("Member", "name address service services")
+# The table format.
+MAGIC = b"LRT1"
+CHECKSUM_SIZE = 4
+FLAG_MINORITY = 1  # The sender may be on the smaller side of a network partition.
+FLAG_CHANGES = 2  # The data is an incremental update instead of a full table.
+KNOWN_FLAGS = FLAG_MINORITY | FLAG_CHANGES
+MAX_SEGMENT_BITS = 22
+MAX_ONE_BYTE_MEMBERS = 255  # With more members, each entry of `owners` takes two bytes.
+NO_OWNER = 0  # Members are numbered from 1.
+MOVE = struct.Struct(">IH")  # A segment, and the number of its new owner.
 
-BODY_BYTES_MAX = 16 << 20
-ENTRIES_MAX = 1 << 18  # Limits named services and sharers, which take far more room in memory than in a table.
-MINORITY_RESPONSES = 16  # After this many responses from a minority partition, assume that no larger partition is reachable.
+# Limits that protect the client from a faulty server.
+MAX_BODY_BYTES = 16 * 1024 * 1024
+MAX_ENTRIES = 262_144  # Named services and sharers, which take far more memory once parsed.
+MAX_ERROR_BODY_BYTES = 4096
+MAX_ERROR_LENGTH = 300
+
+# Polling. Times are in seconds.
+REQUEST_PAUSE = 0.02  # Prevents a busy loop if a server always responds immediately.
+MIN_ROUND_TIME = 0.5  # A round is one pass over all control addresses.
+MAX_MINORITY_RESPONSES = 16  # Per round. After that, assume that no majority is reachable.
+READ_SIZE = 64 * 1024
+
+ADDRESS_PATTERN = re.compile(r"([\w.-]+|\[[\w:.%]+\]):(?P<port>\d{1,5})")
+VISIBLE_ASCII_PATTERN = re.compile(r"[!-~]*")
+CLUSTER_ID_PATTERN = re.compile(r"; cluster=([\w.~%-]{1,192})")
+
+Member = collections.namedtuple("Member", ["name", "address", "service", "services"])
+
+# One IP address of a control address. A host name can resolve to several members.
+Endpoint = collections.namedtuple("Endpoint", ["address", "family", "socket_address"])
 
 
 def hash_of(key):
+    """Returns the 32-bit hash of a key (bytes): CRC-32, followed by a mixing step."""
     x = zlib.crc32(key)
-    x = (x ^ x >> 16) * 0x85EBCA6B & 0xFFFFFFFF
-    x = (x ^ x >> 13) * 0xC2B2AE35 & 0xFFFFFFFF
-    return x ^ x >> 16
-
-
-class Reader(io.BytesIO):
-    """Reads the fields of a serialized table in order."""
-
-    entries = 0
-
-    def take(self, size):
-        part = self.read(size)
-        require(len(part) == size, "unexpected end of data")
-        return part
-
-    def number(self, size):
-        return int.from_bytes(self.take(size), "big")
-
-    def text(self):
-        return self.take(self.number(1)).decode(errors="surrogateescape")
-
-    def each_entry(self, count_size):
-        count = self.number(count_size)
-        self.entries += count
-        require(self.entries <= ENTRIES_MAX, f"more than {ENTRIES_MAX} services and shared-segment entries")
-        return range(count)
-
-    def member(self):
-        return Member(self.text(), self.text(), self.text(), dict((self.text(), self.text()) for _ in self.each_entry(1)))
+    x = ((x ^ (x >> 16)) * 0x85EBCA6B) & 0xFFFFFFFF
+    x = ((x ^ (x >> 13)) * 0xC2B2AE35) & 0xFFFFFFFF
+    return x ^ (x >> 16)
 
 
 def require(condition, reason):
+    """Rejects the table that is being parsed if `condition` is false."""
     if not condition:
-        raise ValueError("invalid ring table: " + reason)
+        raise ValueError(f"invalid ring table: {reason}")
+
+
+def verified_payload(data):
+    """Checks the magic number and the checksum of a table, and returns the bytes between them."""
+    has_magic = len(data) >= len(MAGIC) + CHECKSUM_SIZE and data[: len(MAGIC)] == MAGIC
+    require(has_magic, 'missing magic number "LRT1"')
+
+    content = data[:-CHECKSUM_SIZE]
+    checksum = int.from_bytes(data[-CHECKSUM_SIZE:], "big")
+    require(checksum == zlib.crc32(content), "checksum mismatch (the data is truncated or corrupt)")
+    return content[len(MAGIC) :]
+
+
+class Reader:
+    """Reads the fields of a serialized table in order."""
+
+    def __init__(self, data):
+        self._stream = io.BytesIO(data)
+        self._total_entries = 0
+
+    def read_bytes(self, size):
+        data = self._stream.read(size)
+        require(len(data) == size, "unexpected end of data")
+        return data
+
+    def read_uint(self, size):
+        """Reads a big-endian unsigned integer of `size` bytes."""
+        return int.from_bytes(self.read_bytes(size), "big")
+
+    def read_text(self):
+        """Reads a length-prefixed string, and preserves any bytes that are not valid UTF-8."""
+        length = self.read_uint(1)
+        return self.read_bytes(length).decode(errors="surrogateescape")
+
+    def read_entry_count(self, size):
+        """Reads the length of a list, and enforces MAX_ENTRIES across all such lists."""
+        count = self.read_uint(size)
+        self._total_entries += count
+        require(
+            self._total_entries <= MAX_ENTRIES,
+            f"more than {MAX_ENTRIES} services and shared-segment entries",
+        )
+        return count
+
+    def read_member(self):
+        name = self.read_text()
+        address = self.read_text()
+        service = self.read_text()
+        services = {}
+        for _ in range(self.read_entry_count(1)):
+            service_name = self.read_text()
+            services[service_name] = self.read_text()
+        return Member(name, address, service, services)
+
+    def expect_end(self):
+        require(not self._stream.read(1), "unexpected trailing bytes")
 
 
 class Table:
-    """One immutable table, from a whole one or from the changes to `base`. Raises ValueError for malformed bytes."""
+    """An immutable ring table, which maps keys to members.
+
+    `data` is either a full table or an incremental update to the table `base`. `cluster` is the ID
+    of the cluster that sent the data. Raises ValueError if the data is malformed.
+
+    Attributes:
+        members: The Member objects of the ring, sorted by name.
+        tag: Identifies this table, in hexadecimal.
+        fingerprint: The checksum of the ring, in hexadecimal.
+        bits: The ring has 2**bits segments.
+        minority: Whether the sender may be on the smaller side of a network partition.
+        cluster: The cluster ID, as bytes.
+    """
 
     def __init__(self, data, base=None, cluster=b""):
         self.cluster = cluster
-        require(len(data) >= 8 and data[:4] == b"LRT1", 'missing magic number "LRT1"')
-        require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "checksum mismatch (the data is truncated or corrupt)")
-        source = Reader(data[4:-4])
-        self.tag, self.fingerprint = source.take(8).hex(), source.take(8).hex()
-        flags, self.bits = source.number(1), source.number(1)
-        require(int(self.tag, 16) != 0 and flags <= 3 and 1 <= self.bits <= 22,
-                "the tag, flags or segment count is out of range")
-        self.minority = bool(flags & 1)
-        self.members = [source.member() for _ in range(source.number(2))]
-        self._names = [each.name.encode(errors="surrogateescape") for each in self.members]
-        require(all(first < second for first, second in zip([b""] + self._names, self._names)), "members are not sorted by name")
-        self._shared = dict(self._read_shared_segment(source) for _ in range(source.number(4)))
-        self._owners = self._read_changes(source, base) if flags & 2 else self._read_owners(source)
-        require(not source.read(1), "unexpected trailing bytes")
-        require(max(self._owners) <= len(self.members), "a segment is owned by a member that does not exist")
+        reader = Reader(verified_payload(data))
 
-    def _read_shared_segment(self, source):
-        segment, sharers = source.number(4), [source.number(2) for _ in source.each_entry(2)]
-        require(segment >> self.bits == 0 and len(sharers) >= 2 and 1 <= min(sharers) and max(sharers) <= len(self.members),
-                "a shared segment or one of its members does not exist")
-        return segment, sharers
+        self.tag = reader.read_bytes(8).hex()
+        self.fingerprint = reader.read_bytes(8).hex()
+        flags = reader.read_uint(1)
+        self.bits = reader.read_uint(1)
+        has_unknown_flags = flags & ~KNOWN_FLAGS
+        require(
+            int(self.tag, 16) != 0 and not has_unknown_flags and 1 <= self.bits <= MAX_SEGMENT_BITS,
+            "the tag, flags or segment count is out of range",
+        )
+        self.minority = bool(flags & FLAG_MINORITY)
 
-    def _read_owners(self, source):
-        if len(self.members) <= 255:
-            return source.take(1 << self.bits)
-        owners = array.array("H", source.take(2 << self.bits))
+        member_count = reader.read_uint(2)
+        self.members = [reader.read_member() for _ in range(member_count)]
+        # The format orders names by their bytes, which can differ from the order of the strings.
+        self._names = [member.name.encode(errors="surrogateescape") for member in self.members]
+        self._check_name_order()
+
+        self._sharers = self._read_shared_segments(reader)
+        if flags & FLAG_CHANGES:
+            self._owners = self._read_changes(reader, base)
+        else:
+            self._owners = self._read_owners(reader)
+        reader.expect_end()
+        require(
+            max(self._owners) <= member_count,
+            "a segment is owned by a member that does not exist",
+        )
+
+    def owner(self, key):
+        """Returns the Member that owns a key (bytes), or None if the key has no owner."""
+        return self.route(key, 0)
+
+    def route(self, key, request_number):
+        """Like owner(), but if several members share the key, `request_number` selects one.
+
+        Pass a counter to distribute requests among those members in round-robin order.
+        """
+        segment = hash_of(key) >> (32 - self.bits)
+        sharers = self._sharers.get(segment)
+        if sharers:
+            number = sharers[request_number % len(sharers)]
+        else:
+            number = self._owners[segment]
+
+        if not key or number == NO_OWNER:
+            return None
+        return self.members[number - 1]
+
+    def is_smaller_than(self, other):
+        """Compares the tables from two sides of a network partition.
+
+        The side with more members is larger. In a tie, the side whose first name sorts first is.
+        """
+        if len(self.members) != len(other.members):
+            return len(self.members) < len(other.members)
+        return self._names[:1] > other._names[:1]
+
+    def _check_name_order(self):
+        """Requires the names to be sorted, unique and not empty."""
+        previous = b""
+        for name in self._names:
+            require(previous < name, "members are not sorted by name")
+            previous = name
+
+    def _read_shared_segments(self, reader):
+        """Returns a dict from each shared segment to the numbers of the members that share it."""
+        shared = {}
+        for _ in range(reader.read_uint(4)):
+            segment = reader.read_uint(4)
+            sharer_count = reader.read_entry_count(2)
+            sharers = [reader.read_uint(2) for _ in range(sharer_count)]
+
+            segment_exists = segment < 2**self.bits
+            sharers_exist = all(1 <= number <= len(self.members) for number in sharers)
+            require(
+                segment_exists and sharers_exist and sharer_count >= 2,
+                "a shared segment or one of its members does not exist",
+            )
+            shared[segment] = sharers
+        return shared
+
+    def _read_owners(self, reader):
+        """Returns the number of each segment's owner, from a full table."""
+        segment_count = 2**self.bits
+        if len(self.members) <= MAX_ONE_BYTE_MEMBERS:
+            return reader.read_bytes(segment_count)
+
+        owners = array.array("H", reader.read_bytes(2 * segment_count))
         if sys.byteorder == "little":
             owners.byteswap()
         return owners
 
-    def _read_changes(self, source, base):
-        require(base and source.take(8).hex() == base.tag and self.bits == base.bits, "the delta does not apply to this client's current table")
-        # A segment that is not listed keeps its owner, whose number may have changed.
-        numbers = {name: number for number, name in enumerate(self._names, 1)}
-        renumbered = [0] + [numbers.get(name, 0) for name in base._names]
-        owners = array.array("H", map(renumbered.__getitem__, base._owners))
-        for segment, owner in struct.iter_unpack(">IH", source.take(6 * source.number(4))):
+    def _read_changes(self, reader, base):
+        """Returns the number of each segment's owner, by applying an update to `base`."""
+        applies_to_base = (
+            base is not None and reader.read_bytes(8).hex() == base.tag and self.bits == base.bits
+        )
+        require(applies_to_base, "the delta does not apply to this client's current table")
+
+        owners = self._renumber_owners(base)
+        move_count = reader.read_uint(4)
+        moves = reader.read_bytes(move_count * MOVE.size)
+        for segment, owner in MOVE.iter_unpack(moves):
             require(segment < len(owners), "reference to a segment that does not exist")
             owners[segment] = owner
         return owners
 
-    def is_smaller_than(self, other):
-        """Of two sides of a partition, the one with more members is the larger, or else the one with the first name."""
-        return (len(self.members), other._names[:1]) < (len(other.members), self._names[:1])
+    def _renumber_owners(self, base):
+        """Returns the owners of `base`, converted to the member numbers of this table."""
+        number_by_name = {name: number for number, name in enumerate(self._names, start=1)}
+        new_numbers = [NO_OWNER] + [number_by_name.get(name, NO_OWNER) for name in base._names]
+        return array.array("H", (new_numbers[old_number] for old_number in base._owners))
 
-    def owner(self, key):
-        """The owner of a key (bytes), or None."""
-        return self.route(key, 0)
 
-    def route(self, key, request_number):
-        """As owner(), but if several members share the key, `request_number` selects one in turn."""
-        segment = hash_of(key) >> (32 - self.bits)
-        sharers = self._shared.get(segment)
-        number = sharers[request_number % len(sharers)] if sharers else self._owners[segment]
-        return self.members[number - 1] if key and number else None
+def check_address(address):
+    """Raises ValueError unless `address` has the form HOST:PORT or [IPV6]:PORT."""
+    match = ADDRESS_PATTERN.fullmatch(address)
+    if match and 1 <= int(match["port"]) <= 65535:
+        return
+    # If the address is a URL, the part before the @ may be a bearer token.
+    redacted = re.sub(r".*@", "...@", address, flags=re.DOTALL)
+    raise ValueError(f"{redacted!r} is not a valid control address; expected HOST:PORT")
 
 
 @contextlib.contextmanager
-def time_limit(connection, seconds):
-    """Limits a whole exchange. A socket's own timeout restarts with every byte that arrives."""
+def time_limit(sock, seconds):
+    """Raises TimeoutError if the `with` block uses the socket for longer than `seconds`.
+
+    A socket timeout is not sufficient, because it restarts with every byte that arrives.
+    """
     expired = threading.Event()
 
-    def cut_off():
+    def interrupt():
         expired.set()
         with contextlib.suppress(OSError):
-            connection.shutdown(socket.SHUT_RDWR)
+            sock.shutdown(socket.SHUT_RDWR)
 
-    connection.settimeout(None)
-    timer = threading.Timer(seconds, cut_off)
+    sock.settimeout(None)
+    timer = threading.Timer(seconds, interrupt)
     timer.daemon = True
     timer.start()
     try:
@@ -157,39 +303,98 @@ def time_limit(connection, seconds):
             raise TimeoutError(f"timed out waiting for a complete response after {seconds} s")
 
 
-class RingClient:
-    """Keeps `table` current on a background thread. It is None until the first table is received.
+def read_body(response):
+    """Returns the body of an HTTP response. Raises ValueError if it is too large."""
+    body = bytearray()
+    while chunk := response.read1(READ_SIZE):
+        body += chunk
+        if len(body) > MAX_BODY_BYTES:
+            raise ValueError("the response is larger than 16 MiB")
+    return bytes(body)
 
-    `members` are control addresses, as HOST:PORT. The other arguments mean what they do in
-    <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address or bearer token.
+
+def cluster_id_of(response):
+    """Returns the cluster ID from the Content-Type header, or b"" if there is none."""
+    match = CLUSTER_ID_PATTERN.search(response.getheader("Content-Type", ""))
+    if not match:
+        return b""
+    return urllib.parse.unquote_to_bytes(match[1])
+
+
+def describe_error(error, token):
+    """Returns a description of `error` that is safe to log: short, printable, and token-free."""
+    # The subclass RemoteDisconnected has an accurate message already, so match the exact type.
+    if type(error) is http.client.BadStatusLine:
+        message = "the response is not HTTP"
+    else:
+        message = str(error) or repr(error)
+
+    # A faulty server may echo the request, including the token, in its response.
+    if token:
+        message = message.replace(token, "[token]")
+    message = message[:MAX_ERROR_LENGTH].strip()
+    return re.sub(r"[^ -~]", "?", message)
+
+
+class RingClient:
+    """Keeps a copy of a cluster's ring table up to date on a background thread.
+
+    Args:
+        members: The control addresses of some members, as HOST:PORT.
+        token: The read-only bearer token, if the members require one.
+        ring: The name of a service ring. If empty, the members' default ring is used.
+        cluster: The expected cluster ID. If empty, the ID of the first accepted table is used.
+        heartbeat: How long a member may block a request while the table is unchanged, in seconds.
+        timeout: How long to wait for a connection or for an overdue response, in seconds.
+
+    Attributes:
+        table: The current Table, or None until the first table is accepted.
+        last_error: The most recent error message. It is reset to None when a table is accepted.
+
+    Raises:
+        ValueError: `members` is empty, or an address or the token is malformed.
     """
 
     def __init__(self, members, token="", ring="", cluster="", heartbeat=5, timeout=2):
+        self._addresses = list(members)
+        if not self._addresses:
+            raise ValueError("members is empty; specify the control address of at least one member")
+        for address in self._addresses:
+            check_address(address)
+        if not VISIBLE_ASCII_PATTERN.fullmatch(token):
+            raise ValueError(
+                "the bearer token must contain only visible ASCII characters, without line breaks"
+            )
+
         self.table = None
         self.last_error = None
-        self._members = list(members)
-        for address in self._members:
-            if not re.fullmatch(r"([\w.-]+|\[[\w:.%]+\]):\d{1,5}", address) or not 0 < int(address.rpartition(":")[2]) < 65536:
-                shown = re.sub(r"(?s).*@", "...@", address)  # A URL may have a bearer token before its @.
-                raise ValueError(f"{shown!r} is not a valid control address; expected HOST:PORT")
-        if not self._members:
-            raise ValueError("members is empty; specify the control address of at least one member")
-        if not re.fullmatch(r"[!-~]*", token):
-            raise ValueError("the bearer token must contain only visible ASCII characters, without line breaks")
+
         self._token = token
-        self._query = {"format": 1, "changes": 1, "ring": ring, "cluster": cluster}
-        self._latest = None  # The table that we received last. It is `table`, unless it came from a partition's minority.
-        self._heartbeat, self._timeout = heartbeat, timeout
+        self._ring = ring
+        self._cluster = cluster
+        self._heartbeat = heartbeat
+        self._timeout = timeout
+
+        # The base for incremental updates. It differs from `table` after a minority table was
+        # received but not accepted.
+        self._last_received = None
         self._confirmed_at = -math.inf
-        self._has_table, self._closed = threading.Event(), threading.Event()
+
+        # The state of the current round; see _run_round().
+        self._has_seen_majority = False
+        self._best_minority = None
+
+        self._has_table = threading.Event()
+        self._closed = threading.Event()
         threading.Thread(target=self._run, daemon=True).start()
 
     def wait_for_table(self, timeout):
+        """Blocks until `table` is set. Raises TimeoutError after `timeout` seconds."""
         if not self._has_table.wait(timeout):
             raise TimeoutError(self.last_error or "timed out waiting for a ring table")
 
     def age(self):
-        """The seconds since a member last sent or confirmed the table."""
+        """Returns the number of seconds since a member last sent or confirmed `table`."""
         return time.monotonic() - self._confirmed_at
 
     def close(self):
@@ -197,112 +402,184 @@ class RingClient:
         self._closed.set()
 
     def _run(self):
-        """A member that is alone or in a minority may be partitioned. So its table is accepted only at the end of a round
-        in which no member has responded with a majority table."""
         while not self._closed.is_set():
-            next_round = time.monotonic() + 0.5
-            self._has_seen_majority, self._best_minority = False, None
-            for address in self._members:
-                endpoints = self._resolve(address)
-                for endpoint in endpoints:
-                    self._follow(address, endpoint, MINORITY_RESPONSES / (len(self._members) * len(endpoints)))
-            if self._best_minority and not self._has_seen_majority:
-                self._accept(self._best_minority)
+            next_round = time.monotonic() + MIN_ROUND_TIME
+            self._run_round()
             self._closed.wait(next_round - time.monotonic())
 
+    def _run_round(self):
+        """Follows each control address in turn.
+
+        A minority table may come from the smaller side of a network partition. If the round finds
+        only minority tables, the largest one is accepted at the end of the round.
+        """
+        self._has_seen_majority = False
+        self._best_minority = None
+
+        for address in self._addresses:
+            endpoints = self._resolve(address)
+            for endpoint in endpoints:
+                max_attempts = MAX_MINORITY_RESPONSES / (len(self._addresses) * len(endpoints))
+                self._follow(endpoint, max_attempts)
+
+        if self._best_minority and not self._has_seen_majority:
+            self._accept(self._best_minority)
+
     def _resolve(self, address):
-        """Returns the family and the socket address of each IP address of the host name. Each may be another member."""
+        """Returns the endpoints of a control address, or an empty list if the lookup fails."""
         host, _, port = address.rpartition(":")
         try:
-            found = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM)
+            results = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            self.last_error = f"failed to fetch the ring table from {address}: {error}"
+            self._record_error(address, error)
             return []
-        return [(family, socket_address) for family, _, _, _, socket_address in found]
+        return [Endpoint(address, family, sockaddr) for family, _, _, _, sockaddr in results]
 
-    def _follow(self, address, endpoint, minority_responses_max):
-        """Keeps asking one address for as long as its tables come from a majority. A load balancer may hide many members
-        behind the address, so after a table from a minority we ask it again, up to `minority_responses_max` times."""
-        # A sidecar accepts connections for a dead member too, so long-poll only an address that has responded.
-        minority_responses, has_responded = 0, False
-        # The pause keeps a faulty server from causing a busy loop.
-        while minority_responses < minority_responses_max and not self._closed.wait(0.02):
-            best = self._best_minority
-            is_current = self.table and self._latest is self.table and not best
-            table, has_responded = self._ask(address, endpoint, self._heartbeat if is_current and has_responded else 0)
-            if table and not table.minority:
-                self._accept(table)
-                self._has_seen_majority, self._best_minority, minority_responses = True, None, 0
-                continue
-            if not table and not (has_responded and minority_responses):
+    def _follow(self, endpoint, max_attempts):
+        """Polls one endpoint for as long as it returns majority tables.
+
+        The endpoint may be a load balancer in front of many members. A minority table therefore
+        starts a search for a majority table at the same endpoint, of up to `max_attempts` requests.
+        """
+        attempts = 0
+        has_responded = False
+        while attempts < max_attempts:
+            if self._closed.wait(REQUEST_PAUSE):
                 return
-            if table and not (best and table.is_smaller_than(best)):
-                self._best_minority = table
-            minority_responses += 1
+
+            # A sidecar proxy accepts connections even if its member is down, so long-poll only an
+            # endpoint that has responded.
+            wait = self._heartbeat if has_responded and self._is_up_to_date() else 0
+            table, has_responded = self._fetch_table(endpoint, wait)
+
+            if table is None:
+                # During a search, an error response such as 503 is just an unsuccessful attempt.
+                is_searching = attempts > 0
+                if not (is_searching and has_responded):
+                    return
+                attempts += 1
+            elif table.minority:
+                if self._best_minority is None or not table.is_smaller_than(self._best_minority):
+                    self._best_minority = table
+                attempts += 1
+            else:
+                self._accept(table)
+                self._has_seen_majority = True
+                self._best_minority = None
+                attempts = 0
+
+    def _is_up_to_date(self):
+        """Whether `table` is the most recently received table, and no search is in progress."""
+        return (
+            self.table is not None
+            and self.table is self._last_received
+            and self._best_minority is None
+        )
 
     def _accept(self, table):
-        # An address may later belong to another cluster. Send the cluster id, so that members of other clusters reject the request.
-        self._query["cluster"] = self._query["cluster"] or table.cluster
-        self.table = self._latest = table
-        self._confirmed_at, self.last_error = time.monotonic(), None
+        # A member of another cluster may later reuse a control address. Sending the cluster ID
+        # with every request makes such a member reject the request.
+        if not self._cluster:
+            self._cluster = table.cluster
+
+        self._last_received = table
+        self.table = table
+        self._confirmed_at = time.monotonic()
+        self.last_error = None
         self._has_table.set()
 
-    def _ask(self, address, endpoint, wait):
-        """Returns the member's table, or None after an error; and whether the member responded at all."""
-        status = None
+    def _fetch_table(self, endpoint, wait):
+        """Returns (table, has_responded). After an error, `table` is None."""
+        has_responded = False
         try:
-            status, body, cluster = self._exchange(address, endpoint, wait)
-            if status == 200:
-                self._latest = Table(body, self._latest, cluster)
-            elif status != 204 or not self._latest:
-                raise ValueError(f"HTTP status {status} {body[:4096].decode(errors='replace')}")
-            return self._latest, True
-        except Exception as error:  # http.client raises many kinds for hostile bytes, and none may terminate this thread.
-            message = ("the response is not HTTP" if type(error) is http.client.BadStatusLine else str(error)) or repr(error)
-            # A server may echo the request, including the token, in its response.
-            message = message.replace(self._token, "[token]") if self._token else message
-            self.last_error = f"failed to fetch the ring table from {address}: " + re.sub(r"[^ -~]", "?", message[:300].strip())
-            return None, status is not None
+            status, body, cluster = self._send_request(endpoint, wait)
+            has_responded = True
+            self._last_received = self._parse_response(status, body, cluster)
+        except Exception as error:
+            # http.client raises many exception types for malformed responses, and none of them
+            # may terminate the background thread.
+            self._record_error(endpoint.address, describe_error(error, self._token))
+            return None, has_responded
+        return self._last_received, True
 
-    def _exchange(self, address, endpoint, wait):
-        after = self._latest.tag if self._latest else ""
-        query = urllib.parse.urlencode({**self._query, "after": after, "timeout_ms": int(wait * 1000)})
-        headers = {"Authorization": "Bearer " + self._token} if self._token else {}
-        with contextlib.closing(http.client.HTTPConnection(address)) as connection:
-            family, socket_address = endpoint
-            connection.sock = socket.socket(family)
+    def _parse_response(self, status, body, cluster):
+        """Returns the table that a response contains or confirms. Otherwise, raises ValueError."""
+        if status == http.HTTPStatus.OK:
+            return Table(body, self._last_received, cluster)
+        if status == http.HTTPStatus.NO_CONTENT and self._last_received:
+            return self._last_received
+        text = body[:MAX_ERROR_BODY_BYTES].decode(errors="replace")
+        raise ValueError(f"HTTP status {status} {text}")
+
+    def _send_request(self, endpoint, wait):
+        """Returns (status, body, cluster ID). The member may block for up to `wait` seconds."""
+        query = urllib.parse.urlencode(
+            {
+                "format": 1,
+                "changes": 1,
+                "ring": self._ring,
+                "cluster": self._cluster,
+                "after": self._last_received.tag if self._last_received else "",
+                "timeout_ms": int(wait * 1000),
+            }
+        )
+        headers = {}
+        if self._token:
+            headers["Authorization"] = f"Bearer {self._token}"
+
+        with contextlib.closing(http.client.HTTPConnection(endpoint.address)) as connection:
+            # Connect manually, because HTTPConnection would resolve the host name again and could
+            # select a different endpoint.
+            connection.sock = socket.socket(endpoint.family)
             connection.sock.settimeout(self._timeout)
-            connection.sock.connect(socket_address)
+            connection.sock.connect(endpoint.socket_address)
+
             with time_limit(connection.sock, wait + self._timeout):
-                connection.request("GET", "/ring/table?" + query, headers=headers)
-                response, body = connection.getresponse(), bytearray()
-                while part := response.read1(1 << 16):
-                    body += part
-                    if len(body) > BODY_BYTES_MAX:
-                        raise ValueError("the response is larger than 16 MiB")
-        cluster = re.search(r"; cluster=([\w.~%-]{1,192})", response.getheader("Content-Type", ""))
-        return response.status, bytes(body), urllib.parse.unquote_to_bytes(cluster[1] if cluster else "")
+                connection.request("GET", f"/ring/table?{query}", headers=headers)
+                response = connection.getresponse()
+                body = read_body(response)
+        return response.status, body, cluster_id_of(response)
+
+    def _record_error(self, address, reason):
+        self.last_error = f"failed to fetch the ring table from {address}: {reason}"
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(
+        description="Reads keys from standard input, one per line, and prints each key's owner."
+    )
+    parser.add_argument(
+        "members", nargs="+", metavar="HOST:PORT", help="control addresses of members"
+    )
+    parser.add_argument(
+        "--ring", default="", help="name of a service ring (default: the members' default ring)"
+    )
+    parser.add_argument(
+        "--cluster", default="", help="expected cluster ID (default: the ID of the first table)"
+    )
+    return parser.parse_args()
 
 
 def main():
-    parser = argparse.ArgumentParser(description="Prints the owner of each key on the standard input.")
-    parser.add_argument("members", nargs="+", metavar="HOST:PORT", help="control addresses of members")
-    parser.add_argument("--ring", default="", help="a service ring instead of the members' default")
-    parser.add_argument("--cluster", default="", help="the id of the cluster; by default that of the first table")
-    given = parser.parse_args()
+    args = parse_arguments()
+    token = os.environ.get("LIFERING_READ_TOKEN", "").strip()
     try:
-        client = RingClient(given.members, os.environ.get("LIFERING_READ_TOKEN", "").strip(), given.ring, given.cluster)
+        client = RingClient(args.members, token=token, ring=args.ring, cluster=args.cluster)
         client.wait_for_table(10)
     except (TimeoutError, ValueError) as error:
         sys.exit(str(error))
+
     if not client.table.members:
         print("The ring has no members. Check the ring name.", file=sys.stderr)
+
     for line in sys.stdin.buffer:
-        owner = client.table.owner(line.rstrip(b"\n"))
+        key = line.rstrip(b"\n")
+        owner = client.table.owner(key)
         if owner is None:
             print("-", flush=True)
-        else:
-            print(owner.name, owner.services[given.ring] if given.ring else owner.service, flush=True)
+            continue
+        address = owner.services[args.ring] if args.ring else owner.service
+        print(owner.name, address, flush=True)
 
 
 if __name__ == "__main__":
