@@ -20,23 +20,26 @@
 //     else if (owner->name == cluster.name() || was_forwarded) serve(key);
 //     else forward_to(owner->service);  // Mark the request, to forward it only once.
 //
-// Members find each other and detect failures by gossip (SWIM with Lifeguard). Each computes a
-// consistent-hash *ring* from its own list of members, so lookups send nothing.
+// Members find each other and detect failures by gossip (SWIM with Lifeguard). Each member computes
+// a consistent-hash *ring* from its own member list, so looking up the owner of a key requires no
+// network request.
 //
 // Guarantees:
 //   - Members with equal member lists compute the same owner for every key.
 //   - When a member joins, leaves or fails, only the keys that it gains or loses change their
-//     owner, except with the placements of <lifering/compat.hpp>. No key moves when a member is
-//     merely suspected.
-//   - A member that restarts under its name gets the same keys again. Peers own them while it is
-//     `joining`, even after a fast restart.
-//   - A member rejoins automatically after a pause or a partition. It also follows a change of its
-//     host's address, unless `bind` or `advertise` specifies an IP address.
+//     owner. The placement algorithms in <lifering/compat.hpp> can move other keys too. No key
+//     moves while a member is only suspected of having failed.
+//   - A member that restarts with the same name gets the same keys again. While the restarted
+//     member is in the phase `joining`, its peers own those keys, even after a fast restart.
+//   - A member rejoins automatically after a pause or a partition. If its host's IP address
+//     changes, the member switches to the new address, unless `bind` or `advertise` specifies an IP
+//     address.
 //   - examples/guide/guarantees.md describes the guarantees during failures, and their time bounds.
 //
-// There is no consensus, so two members can both believe that they own a key: for tenths of a
-// second after a change or a pause, and throughout a partition. A member that starts as `serving`
-// owns all keys until it has joined. If a key must be on one member at a time, use
+// Members do not use consensus, so two members can both believe that they own a key. This can
+// happen for a few hundred milliseconds after a membership change or a pause, and throughout a
+// network partition. In addition, a member that starts in the phase `serving` owns all keys until
+// it has joined the cluster. If a key must be on one member at a time, use
 // <lifering/ownership.hpp>.
 //
 // See also <lifering/callback.hpp> for calls that don't block, <lifering/testing.hpp> for tests,
@@ -126,22 +129,23 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// Signals. The library handles none; call begin_leave() from your own handler. Threads that run
 /// your code inherit the signal mask of the thread that created the object.
 ///
-/// Names. A second process with the name of a running member is rejected. If both were admitted on
-/// different sides of a partition, one of them gets the event `superseded` and stops when the
-/// partition heals.
+/// Names. A process that tries to join with the name of a running member is rejected. During a
+/// partition, two processes with the same name can be admitted on different sides. When the
+/// partition heals, one of the two gets the event `superseded` and stops.
 ///
-/// Errors; see <lifering/error.hpp>. Before start(), functions that act on the cluster throw
-/// errc::not_started. Once the member has stopped, they return errc::stopped or do nothing, and
-/// calls that were waiting return errc::canceled.
+/// Errors (see <lifering/error.hpp>). Before start(), functions that act on the cluster throw
+/// errc::not_started. After the member has stopped, these functions return errc::stopped or do
+/// nothing. Calls that are still waiting when the member stops return errc::canceled.
 ///
-/// After fork(), the child may only call ring() and owns(), which use the last ring, and
-/// destroy the object. The sockets are closed in the child, and on exec.
+/// After fork(), the child process may only call ring() and owns(), and destroy the object. In the
+/// child, these functions use the ring from before the fork. The member's sockets are closed in the
+/// child, and on exec.
 class LIFERING_API cluster {
  public:
   /// Does not open any port. Throws std::system_error if the options are invalid.
   explicit cluster(lifering::options options);
 
-  /// Stops the member, which peers see as a crash, so call leave() first. Waits for running
+  /// Stops the member. Peers see this as a crash, so call leave() first. Waits for running
   /// listeners, pending callbacks and the log_sink. No listener runs afterwards. May be called from
   /// a listener or a callback.
   ~cluster();
@@ -149,33 +153,38 @@ class LIFERING_API cluster {
   cluster(const cluster&) = delete;
   cluster& operator=(const cluster&) = delete;
 
-  /// Registers a listener. Its parameter selects the events: `const event&` for all, or one kind
-  /// such as `const member_event&`. Listeners run in the order of their registration. Register
-  /// before start(), or you miss the first events.
+  /// Registers a listener. The listener's parameter type selects the events that it receives:
+  /// `const event&` for all events, or a type such as `const member_event&` for one kind. Listeners
+  /// run in the order of their registration. Register before start(), or you miss the first events.
   template <class Function = std::function<void(const event&)>>
   listener on_event(Function function);
 
   /// Opens the UDP and TCP port, and joins `options::seeds` in the background until one responds.
   /// Blocks only to resolve a host name in `options::advertise`. Returns this object.
   ///
-  /// If you bind a wildcard address and pass your seeds to join(), pass one seed's IP address as
-  /// `towards`. The member then advertises the local IP address from which this host reaches that
-  /// seed.
+  /// `towards` is needed only if you bind a wildcard address and pass your seeds to join() instead
+  /// of setting `options::seeds`. Set it to the IP address of one seed. The member then advertises
+  /// the local IP address that this host uses to reach that seed.
   ///
   /// Throws already_started or stopped. It also throws address_in_use, invalid_address, or an error
   /// of `options::control` or the transport, after which you may try again.
   cluster& start(std::string_view towards = {});
 
   /// Contacts the seeds, by default `options::seeds`, and waits until one has exchanged its member
-  /// list with this member. The value is 1, or 0 if there is no seed but this member.
+  /// list with this member. On success, the result's value is 1, or 0 if this member is itself the
+  /// only seed.
   ///
   /// After these errors the member runs alone and keeps trying:
   ///   - no_seed_responded, which is normal for a cluster's first member;
   ///   - wrong_cluster, wrong_version, wrong_placement, wrong_key, wrong_transport,
   ///     too_many_members, and invalid_address (the seed can't reach the advertised address).
   ///
-  /// Other errors: name_in_use, which stops the member; busy during another join(); stopped once a
-  /// leave has begun. Throws invalid_seed.
+  /// Other errors:
+  ///   - name_in_use, which stops the member;
+  ///   - busy, if another join() is in progress;
+  ///   - stopped, if a leave has begun.
+  ///
+  /// Throws invalid_seed if a seed is malformed.
   result<std::size_t> join(std::vector<std::string> seeds = {},
                            std::chrono::milliseconds timeout = default_timeout);
   pending_call join(std::vector<std::string> seeds, callback<result<std::size_t>> done);
@@ -186,28 +195,36 @@ class LIFERING_API cluster {
   /// phase `joining`, and call this once your own port is open.
   ///
   /// If a seed rejects the member, the member leaves instead, and wait_for_termination() returns
-  /// the error. A leave, stop() or drain() also ends the wait without serving. The callback then
-  /// gets an error.
+  /// the error. If a leave, stop() or drain() occurs during the wait, the wait ends and the member
+  /// does not start to serve. The callback then receives an error.
   void serve_when_joined();
   pending_call serve_when_joined(callback<result<>> done);
 
-  /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. The
-  /// member drains, and waits up to three quarters of the timeout until all peers have the ring
-  /// without it, and components such as `ownership` and the cache have handed off their data. Then
-  /// it announces the leave. Overlapping calls share one leave and the earliest deadline.
+  /// Leaves the cluster gracefully, so that no request is lost. Keep serving requests until this
+  /// function returns. A leave has three steps:
+  ///   1. The member drains, which means that it releases its keys.
+  ///   2. The member waits until all peers have removed it from their rings, and until components
+  ///      such as `ownership` and the cache have handed off their data. This step may take up to
+  ///      three quarters of the timeout.
+  ///   3. The member announces that it has left.
+  ///
+  /// Overlapping calls share one leave, which uses the earliest of their deadlines.
   ///
   /// A leave is final: members() and ring() are no longer updated, and rejoining requires a new
   /// object. The port stays open until stop().
   ///
-  /// Errors: timed_out if the member has left before its peers or components were done; keys_lost
-  /// if it has left without releasing all keys of `ownership`; stopped if it had already left.
+  /// Errors:
+  ///   - timed_out: the member left before its peers or components had finished the handoff.
+  ///   - keys_lost: the member left without releasing all keys that `ownership` held.
+  ///   - stopped: the member had already left.
   result<leave_report> leave(std::chrono::milliseconds timeout = default_leave_timeout);
   pending_call leave(callback<result<leave_report>> done);
   pending_call leave(std::chrono::milliseconds timeout, callback<result<leave_report>> done);
 
   /// Begins a leave and returns immediately; wait_for_termination() reports the outcome. It is
   /// async-signal-safe, and may be called repeatedly, even during or after the destruction of a
-  /// `static` object. Before start(), it makes start() leave instead of joining.
+  /// `static` object. If you call it before start(), the member leaves as soon as it starts,
+  /// instead of joining.
   void begin_leave(std::chrono::milliseconds timeout = default_leave_timeout) noexcept;
 
   /// Waits until the member has left or stopped, and returns end_event::outcome. The process should
@@ -217,7 +234,7 @@ class LIFERING_API cluster {
 
   /// Closes the port and stops permanently without leaving, which peers see as a crash. members()
   /// and ring() keep their last values. Waits until earlier events and messages are delivered,
-  /// unless a listener, callback or transport calls it. May be called twice.
+  /// except when called from a listener, a callback or a transport. May be called twice.
   void stop();
 
   /// The *cluster ring*, which divides the keys among all serving members; see ring_view. Takes no
@@ -225,17 +242,19 @@ class LIFERING_API cluster {
   /// holds concurrently. Release the view before you destroy the cluster object.
   ring_view ring() const noexcept;
 
-  /// A *service ring*: the ring of the serving members that have this name in member::services. It
-  /// has the cluster's placement, unless a component such as the cache sets its own number of
-  /// segments. The empty name returns the cluster ring, and an unknown name an empty ring.
+  /// A *service ring*: the ring of the serving members that have this name in member::services. A
+  /// service ring uses the same placement as the cluster ring, unless a component such as the cache
+  /// sets its own number of segments. An empty name returns the cluster ring. An unknown name
+  /// returns an empty ring.
   ///
   /// The first call for a name takes a lock and builds the ring; later calls are about as cheap as
-  /// ring(). Throws too_many_rings for the 65th name, so don't pass unchecked names from requests.
+  /// ring(). At most 64 different names are allowed, and further names throw too_many_rings.
+  /// Therefore, do not pass a name from a client's request without validating it.
   ring_view ring(std::string_view service) const;
 
   /// The member that owns a key. The result is empty if the key is empty or no member owns keys.
-  /// Takes no lock. Allocates as ring() does, and the first time that it returns a given member
-  /// after a change.
+  /// Takes no lock. Allocates memory in the same cases as ring(), and also the first time that it
+  /// returns a given member after a change.
   member_view owner(std::string_view key) const;
 
   /// Up to `n` distinct members for a key's replicas, the owner first; see ring_table::owners().
@@ -245,9 +264,9 @@ class LIFERING_API cluster {
   /// ring() does.
   bool owns(std::string_view key) const noexcept;
 
-  /// All alive or suspected members, sorted by name. The list includes this member after start(),
-  /// except while it is rejected by its peers or suppressed by flap damping, and after a leave. The
-  /// first call after a change copies them; later calls share that list.
+  /// All alive or suspected members, sorted by name. After start(), the list includes this member.
+  /// This member is omitted while its peers reject it, while flap damping suppresses it, and after
+  /// it has left. The first call after a change builds the list, and later calls share that list.
   member_list members() const;
 
   /// This member's name. No lock and no allocation.
@@ -260,28 +279,32 @@ class LIFERING_API cluster {
   /// reports the same. Never waits for the network.
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can handle
-  /// requests, except:
-  ///   - until its first join has ended, for at most 10 s after start();
-  ///   - while it has never had a peer and a seed rejects it, for example because of a wrong
-  ///     encryption key. A seed whose cluster has started later than this member does not count;
-  ///   - while its peers reject it, flap damping suppresses it, or its protocol thread is over 3 s
-  ///     behind schedule;
-  ///   - with `options::serve_alone` off, while it is isolated, and for `protocol.missing_time`
-  ///     after its last peer has become unresponsive, unless it holds keys by a lease of
-  ///     `ownership`. It stays ready if its peers have crashed and their ports are closed.
+  /// requests. However, a member is not ready in any of these cases:
+  ///   - Its first attempt to join is still in progress. This lasts at most 10 s after start().
+  ///   - It has never had a peer, and a seed rejects it, for example because of a wrong encryption
+  ///     key. This does not apply if the seed's cluster started later than this member.
+  ///   - Its peers reject it, or flap damping suppresses it.
+  ///   - Its protocol thread is more than 3 s behind schedule.
+  ///
+  /// If `options::serve_alone` is false, a member is also not ready while it is isolated, and for
+  /// `protocol.missing_time` after its last peer became unresponsive. This rule does not apply
+  /// while the member holds keys through `ownership`, or if its peers have crashed and their ports
+  /// are closed.
   lifering::readiness readiness() const;
 
   // update(), serve() and drain() return when self() and ring() show the change. Gossip then
   // notifies the peers.
 
   /// Changes this member's weight, metadata or service addresses. Throws metadata_too_large or
-  /// service_too_long if a value exceeds its limit, or all together don't fit into a datagram.
+  /// service_too_long if a value exceeds its limit, or if the combined values don't fit into a
+  /// datagram.
   void update(member_update change);
   pending_call update(member_update change, callback<result<>> done);
 
   /// Changes the phase to `serving`, so that this member takes its share of the keys. This also
-  /// ends flap damping; see `protocol_options::flap_damping_time`. The phase changes only once the
-  /// member is healthy and no longer waits for the bootstrap, and not during a leave.
+  /// ends flap damping; see `protocol_options::flap_damping_time`. The change is postponed while
+  /// the application is unhealthy, and while the member waits for a new cluster to bootstrap.
+  /// During a leave, the phase does not change.
   void serve();
   pending_call serve(callback<result<>> done);
 

@@ -8,44 +8,48 @@
 //     // For a client's request:
 //     carts.change("acme", "add anvil", [](lifering::result<std::string> response) { ... });
 //
-// Members forward each request to the tenant's holder over a dedicated TCP port.
+// The member that has a tenant in memory is the tenant's *holder*. Other members forward requests
+// to the holder over a dedicated TCP port.
 //
 // Guarantees:
-//   1. A change that succeeds was applied exactly once, and was stored before its response. One
-//      that fails was applied once or not at all.
+//   1. A change that succeeds was applied exactly once, and was stored before its response. A
+//      change that fails was applied either once or not at all.
 //   2. The requests of one tenant are linearizable.
 //   3. Neither guarantee depends on the network, which may drop, delay, duplicate, reorder or
-//      corrupt messages. The first doesn't depend on leases or the members' clocks either. It holds
-//      with two holders, a paused machine and a wiped lease store, as long as the state store does
-//      not lose acknowledged writes, and its clock is not set back past the expiry time of data
-//      that has already expired.
+//      corrupt messages. Guarantee 1 doesn't depend on leases or on the members' clocks either. It
+//      applies even if a tenant has two holders, a machine is paused, or the lease store is wiped.
+//
+// Guarantee 1 has two requirements. The state store must not lose acknowledged writes. After data
+// has expired, the state store's clock must not be set back to a time before that expiry.
 //
 // The state is stored exactly as your encode() returned it, so you can query it with SQL. See
 // "Managing tenant data" in the guide.
 //
 // Limitations:
-//   - A read is served from memory, so it can be stale in the cases in which
-//     <lifering/ownership.hpp> allows two holders. To rule that out, read with a change() that
-//     modifies nothing.
-//   - Each save writes the tenant's whole state, so keep that small. Each change also adds a row
-//     with its response, which expires.
+//   - A read is served from memory, so it can be stale while a tenant has two holders.
+//     <lifering/ownership.hpp> lists the cases in which that can happen. To rule out stale reads,
+//     read with a change() that modifies nothing.
+//   - Each save writes the tenant's whole state, so keep the state small. Each change also stores
+//     its response in a separate row, which expires later.
 //   - If the state store is rolled back, for example by a failover to a lagging replica, only the
 //     changes made in the rolled-back period are lost. Members report the rollback within seconds
 //     and continue from the stored state. A rollback of less than two seconds may be detected only
 //     at a tenant's next change.
-//   - A member accepts no tenants and is not ready if its state store is not its group's store, or
-//     if the tenants of this `name` in the store belong to another cluster. A copy of a store
-//     cannot be distinguished from the original. The lease store and the running members both
-//     remember the group's store. If the lease store is wiped and no such member is reachable, the
-//     group is new, and accepts any store.
+//   - All members must use the same state store. A member that uses a different store than its
+//     peers accepts no tenants and is not ready. The same applies if the store's tenants with this
+//     `name` belong to another cluster.
+//   - The check for a wrong state store has two gaps. First, it cannot distinguish a copy of a
+//     store from the original. Second, only the lease store and the running members remember which
+//     state store is correct. If the lease store is wiped and none of those members is reachable, a
+//     starting member accepts any state store.
 //   - If a member can't read the state store while its peers can, it hands off its tenants after
 //     about 5 s, or 15 s if its calls hang. A member that can read but not write reports the error
 //     and keeps its tenants.
-//   - A tenant that is not in memory is admitted on the thread of <lifering/callback.hpp>, so a
-//     callback that blocks delays it.
+//   - A callback that blocks delays requests for tenants that are not yet in memory, because these
+//     tenants are admitted on the thread that runs callbacks; see <lifering/callback.hpp>.
 //   - Without `options::keys`, anyone with network access to the tenants port can read and change
-//     any tenant. With them, messages are encrypted and authenticated, and follow the keyring's
-//     mode and rotation.
+//     any tenant. With encryption keys, messages are encrypted and authenticated, and the keyring's
+//     mode and key rotation apply to them.
 #pragma once
 
 #include <chrono>
@@ -67,13 +71,14 @@ class shell;  ///< The implementation of `tenants`.
 }
 
 /// The state of one tenant, which you implement. Its functions run one at a time, on any thread, so
-/// it needs no mutex. They must have no effect outside the object, because a change that was not
-/// stored is applied again to a fresh object. Requests, responses and states are arbitrary bytes.
+/// it needs no mutex. The functions must have no side effects outside the object, because a change
+/// can run more than once: if its result was not stored, the change is applied again to a fresh
+/// object. Requests, responses and states are arbitrary bytes.
 ///
 /// These functions, the destructor and the factory must not make a request to any `tenants` object,
-/// not even a read. Such a request fails immediately with errc::would_deadlock. If the function
-/// then throws, for example from or_throw(), the outer request is rejected as after any exception:
-/// with std::errc::invalid_argument, and the inner error's message.
+/// not even a read. Such a request fails immediately with errc::would_deadlock. If your function
+/// then throws, for example from or_throw(), the request that it was handling fails with
+/// std::errc::invalid_argument and the message of the would_deadlock error.
 ///
 /// To use data from two tenants, read one of them first, and pass the result in the request to the
 /// other:
@@ -97,9 +102,12 @@ class LIFERING_API tenant {
 };
 
 /// Creates a tenant from the result of encode(), or from an empty string if the tenant is new or
-/// was erased. Throw if the bytes can't be decoded; the record is then changed only by
-/// tenants::erase(), which never calls the factory. So roll out a version that reads a new format
-/// before one that writes it. It is called concurrently on several threads.
+/// was erased. The factory is called concurrently on several threads.
+///
+/// Throw if the bytes can't be decoded. The stored record then remains unchanged, and only
+/// tenants::erase() can modify it, because erase() never calls the factory. To change your state
+/// format safely, first roll out a version that can read the new format, and then a version that
+/// writes it.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
@@ -115,17 +123,17 @@ struct LIFERING_API tenants_options {
   /// The `IP:PORT` for TCP connections from other members, to which `options::allow` applies too.
   /// Port 0 lets the system choose.
   ///
-  /// Empty means the cluster's address with its port plus 2000, so 9946 by default, or any free
-  /// port if the cluster's is 0 or above 63535. A member's second `tenants` object requires another
-  /// port.
+  /// If empty, the member uses the cluster's address and adds 2000 to the port, which gives port
+  /// 9946 by default. If the cluster's port is 0 or above 63535, the member uses any free port.
+  /// Each `tenants` object on a member requires a different port.
   std::string bind{};
 
-  /// The `IP:PORT` at which other members reach that port. Empty: `bind`, with the cluster's
-  /// advertised IP address in place of a wildcard.
+  /// The `IP:PORT` at which other members reach the port in `bind`. If empty, `bind` is used. A
+  /// wildcard in `bind` is replaced with the cluster's advertised IP address.
   std::string advertise{};
 
   /// Called on the member that holds the tenant for each request, on any thread. It must not block.
-  /// Call balancer::count() in it.
+  /// If you use the balancer, call balancer::count() in this function.
   std::function<void(const std::string& key)> on_request{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
@@ -138,19 +146,21 @@ struct LIFERING_API tenants_options {
   bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
   /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
-  /// Above this many bytes, the least recently used tenants are unloaded; at least 1 KiB,
-  /// with no upper limit. A tenant counts as twice its encoded state, four times its key, and
-  /// 3 KiB, even if it was only read and has no state. The sum is checked four times a second.
+  /// If the loaded tenants use more than this many bytes, the least recently used tenants are
+  /// unloaded. At least 1 KiB, with no upper limit. The total is checked four times a second.
+  ///
+  /// A tenant's memory use is estimated as 2 x its encoded state + 4 x its key + 3 KiB. A tenant
+  /// that was only read and has no state counts too.
   std::size_t max_memory = 128 << 20;
   /// The size limit of the worker pool that runs your functions, 1 to 10,000. The pool grows on
-  /// demand, and nothing else grows with the load. A function that hangs keeps its worker, and
-  /// after 30 s the log and status() report its tenant.
+  /// demand, and no other threads are added under load. A function that hangs continues to occupy
+  /// its worker. After 30 s, the log and status() report the affected tenant.
   unsigned max_threads = 256;
 
-  /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
-  /// keys are only in the store. Every response, with or without a key, is stored until at least
-  /// 30 s after its request's timeout. Expired rows are removed within seconds, and a large backlog
-  /// within minutes.
+  /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days.
+  /// Idempotency keys are kept only in the store, not in memory. Every response, with or without an
+  /// idempotency key, is stored until at least 30 s after its request's timeout. Expired rows are
+  /// normally removed within seconds, or within minutes if there is a large backlog.
   std::chrono::milliseconds idempotency_time = std::chrono::hours{24};
 
   std::size_t max_request_size = 64 << 10;  ///< The largest request, or response to a change.
@@ -171,12 +181,14 @@ struct LIFERING_API tenants_options {
 
 /// The options of one request.
 struct request_options {
-  /// A client-chosen identifier for this change, up to 255 bytes, or empty. A retry with the same
-  /// key, for the same tenant and through any member, changes nothing and gets the first response.
-  /// That is how a client retries safely after an error. A rejection by tenant::change() is a
-  /// response too, so a corrected request needs a new key. After erase(), a retry with an earlier
-  /// key still changes nothing, but fails with errc::not_found, because the response was erased
-  /// too. Reads ignore the key.
+  /// A client-chosen identifier for this change, up to 255 bytes, or empty. It lets a client retry
+  /// safely after an error. If a change is sent again for the same tenant with the same key,
+  /// through any member, it is not applied again and returns the original response. Reads ignore
+  /// the key.
+  ///
+  /// A rejection by tenant::change() is also stored as a response, so a corrected request requires
+  /// a new key. erase() deletes the tenant's stored responses. After erase(), a retry of an earlier
+  /// change is still not applied again, but it fails with errc::not_found.
   std::string idempotency_key{};
   /// The request's time limit, from 1 ms to 1 h. The default is enough for a failed member's
   /// tenants to move.
@@ -186,11 +198,12 @@ struct request_options {
 /// The state of a `tenants` object, and its counters since it was constructed. The control address
 /// shows the same in `lifering status` and in /metrics.
 ///
-/// Overload makes the member unhealthy until 10 s after it was last detected. A member is
-/// overloaded if a request has waited for 1 s while all `max_threads` workers are busy. It is also
-/// overloaded if more than one in 20 of the recent requests made through it timed out, and at least
-/// three did. That count is reset after a minute without timeouts. It excludes reads that run on
-/// the calling thread.
+/// An overloaded member is reported as unhealthy until 10 s after the overload was last detected. A
+/// member is overloaded in either of these cases:
+///   - A request has waited for 1 s while all `max_threads` workers are busy.
+///   - More than 5% of the recent requests made through this member have timed out, and there were
+///     at least three timeouts. The counts are reset after a minute without timeouts, and exclude
+///     reads that run on the calling thread.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
   std::string error_message{};   ///< An error from the last 10 s, or empty.
@@ -205,8 +218,9 @@ struct tenants_status {
 };
 
 /// Serves this member's share of the tenants. Every function may be called from any thread.
-/// <lifering/callback.hpp> describes the forms with a callback, and <lifering/asio.hpp> has those
-/// with a completion token. After fork(), the child may only destroy the object.
+/// <lifering/callback.hpp> describes the overloads that take a callback, and <lifering/asio.hpp>
+/// provides functions that take a completion token. After fork(), the child may only destroy the
+/// object.
 ///
 /// A tenant's key has 1 to 1024 bytes. After these errors a request has not been applied:
 ///   - std::errc::invalid_argument: your function threw, and the message is its what().
@@ -216,39 +230,46 @@ struct tenants_status {
 ///   - errc::invalid_option: the timeout is out of range.
 ///   - errc::busy: the requests made through this member have reached `max_queue_size`.
 ///
-/// After these errors it may have been applied, so retry a change only with its idempotency key:
-///   - errc::timed_out, with the reason in the message. The change won't be applied after one that
-///     you make later, provided that the holder's monotonic clock runs. After the errors below,
-///     that can happen until the change's timeout has passed.
+/// After the following errors, the request may have been applied, so retry a change only with its
+/// idempotency key:
+///   - errc::timed_out, with the reason in the message.
 ///   - errc::unreachable: the request was sent to two holders in turn, and neither responded. It
 ///     may have crashed them, so it is not sent to a third.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
 ///   - errc::not_found: the response is gone, because the tenant was erased, or the state store's
 ///     clock has jumped ahead.
 ///   - errc::canceled and errc::stopped.
+///
+/// A change that has failed with errc::timed_out is never applied after a change that you make
+/// later, provided that the holder's monotonic clock keeps running. After the other errors in this
+/// list, the failed change can still be applied after a later change, until its timeout has passed.
 class LIFERING_API tenants {
  public:
   /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
   /// have been started, and must outlive this object. The member accepts tenants while its phase is
-  /// `serving`. The first request of a new group waits until the seeds have responded or timed out,
-  /// and for about one `lease`. Throws what the constructor of `ownership` throws, and the error of
-  /// a port that can't be opened.
+  /// `serving`. In a new group, the first request waits until the seeds have responded or timed
+  /// out, and also waits for about one `lease` duration.
+  ///
+  /// Throws the same errors as the constructor of `ownership`, and also throws if the port can't be
+  /// opened.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 
   /// Fails pending requests with errc::stopped, and waits for their callbacks and for running calls
-  /// of your functions. So whatever those use must outlive this object. No change is lost if the
-  /// process just exits, but calling cluster::leave() first means that requests do not have to wait
-  /// for the lease to expire. A callback may destroy this object only after the member has
-  /// terminated.
+  /// of your functions. Any data that these callbacks and functions use must therefore outlive this
+  /// object.
+  ///
+  /// No change is lost if the process exits without leaving the cluster. However, call
+  /// cluster::leave() first, so that requests do not have to wait for this member's lease to
+  /// expire. A callback may destroy this object only after the member has terminated.
   ~tenants();
 
   tenants(const tenants&) = delete;
   tenants& operator=(const tenants&) = delete;
 
   /// Calls tenant::change() at the key's holder, saves the state, and returns the response. Changes
-  /// that arrive during a save are stored together by the next save, up to 256, or as many as run
-  /// in 50 ms. Concurrent changes have no defined order.
+  /// that arrive during a save are batched into the next save. A batch is limited to 256 changes,
+  /// and to as many changes as can be applied in 50 ms. Concurrent changes have no defined order.
   result<std::string> change(std::string_view key, std::string_view request,
                              const request_options& options = {});
   pending_call change(std::string_view key, std::string_view request,
@@ -257,8 +278,8 @@ class LIFERING_API tenants {
                       const request_options& options, callback<result<std::string>> done);
 
   /// Calls tenant::read() on the member that holds the key. For a tenant in memory, the state store
-  /// is not called. But the read waits for a save in progress and, if a save has failed, until the
-  /// state has been reloaded.
+  /// is not called. However, a read waits for any save that is in progress. If a save has failed,
+  /// the read waits until the state has been reloaded.
   ///
   /// If another member holds the tenant, the response must fit into that member's send buffer:
   /// 64 MiB plus four times the larger of `max_request_size` and `max_state_size`, so 68 MiB by
@@ -270,14 +291,17 @@ class LIFERING_API tenants {
   pending_call read(std::string_view key, std::string_view request, const request_options& options,
                     callback<result<std::string>> done);
 
-  /// A change that removes the tenant's state and the content of its stored responses, so that it
-  /// is like a new one. It doesn't call the factory, so it works even if the state can't be
-  /// decoded. The tenant's key stays in the store for a minute, and with each idempotency key until
-  /// that expires. They prevent a former holder, or a retry of an earlier change, from bringing
-  /// the state back.
+  /// Removes the tenant's state and the content of its stored responses, so that the tenant is like
+  /// a new one. This counts as a change. It doesn't call the factory, so it works even if the state
+  /// can't be decoded.
   ///
-  /// An erasure with an idempotency key fails with errc::not_found if it is retried after a later
-  /// erasure. That includes the library's own retry after a lost response.
+  /// The tenant's key remains in the store for a minute, and each of its idempotency keys remains,
+  /// along with the tenant's key, until it expires. These records prevent a former holder, or a
+  /// retry of an earlier change, from bringing the state back.
+  ///
+  /// If you retry erase() with the same idempotency key after the tenant has been erased a second
+  /// time, the retry fails with errc::not_found. The same can happen when the library retries
+  /// automatically after a lost response.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);

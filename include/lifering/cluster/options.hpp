@@ -37,14 +37,17 @@ struct protocol_options {
   /// How many peers are asked to probe a member that didn't respond. 0 to 16.
   unsigned indirect_probes = 3;
 
-  /// Scales how long a member is suspected before it is declared failed. If enough peers confirm
-  /// the suspicion, the timeout is suspicion_multiplier x max(1, log10(members)) x probe_interval.
-  /// It is longer with two or three members, or if `tolerated_outage` requires it, and a quarter as
-  /// long if the port is closed. 1 to 100. Increase it if whole networks stall for seconds.
+  /// Scales how long a member is suspected before it is declared failed. 1 to 100. Increase it if
+  /// whole networks stall for seconds.
+  ///
+  /// If enough peers confirm the suspicion, the timeout is
+  /// suspicion_multiplier x max(1, log10(members)) x probe_interval. The timeout is longer in a
+  /// cluster of two or three members, or if `tolerated_outage` requires it. If the suspected
+  /// member's port is closed, the timeout is only a quarter as long.
   unsigned suspicion_multiplier = 2;
 
-  /// A suspicion that no other peer confirms lasts this many times as long as a confirmed one
-  /// before the member is declared failed. 1 to 100.
+  /// If no other peer confirms that a suspected member is unresponsive, the suspicion timeout is
+  /// multiplied by this factor. 1 to 100.
   unsigned suspicion_max_timeout_multiplier = 6;
 
   /// How long a host may be unresponsive, for example during a live migration, without being
@@ -62,8 +65,8 @@ struct protocol_options {
   unsigned retransmit_multiplier = 4;
 
   /// How often a member exchanges its whole member list with a random peer (anti-entropy). Above 32
-  /// members, the interval grows logarithmically. 100 ms to 1 day, or 0 for never. A probe that
-  /// reveals a difference also triggers an exchange.
+  /// members, the interval grows logarithmically. 100 ms to 1 day, or 0 for never. Two members also
+  /// exchange their lists when a probe reveals that the lists differ.
   std::chrono::milliseconds push_pull_interval{30000};
 
   /// The time limit for one *stream*, which is an exchange over TCP such as a join or a reliable
@@ -74,16 +77,21 @@ struct protocol_options {
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
   /// After a member has failed, `lifering status` reports the cluster as unhealthy for this long,
-  /// unless a new member replaces it. A rolling restart (`lifering rolling`) pauses meanwhile, so
-  /// increase this if it should wait longer for a rebooting host. 0 to 7 days, in whole seconds.
+  /// unless a new member replaces it. A rolling restart (`lifering rolling`) pauses during this
+  /// time. Increase the value if a rolling restart should wait longer for a rebooting host. 0 to 7
+  /// days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
-  /// Flap damping: how long a member that keeps failing stays out of the ring after it returns. It
-  /// applies from the second failure within 5 x `flap_damping_time`. Further failures double the
-  /// time, up to 16-fold. Restarts don't count, and neither do failures that affect a quarter of
-  /// the members. Flap damping therefore requires at least five members. The member returns early
-  /// if fewer than two others take keys, or on cluster::serve() or `lifering uncordon`. 0 (off), or
-  /// 1 s to 1 h.
+  /// Flap damping: how long a member that keeps failing stays out of the ring after it returns.
+  /// 0 (off), or 1 s to 1 h.
+  ///
+  /// Flap damping begins when a member fails twice within 5 x `flap_damping_time`. Each further
+  /// failure doubles the time out of the ring, up to 16 x `flap_damping_time`. A restart does not
+  /// count as a failure. An outage that affects at least a quarter of the members does not count
+  /// either, so flap damping requires at least five members.
+  ///
+  /// The member returns to the ring early if fewer than two other members own keys, if you call
+  /// cluster::serve(), or if you run `lifering uncordon`.
   std::chrono::milliseconds flap_damping_time{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
@@ -95,15 +103,15 @@ struct limit_options {
   std::size_t members = 16384;    ///< Alive or suspected members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
   /// The limit for open TCP connections, 4 to 10,000. Incoming connections may use three quarters
-  /// of it, which leaves room for outgoing ones. Those from hosts without a known member may use
-  /// only five eighths, which leaves room for peers.
+  /// of the limit, which leaves room for outgoing connections. Connections from hosts that run no
+  /// known member may use only five eighths of the limit, which leaves room for peers.
   std::size_t streams = 192;
   /// The limit for incoming connections from one IPv4 address or IPv6 /64, 1 to 10,000. Members
   /// behind one NAT share it. Keep it well below `streams`.
   std::size_t streams_per_source = 64;
 
   /// The limit for received messages that wait for the application, in bytes, 64 KiB to 1 GiB.
-  /// Further messages are dropped, and the sender of a reliable one gets errc::busy.
+  /// Further messages are dropped, and the sender of a dropped reliable message gets errc::busy.
   std::size_t message_queue = std::size_t{16} << 20;
 
   friend bool operator==(const limit_options&, const limit_options&) = default;
@@ -132,8 +140,9 @@ LIFERING_API std::string_view to_string(log_level level) noexcept;
 /// the cluster object. It may block: 256 KiB of lines are queued meanwhile, and further lines are
 /// dropped and counted.
 ///
-/// stop() waits up to 2 s for the sink, and the cluster's destructor up to 4 s. A slower call
-/// outlives the cluster object, so a sink that can block must own what it uses.
+/// stop() waits up to 2 s for the sink, and the cluster's destructor up to 4 s. A call that blocks
+/// for longer continues to run after the cluster object is destroyed. A sink that can block must
+/// therefore own all data that it uses.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
 /// The type of `options::control`. Assign a string to it. If the linker reports an undefined
@@ -177,9 +186,9 @@ struct LIFERING_API options {
   /// behind NAT. The port defaults to the bound one. A seed probes this address before it admits
   /// the member.
   ///
-  /// Empty means the bound address. If `bind` is a wildcard, it means the local IP address from
-  /// which this host reaches the seeds. The address is selected again if the host loses the
-  /// address.
+  /// If empty, the member advertises the bound address. If `bind` is a wildcard, the member
+  /// advertises the local IP address that this host uses to reach the seeds. If the host later
+  /// loses that IP address, the member selects a new one.
   std::string advertise{};
 
   /// The members through which start() joins the cluster. One running seed is enough. A member
@@ -188,8 +197,8 @@ struct LIFERING_API options {
   ///   - `HOST:PORT`, for all addresses of that name, which is looked up again for later attempts;
   ///   - `srv:NAME`, or a name such as `_lifering._udp.example.com`, for its SRV records.
   ///
-  /// The default port is 7946. Without seeds, the member stays alone until it is joined or you call
-  /// join().
+  /// The default port is 7946. Without seeds, the member stays alone until another member joins it,
+  /// or until you call join().
   std::vector<std::string> seeds{};
 
   /// A file in which the member stores up to 64 peers' addresses, so that it can rejoin after a
@@ -198,9 +207,9 @@ struct LIFERING_API options {
   std::string peers_file{};
 
   /// The networks from which packets and connections are accepted, such as `10.0.0.0/8` or a single
-  /// address. Gossip about members outside them is ignored, so give all members the same list. It
-  /// also applies to TCP clients of `control`, even on loopback, except for GET /ready. Empty:
-  /// every network.
+  /// address. Gossip about members outside these networks is ignored, so set the same list on all
+  /// members. The list also applies to TCP clients of `control`, including clients on loopback.
+  /// Only GET /ready is exempt. If the list is empty, all networks are allowed.
   std::vector<std::string> allow{};
 
   /// How members communicate: over UDP and TCP if null, over TCP alone with tcp_transport(), or
@@ -233,8 +242,8 @@ struct LIFERING_API options {
   /// value over this time. It owns its pinned keys immediately. 0 (off), or 100 ms to 1 day.
   std::chrono::milliseconds warm_up{0};
 
-  /// Keys to pin to this member at every start, such as `{{"big-tenant"}}`, unless they have since
-  /// been pinned to another member; see <lifering/ring/claims.hpp>.
+  /// Keys to pin (assign) to this member at every start, such as `{{"big-tenant"}}`. A key is
+  /// skipped if it has since been pinned to another member. See <lifering/ring/claims.hpp>.
   std::vector<pinned_key> pins{};
 
   /// Whether this member takes only the keys that are pinned to it, on every ring.
@@ -245,22 +254,24 @@ struct LIFERING_API options {
   /// only a warning. Empty: no file.
   std::string pins_file{};
 
-  /// Whether the member owns keys before it has joined a peer. Choose false if a member that can't
-  /// reach its seeds must not take all keys. It then stays `joining` until it has joined once or
-  /// has founded (*bootstrapped*) a new cluster. This is no protection against a later partition.
+  /// Whether the member owns keys before it has joined a peer. If true, a member that can't reach
+  /// its seeds at startup owns all keys. If false, the member stays `joining` until it has joined a
+  /// cluster or has founded (*bootstrapped*) a new one. Setting this to false does not protect
+  /// against a partition that occurs after the member has joined.
   ///
-  /// A member bootstraps if its seeds resolve only to its own address for five seconds, or ten
-  /// probe intervals if that is less. With several seeds, the first member therefore owns nothing
-  /// until a second one starts.
+  /// A member bootstraps a new cluster if it is its own only seed: the seeds must resolve only to
+  /// its own address for five seconds (or for ten probe intervals, if that is shorter). If the
+  /// seeds include other addresses, the first member owns no keys until a second member starts.
   bool serve_alone = true;
 
   /// How many members must gather before a new cluster starts to serve, as in Consul. The member
-  /// stays `joining` until that many with a weight above 0 are present, including itself, or until
-  /// it joins a serving cluster. This replaces the rule of `serve_alone`. A cluster that later
+  /// stays `joining` until this many members are present, or until it joins a cluster that is
+  /// already serving. The count includes this member, and excludes members with a weight of 0. If
+  /// this option is set, it replaces the bootstrap rule of `serve_alone`. A cluster that later
   /// shrinks below this size keeps serving, but `lifering status` reports it as unhealthy.
   ///
-  /// Give all members the same value. More than half of the planned size prevents two separate
-  /// bootstraps. 0 (off) to `limits.members`.
+  /// Set the same value on all members. To prevent two separate clusters from bootstrapping, choose
+  /// more than half of the planned number of members. 0 (off) to `limits.members`.
   unsigned bootstrap_expect = 0;
 
   /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. A seed rejects
@@ -272,24 +283,30 @@ struct LIFERING_API options {
 
   health_options health{};  ///< When an unhealthy application releases its keys.
 
-  /// What a member does when no peer responds. If true, it declares all peers failed after the
-  /// maximum suspicion timeout, and owns every key. If false, it assumes a local fault and keeps
-  /// its ring, except for peers whose hosts report a closed port. In a cluster of two, each
-  /// declares the other failed.
+  /// What a member does when none of its peers respond:
+  ///   - If true, the member declares all peers failed after the maximum suspicion timeout, and
+  ///     then owns every key.
+  ///   - If false, the member assumes that its own network has failed, and keeps its ring. It
+  ///     removes only the peers whose hosts report a closed port.
+  ///
+  /// In a cluster of two members, each member declares the other failed, regardless of this option.
   bool take_all_when_isolated = false;
 
   /// Where this member serves HTTP to operators and probes: `IP:PORT`, or the path of a Unix
   /// socket, which contains a `/` or ends in `.sock`. See <lifering/control.hpp>. Empty: disabled.
   control_address control{};
 
-  /// The name of the service ring (see cluster::ring()) that HTTP requests to `control` refer to if
-  /// they specify no ring. Set it if the application routes all its keys by that ring. Empty: the
-  /// ring that `ownership_options::is_default_ring` selects, or else the cluster ring.
+  /// The ring that HTTP requests to `control` use if they do not specify a ring. If the application
+  /// routes all its keys by one service ring (see cluster::ring()), set this to the name of that
+  /// ring. If empty, requests use the ring that `ownership_options::is_default_ring` selects, or
+  /// the cluster ring if no such ring exists.
   std::string control_ring{};
 
-  /// The bearer token that TCP clients of `control` must send, except for GET /ready and GET
-  /// /metrics: 16 to 255 random visible ASCII characters. It travels unencrypted. Without any
-  /// bearer token, clients on loopback may do everything, and others get only those two routes.
+  /// The bearer token that TCP clients of `control` must send: 16 to 255 random visible ASCII
+  /// characters. GET /ready and GET /metrics require no token. The token is sent unencrypted.
+  ///
+  /// If no bearer token is configured, clients on loopback may use all routes, and other clients
+  /// may use only GET /ready and GET /metrics.
   std::string control_token{};
 
   /// A read-only bearer token, for the GET routes. It has the form of `control_token`, and must
@@ -312,17 +329,18 @@ struct LIFERING_API options {
 };
 
 /// Returns `defaults`, overridden by the environment variables of the program `lifering-agent`.
-/// Each of its flags that sets an option has a variable: `--key-file` is LIFERING_KEY_FILE. The
-/// usual ones are:
+/// Each flag of that program that sets an option has a matching variable. For example, `--key-file`
+/// corresponds to LIFERING_KEY_FILE. The most common variables are:
 ///
 ///     LIFERING_NAME, LIFERING_CLUSTER   required unless `defaults` has them
 ///     LIFERING_JOIN                     `seeds`, separated by commas
 ///     LIFERING_BIND, LIFERING_ADVERTISE, LIFERING_SERVICE, LIFERING_CONTROL, LIFERING_TRANSPORT
 ///     LIFERING_KEY_FILE, LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
 ///
-/// An empty variable counts as unset. The phase is always `joining`, for
-/// cluster::serve_when_joined(). Placements of <lifering/compat.hpp> must be set in code. Throws
-/// errc::invalid_option for an invalid value or an unusable file. Link lifering::control.
+/// An empty variable counts as unset. The returned phase is always `joining`, so call
+/// cluster::serve_when_joined() to start owning keys. Placements of <lifering/compat.hpp> must be
+/// set in code. Throws errc::invalid_option for an invalid value or an unusable file. Link
+/// lifering::control.
 LIFERING_API options options_from_environment(options defaults = {});
 
 /// Checks a seed's syntax. Returns nothing if it is valid.

@@ -6,19 +6,21 @@
 // deadlines, limits and allow list to each datagram and stream that the transport passes to it.
 //
 // If your protocol is connection-oriented, implement only streams, and set
-// `transport_traits::carries_datagrams` to false. The library then pools connections for its
-// datagrams, as it does for tcp_transport().
+// `transport_traits::carries_datagrams` to false. The library then sends its datagrams over a pool
+// of connections, as it does with tcp_transport().
 //
-// Each member has one `endpoint`, at which all peers reach it. It need not be a real IP address,
-// but must look like a unicast one, with a nonzero port. Seeds, `options::advertise` and
-// `options::allow` refer to these addresses.
+// Each member has one `endpoint`, at which all peers reach it. The endpoint does not have to be a
+// real IP address, but it must have the form of a unicast address with a nonzero port. Seeds,
+// `options::advertise` and `options::allow` refer to these addresses.
 //
-// Thread safety. The library calls a transport and its streams from one thread at a time, except
-// for traits() and another_port(). No function may throw, and only open() may block. The transport
-// may call the listener and the completions from any thread, also concurrently or from within a
-// call. Those functions only queue their arguments, but may destroy a stream that you pass to them,
-// so do not hold a lock that its destructor takes. Holding a lock briefly does not count as
-// blocking.
+// Thread safety. The library calls a transport and its streams from one thread at a time. Only
+// traits() and another_port() can be called concurrently. No function may throw, and only open()
+// may block. Holding a lock briefly does not count as blocking.
+//
+// Your transport may call the listener and the completion callbacks from any thread, concurrently,
+// or from within a call by the library. These callbacks only queue their arguments. However, a
+// callback may destroy a stream that you pass to it, so do not hold a lock that the stream's
+// destructor takes.
 #pragma once
 
 #include <cstddef>
@@ -63,15 +65,18 @@ class LIFERING_API transport_stream {
   /// reach the peer.
   virtual void close() = 0;
 
-  /// Called before close() if the stream ends, fails with any error, or times out. If one end
-  /// rejected the other, return the reason, such as "certificate has expired". Otherwise, return an
-  /// empty string. The library does not send the reason to the peer: your protocol must tell the
-  /// connecting end that it was rejected, or that member treats the seed as unresponsive.
+  /// Called before close() if the stream ends, fails with any error, or times out. If either end
+  /// rejected the connection, return the reason, such as "certificate has expired". Otherwise,
+  /// return an empty string.
+  ///
+  /// The library does not send the reason to the peer, so your protocol must tell the connecting
+  /// member that it was rejected. Otherwise, the connecting member treats the seed as unresponsive.
   ///
   /// The library logs the reason, and `lifering why` shows it. If a seed's stream is rejected
   /// during a join, the join fails with errc::wrong_transport and the reason in its message. The
-  /// member is then unready until a seed admits it; under cluster::serve_when_joined(), it leaves
-  /// instead. A rejected background retry does not make a ready member unready.
+  /// joining member is then unready until a seed admits it. If the member is waiting in
+  /// cluster::serve_when_joined(), it leaves instead. A member that is already ready stays ready if
+  /// a background retry is rejected.
   virtual std::string rejection() const { return {}; }
 };
 
@@ -92,9 +97,10 @@ struct transport_traits {
 
 /// Carries the datagrams and streams of one cluster object. Each member requires its own instance.
 ///
-/// A peer that uses different sockets or another protocol may not be able to read your rejection.
-/// To that peer, your members look like unresponsive seeds, so it becomes ready as a cluster of one
-/// unless it has `options::serve_alone = false`.
+/// Use the same kind of transport on all members. A process with a different transport may be
+/// unable to read the rejection that your members send. It then treats your members as unresponsive
+/// seeds, and becomes ready as a cluster of one. To prevent this, set
+/// `options::serve_alone = false` on that process.
 class LIFERING_API transport {
  public:
   /// The callbacks by which a transport reports to the library. Calls after close() are ignored.
@@ -103,7 +109,7 @@ class LIFERING_API transport {
     virtual ~listener() = default;
 
     /// A datagram has arrived. Replies will go to `from`, so it must be an address at which send()
-    /// reaches the sender. The datagram is dropped if 4 MiB are waiting already.
+    /// reaches the sender. The datagram is dropped if 4 MiB of datagrams are already queued.
     virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
     /// Reports that nothing listens at `peer`, like ICMP's "port unreachable". Optional; it speeds
@@ -111,11 +117,11 @@ class LIFERING_API transport {
     virtual void peer_refused(const endpoint& peer) = 0;
 
     /// A peer has opened a stream. `from` is used only for `options::allow` and the limits per
-    /// source, and its port is ignored. The stream is dropped if 128 are waiting already.
+    /// source, and its port is ignored. The stream is dropped if 128 streams are already queued.
     ///
-    /// The library applies `options::allow` and `options::limits` before its first read or write.
-    /// So call this as soon as you have accepted the connection, and begin any handshake at the
-    /// first read or write. The library cannot limit the work that you do before then.
+    /// Call this as soon as you have accepted the connection, and postpone any handshake until the
+    /// library's first read or write. The library checks `options::allow` and `options::limits`
+    /// only after this call, so these options cannot limit any work that you do earlier.
     virtual void stream_accepted(const endpoint& from,
                                  std::shared_ptr<transport_stream> stream) = 0;
   };
@@ -153,9 +159,11 @@ class LIFERING_API transport {
 
   /// Opens a stream to the member at `to`. Call `done` as soon as the peer's host has accepted the
   /// connection, before any handshake that requires the peer's process. The library relies on this
-  /// to tell a hung process from an unreachable host. Report a closed port with an error that
-  /// equals std::errc::connection_refused. An error never counts as a rejection. To reject, return
-  /// a stream that fails its first read or write; see transport_stream::rejection().
+  /// to tell a hung process from an unreachable host.
+  ///
+  /// Report a closed port with an error that equals std::errc::connection_refused. The library
+  /// never interprets an error as a rejection by the peer. To report a rejection, return a stream
+  /// that fails its first read or write; see transport_stream::rejection().
   ///
   /// The library cannot cancel the attempt, so abandon it after a timeout, such as 10 s. If the
   /// stream opens after the library's own deadline, the library closes it.
@@ -164,12 +172,14 @@ class LIFERING_API transport {
   /// on a new stream, which bypasses a stalled connection.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
-  /// Creates a transport for another port of the same member. Each cache_node or `tenants` calls
-  /// this from its constructor, on any thread. It passes its preferred address to open(), with port
-  /// 0 for any free port, and sends no datagrams.
+  /// Creates a transport for another port of the same member. Each cache_node or `tenants` object
+  /// calls this from its constructor, on any thread. The component then passes its preferred
+  /// address to open() of the new transport, where port 0 means any free port. The component sends
+  /// no datagrams.
   ///
-  /// If the result is null, the component uses plain TCP sockets. If `authenticates_peers` is set,
-  /// its constructor throws errc::invalid_option instead.
+  /// If you return null, the component uses plain TCP sockets. However, if `authenticates_peers` is
+  /// set, this fallback is not allowed, and the component's constructor throws
+  /// errc::invalid_option.
   virtual std::shared_ptr<transport> another_port() { return nullptr; }
 
   /// The last call after a successful open(). All streams are closed by then.
@@ -181,14 +191,16 @@ class LIFERING_API transport {
 ///
 ///     options.transport = lifering::tcp_transport();    // or LIFERING_TRANSPORT=tcp
 ///
-/// A member uses two file descriptors for each peer, up to 512, in addition to `limits.streams`.
-/// Retries of slow connection attempts can briefly use 192 more. The transport does not encrypt;
-/// use `options::keys` or the mesh's TLS. Members with this transport and members with the default
-/// one reject each other with errc::wrong_transport, and the newer member is not ready.
+/// A member uses two file descriptors for each peer, up to a total of 512, in addition to
+/// `limits.streams`. Retries of slow connection attempts can briefly use 192 more descriptors. The
+/// transport does not encrypt traffic, so use `options::keys` or the mesh's TLS.
+///
+/// A member with this transport and a member with the default transport reject each other with
+/// errc::wrong_transport. The member that started later then reports that it is not ready.
 ///
 /// Thread-safe. Every call returns the same stateless object, which any number of members may
-/// share. It selects sockets that run on the member's own thread, so another transport cannot wrap
-/// it: its open() returns errc::invalid_option.
+/// share. The object only tells the member to use its built-in TCP sockets, so you cannot wrap it
+/// in another transport. Calling its open() returns errc::invalid_option.
 LIFERING_API std::shared_ptr<transport> tcp_transport();
 
 }  // namespace lifering

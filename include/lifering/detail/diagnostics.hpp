@@ -17,8 +17,8 @@ namespace lifering {
 /// The addresses of each seed, as of its last successful lookup.
 using seed_lookups = std::map<std::string, std::vector<endpoint>>;
 
-/// What a member says about its own health. Every member answers a query of `topic` with it,
-/// whatever its application is doing.
+/// A member's report on its own health. Every member sends this report in response to a query of
+/// `topic`, regardless of what its application is doing.
 struct member_condition {
   bool is_rebalancing = false;  ///< A component is still moving data, or can't serve requests.
   bool is_degraded = false;     ///< A component works only in a reduced way.
@@ -31,7 +31,7 @@ struct member_condition {
   static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
   static constexpr std::chrono::seconds call_time_max{3};  ///< See `is_stalled`.
 
-  /// The bytes of the answer; see lib/cluster/condition.proto.
+  /// The bytes of the response; see lib/cluster/condition.proto.
   LIFERING_API std::string encode() const;
   /// Returns nothing for malformed bytes.
   LIFERING_API static std::optional<member_condition> decode(std::string_view bytes);
@@ -39,33 +39,36 @@ struct member_condition {
   friend bool operator==(const member_condition&, const member_condition&) = default;
 };
 
-/// What extension::inspect() found at an address. If nothing could be tried, `udp` and `tcp` are
-/// both `busy` (16 inspections were under way) or both `stopped` (this member has left).
+/// What extension::inspect() found at an address. If the inspection could not start, `udp` and
+/// `tcp` have the same error: `busy` if 16 inspections were in progress, or `stopped` if this
+/// member has left.
 struct inspection {
-  /// Empty if a datagram was answered; `unreachable` if the host reported a closed port; otherwise
-  /// `timed_out`.
+  /// Empty if the process responded to a datagram; `unreachable` if the host reported a closed
+  /// port; otherwise `timed_out`.
   std::error_code udp{};
 
-  /// Empty if the process answered over TCP. Otherwise `unreachable`, `timed_out`, `wrong_version`,
-  /// `wrong_cluster`, `wrong_key`, `wrong_transport`, `not_a_member`, `busy` (closed without an
-  /// answer), `invalid_address` (outside of `options::allow`), or an error of the system.
+  /// Empty if the process responded over TCP. Otherwise `unreachable`, `timed_out`,
+  /// `wrong_version`, `wrong_cluster`, `wrong_key`, `wrong_transport`, `not_a_member`, `busy`
+  /// (closed without a response), `invalid_address` (outside of `options::allow`), or an error of
+  /// the system.
   std::error_code tcp{};
   std::string detail{};        ///< If settings differ, names the values on both sides.
   bool tcp_connected = false;  ///< The host accepted the connection.
-  bool udp_arrived = false;    ///< The process says that it got this member's datagram.
+  bool udp_arrived = false;    ///< The process received this member's datagram.
 
-  // What the process says about itself, if it has answered.
+  // What the process reports about itself, if it has responded.
   std::string name{};           ///< Its member's name.
   std::uint64_t epoch = 0;      ///< See member::epoch.
   endpoint advertised{};        ///< The address at which it tells peers to reach it.
   std::uint64_t members = 0;    ///< How many alive or suspected members it knows.
   bool same_placement = false;  ///< Whether its `options::placement` equals this member's.
-  /// The last seed that it failed to join, and why. Only an answer over TCP carries this text.
+  /// The last seed that it failed to join, and why. Only a response over TCP carries this text.
   std::string join_problem{};
 };
 
-/// A sender that this member has rejected, or a process that has refused our encryption key.
-/// If `name` is empty, only the source address of its packets is known, which anybody can forge.
+/// A sender that this member has rejected, or a process that has rejected this member's encryption
+/// key. If `name` is empty, only the source address of its packets is known, which anybody can
+/// forge.
 struct rejection {
   /// `wrong_version`, `wrong_cluster`, `wrong_key` or `wrong_transport` for unreadable packets;
   /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
