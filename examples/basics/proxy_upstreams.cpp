@@ -60,8 +60,8 @@ selection select_servers(const lifering::member_list& members,
     if (!member.takes_keys()) continue;
     const lifering::ring_node server{member.name, member.weight};
     if (const auto reason = rejection_reason(server, placement)) {
-      result.left_out += "proxy_upstreams: the member at " + member.address.to_string() +
-                         " is left out: " + *reason + '\n';
+      result.left_out += "proxy_upstreams: omitting the member at " + member.address.to_string() +
+                         " from the proxy configuration: " + *reason + '\n';
     } else {
       result.servers.push_back(server);
     }
@@ -143,7 +143,8 @@ int main(int argc, char** argv) try {
       return;
     }
     written = text;
-    if (std::system(reload_command.c_str()) != 0) std::cerr << "proxy_upstreams: reload failed\n";
+    if (std::system(reload_command.c_str()) != 0)
+      std::cerr << "proxy_upstreams: the reload command failed\n";
     for (const auto& warning : options.placement.warnings(servers)) {
       std::cerr << "proxy_upstreams: " << warning << '\n';
     }

@@ -56,10 +56,11 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
     }
     for (std::size_t i = 0; i < nodes.size(); ++i) {
       if (!owns[i + 1] && !nodes[i]->weight.owns_nothing()) {
-        warnings.push_back(
-            "envoy_ring: " + base::quoted(nodes[i]->name) +
-            " will receive no keys because it owns none of the " + std::to_string(points.size()) +
-            " points; increase max, which is currently " + std::to_string(options().maximum));
+        warnings.push_back("envoy_ring: " + base::quoted(nodes[i]->name) +
+                           " will receive no keys because it owns none of the " +
+                           std::to_string(points.size()) +
+                           " ring points; increase the max option (currently " +
+                           std::to_string(options().maximum) + ')');
       }
     }
   }

@@ -133,13 +133,13 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     for (const server& each : all) {
       if (uses_addresses() && !endpoint::parse(each.id)) {
         return invalid_placement("haproxy: " + base::quoted(each.id) +
-                                 " is not a valid address; key=addr and key=addr-port require "
-                                 "IP:PORT as the node name or in ids");
+                                 " is not a valid address; with key=addr or key=addr-port, use "
+                                 "IP:PORT as the node name or set it in the ids option");
       }
       if (uses_numbers() && each.has_id && !parse_id(each.id)) {
-        return invalid_placement("haproxy: the id of " + base::quoted(each.node->name) + " is " +
-                                 base::quoted(each.id) + "; expected an integer from 1 to " +
-                                 std::to_string(id_max));
+        return invalid_placement("haproxy: invalid server ID " + base::quoted(each.id) + " for " +
+                                 base::quoted(each.node->name) +
+                                 ": expected an integer from 1 to " + std::to_string(id_max));
       }
     }
     auto found = validate_weights(name, nodes, options().unit, haproxy_weight_max);

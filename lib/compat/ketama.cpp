@@ -131,7 +131,8 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
       if (label_count(each.weight, total_weight(all), all.size(), is_twemproxy()) == 0) {
         warnings.push_back(
             "ketama: the weight of " + base::quoted(each.node->name) + " (" +
-            std::to_string(each.weight) + " of " + std::to_string(total_weight(all)) +
+            std::to_string(each.weight) + " out of a total of " +
+            std::to_string(total_weight(all)) +
             ") rounds to zero ring points, so the node will receive no keys; increase its weight");
       }
     }

@@ -63,14 +63,17 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
     auto keyless = with_positive_weight(servers(nodes));
     if (options().method == nginx::methods::consistent) {
       std::erase_if(keyless, [this](const server& each) { return points_of(*each.node) > 0; });
-      return warn_of_keyless_servers(name, keyless, "the weight rounds to zero ring points",
-                                     warnings);
+      return warn_of_keyless_servers(name, keyless, "ring points",
+                                     "increase the weight or the points option", warnings);
     }
     std::uint64_t sum = 0;  // The sum of the weights of the preceding servers.
     std::erase_if(keyless, [&sum](const server& each) {
       return std::exchange(sum, sum + each.weight) < modulo_slots;
     });
-    warn_of_keyless_servers(name, keyless, "none of the 32768 hash values is left", warnings);
+    warn_of_keyless_servers(
+        name, keyless, "hash values",
+        "reduce the weights or the unit option so that the total weight is at most 32768",
+        warnings);
   }
 
   std::uint64_t count_points(node_span nodes) const override {

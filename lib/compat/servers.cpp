@@ -58,10 +58,10 @@ std::optional<problem> validate_weights(std::string_view system, ring_detail::no
     const std::uint64_t exact = std::uint64_t{node->weight.thousandths()} * unit;
     if (exact % 1000 != 0 || exact / 1000 > max) {
       return problem{errc::invalid_weight,
-                     std::string{system} + ": invalid weight for " + base::quoted(node->name) +
-                         ": " + to_string(node->weight) + " times unit " + std::to_string(unit) +
-                         " must be an integer no greater than " + std::to_string(max) +
-                         "; change the unit or the weight"};
+                     std::string{system} + ": invalid weight " + to_string(node->weight) + " for " +
+                         base::quoted(node->name) + ": the weight multiplied by the unit option (" +
+                         std::to_string(unit) + ") must be an integer no greater than " +
+                         std::to_string(max)};
     }
   }
   return std::nullopt;
@@ -84,15 +84,17 @@ std::optional<problem> validate_distinct(std::string_view system,
 }
 
 void warn_of_keyless_servers(std::string_view system, const std::vector<server>& keyless,
-                             std::string_view reason, std::vector<std::string>& warnings) {
-  if (!keyless.empty()) {
-    warnings.push_back(std::string{system} + ": " + std::string{reason} + " for " +
-                       base::quoted(keyless.front().node->name) +
-                       (keyless.size() == 1 ? ", so it will receive no keys"
-                                            : " and " + std::to_string(keyless.size() - 1) +
-                                                  (keyless.size() == 2 ? " other" : " others") +
-                                                  ", so they will receive no keys"));
-  }
+                             std::string_view lacking, std::string_view advice,
+                             std::vector<std::string>& warnings) {
+  if (keyless.empty()) return;
+  const std::size_t others = keyless.size() - 1;
+  std::string subject = base::quoted(keyless.front().node->name);
+  if (others > 0)
+    subject +=
+        " and " + std::to_string(others) + (others == 1 ? " other server" : " other servers");
+  warnings.push_back(std::string{system} + ": " + subject +
+                     (others == 0 ? " has no " : " have no ") + std::string{lacking} +
+                     " and will receive no keys; " + std::string{advice});
 }
 
 void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span nodes,
@@ -103,9 +105,9 @@ void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span 
     if (first == nullptr) first = node;
     if (node->weight == first->weight) continue;
     return warnings.push_back(
-        std::string{placement} + " ignores weights, but " + base::quoted(first->name) + " has " +
-        to_string(first->weight) + " and " + base::quoted(node->name) + " has " +
-        to_string(node->weight) + "; use equal weights or a different placement");
+        std::string{placement} + " ignores weights, but " + base::quoted(first->name) +
+        " has weight " + to_string(first->weight) + " and " + base::quoted(node->name) +
+        " has weight " + to_string(node->weight) + "; use equal weights or a different placement");
   }
 }
 

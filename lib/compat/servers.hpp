@@ -48,8 +48,10 @@ std::optional<problem> validate_distinct(std::string_view system,
                                          const std::function<std::string(const server&)>& text_of);
 
 /// Appends one warning that the servers in `keyless` get no keys, unless that list is empty.
+/// `lacking` is what those servers have none of, such as "slots".
 void warn_of_keyless_servers(std::string_view system, const std::vector<server>& keyless,
-                             std::string_view reason, std::vector<std::string>& warnings);
+                             std::string_view lacking, std::string_view advice,
+                             std::vector<std::string>& warnings);
 
 /// For a placement that treats all positive weights alike. Appends a warning if those differ.
 void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span nodes,

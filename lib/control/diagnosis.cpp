@@ -21,26 +21,27 @@ struct misconfiguration {
 
 constexpr misconfiguration misconfigurations[] = {
     {errc::wrong_key, "wrong_key", "uses a different encryption key or mode",
-     "restart it with the key file and encryption mode of an existing member"},
+     "Restart the process with the key file and encryption mode of an existing member"},
     {errc::wrong_cluster, "wrong_cluster", "has a different cluster ID",
-     "restart it with this cluster's ID, or with the seeds of its own cluster"},
+     "Restart the process with this cluster's ID. If it belongs to another cluster, correct its "
+     "seed addresses instead"},
     {errc::wrong_version, "wrong_version", "uses an incompatible protocol version",
-     "install a release whose protocol version differs from this member's by at most one"},
+     "Install a release whose protocol version differs from this member's by at most one"},
     {errc::wrong_transport, "wrong_transport",
      "uses a different transport, or was rejected by the transport",
-     "restart it with the same transport settings as the existing members"},
+     "Restart the process with the same transport settings as the existing members"},
     {errc::wrong_placement, "wrong_placement", "uses different placement options",
-     "restart it with the same placement options as the existing members"},
+     "Restart the process with the same placement options as the existing members"},
     {errc::invalid_address, "wrong_address",
      "advertises an address that other members cannot reach",
-     "correct its advertised address, or open that address in the firewall"},
+     "Correct the advertised address, or allow traffic to it in the firewall"},
     {errc::name_in_use, "name_in_use", "uses a name that is already in use",
-     "choose a different name, or stop the existing member first"},
+     "Choose a different name, or stop the existing member first"},
     {errc::too_many_members, "cluster_full",
      "cannot join because the cluster has reached its member limit",
-     "increase limits.members on all members"},
+     "Increase limits.members on all members"},
     {errc::not_a_member, "other_program", "does not use the lifering protocol",
-     "check the address and which program is listening on that port"},
+     "Check that the address is correct, and which program is listening on that port"},
 };
 
 /// Makes the finding for a process that can't join because of a wrong setting. `code` says which
@@ -49,9 +50,9 @@ finding misconfigured(std::error_code code, const std::string& target, const std
   const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
   for (const auto& each : misconfigurations)
     if (code == each.code)
-      return {each.cause, "there", target + ' ' + each.symptom + remark + ": " + each.remedy + '.'};
+      return {each.cause, "there", target + ' ' + each.symptom + remark + ". " + each.remedy + '.'};
   return {"refused", "there",
-          target + " was rejected" + remark + ": check its log for the reason."};
+          target + " was rejected" + remark + ". Check the log of that process for the reason."};
 }
 
 std::string describe_process(const std::string& name, const endpoint& address) {
@@ -105,50 +106,51 @@ finding explain_silence(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   if (inspected.tcp == errc::invalid_address)
     return {"not_allowed", "here",
-            " is outside this member's allowed networks: add its network to options.allow "
-            "(--allow) on all members."};
+            " is outside this member's allowed networks. Add the network of that address to "
+            "options.allow (--allow) on all members."};
   for (const auto& [name, result] : evidence.peers_to_target) {
     if (!result.udp && !result.tcp) continue;
     return {"path_blocked", "between",
             " responds to " + base::quoted(name) +
-                ", but not to this member: check the routes and firewalls between the two hosts."};
+                ", but not to this member. Check the routes and firewalls between this host and "
+                "that address."};
   }
   if (inspected.tcp_connected && inspected.tcp == errc::timed_out)
     return {"process_hangs", "there",
             " accepts TCP connections but does not respond. The process may be suspended or "
-            "overloaded, or another program may be using the port: resume or restart it."};
+            "overloaded, or another program may be using the port. Resume or restart the process."};
   if (inspected.tcp_connected)
     return {"connection_closed", "there",
-            " closes connections without responding: check that this is a gossip port and that the "
-            "process allows this member's network."};
+            " closes connections without responding. Check that the port is a gossip port, and "
+            "that the process allows traffic from this member's network (--allow)."};
   if (evidence.listed_member && evidence.listed_member->state == member_state::left)
     return {"left", "there",
-            " has left the cluster or was forced to leave, and its address does not respond: start "
-            "it again if it is still needed."};
+            " has left the cluster or was forced to leave. Its address does not respond. If the "
+            "member is still needed, start it again."};
   if (inspected.udp == errc::unreachable)
     return {"process_gone", "there",
             " is not running: its host is reachable, but the port is closed. Start the process. If "
             "it is already running, check its bind address and any firewall reject rules."};
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
   std::string text = " does not respond over " + protocol_name(evidence, "UDP or TCP");
-  if (!peers.empty()) text += " (also unreachable from " + base::name_list(peers) + ')';
+  if (!peers.empty()) text += ", and is also unreachable from " + base::name_list(peers);
   if (!evidence.isolation_advice.empty())
     return {"host_gone", "unknown",
-            text + ". This member is isolated: " + evidence.isolation_advice};
+            text + ". This member is isolated. " + evidence.isolation_advice + '.'};
   if (!evidence.is_joined)
     return {"host_gone", "unknown",
             text +
-                ", and this member cannot reach any peer: check the network of this host first, "
-                "then the remote host."};
-  text += ": its host is down or partitioned; ";
+                ". This member cannot reach any peer, so check the network of this host first. "
+                "Then check the remote host."};
+  text += ". Its host is down or partitioned from the cluster. ";
   if (evidence.other_failures < 2)
     return {"host_gone", "there",
-            text + "restore the host, or force the member to leave with lifering force-leave."};
-  text += "since " + std::to_string(evidence.other_failures) + " other members have also failed";
+            text + "Restore the host, or remove the member with lifering force-leave."};
+  text += "Because " + std::to_string(evidence.other_failures) + " other members have also failed";
   return {"host_gone", "there", text + ", check for a network partition first."};
 }
 
-/// Describes in which directions UDP or TCP fails, such as "from here to X". Returns an empty
+/// Describes in which directions UDP or TCP fails, such as "from X to Y". Returns an empty
 /// string if that protocol works in all directions.
 std::string blocked_directions(const process_evidence& evidence, protocol_field protocol) {
   const auto& inspected = evidence.inspected;
@@ -160,9 +162,9 @@ std::string blocked_directions(const process_evidence& evidence, protocol_field 
   // target works. The target tests its path by waiting for our reply, so it reports a failure
   // whenever our datagrams are blocked, even if its own get through.
   if (is_udp) inward = !outward && (inward || inspected.udp);
-  if (outward && inward) return "in both directions between here and " + target;
-  if (outward) return "from here to " + target;
-  if (inward) return "from " + target + " to here";
+  if (outward && inward) return "in both directions between this member and " + target;
+  if (outward) return "from this member to " + target;
+  if (inward) return "from " + target + " to this member";
   // Finally, report the peers that can't reach the target. The exception is a single such peer that
   // can't reach us either: the fault is then on that peer's host, and not on the target's.
   auto peers = names_without_answer(evidence.peers_to_target, protocol);
@@ -184,22 +186,22 @@ std::optional<finding> check_protocol(const process_evidence& evidence, protocol
   const auto blocked = [&](const char* side, const char* reason, const endpoint& address,
                            const char* where) {
     return finding{is_udp && is_default ? "udp_blocked" : "tcp_blocked", side,
-                   name + " is blocked " + directions + reason + ": allow " + name + " port " +
+                   name + " is blocked " + directions + ". " + reason + "Allow " + name + " port " +
                        std::to_string(address.port) + ", inbound and outbound, on " + where + '.'};
   };
   const auto all_fail = [protocol](const reachability_by_member& peers) {
     return !peers.empty() && names_without_answer(peers, protocol).size() == peers.size();
   };
   if (all_fail(evidence.peers_to_target))
-    return blocked("there", ", and other members cannot reach it either", evidence.address,
-                   "that host");
+    return blocked("there", "Every peer that tested the connection failed to reach that process. ",
+                   evidence.address, "the host of that process");
   if (all_fail(evidence.peers_to_us))
-    return blocked("here", ", and other members cannot reach this member either",
-                   evidence.self.address, "this host");
+    return blocked("here", "Every peer that tested the connection failed to reach this member. ",
+                   evidence.self.address, "this member's host");
   if (!evidence.listed_member && !evidence.peers_to_us.empty())
-    return blocked("there", ", although it works between existing members", evidence.address,
-                   "that host");
-  return blocked("between", "", evidence.address, "both hosts and between them");
+    return blocked("there", "Traffic between existing members is not blocked. ", evidence.address,
+                   "the host of that process");
+  return blocked("between", "", evidence.address, "both hosts and on any firewall between them");
 }
 
 /// For a process that answers and has the right settings: returns a finding if it is nevertheless
@@ -210,11 +212,12 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
   if (evidence.flap_damping_left) {
-    return finding{
-        "flap_damped", side,
-        target + " is running, but is " + describe_flap_damping(*evidence.flap_damping_left) +
-            ". It will rejoin automatically. To rejoin it immediately, restart it or run lifering "
-            "uncordon for it. Check that host for process pauses or packet loss."};
+    return finding{"flap_damped", side,
+                   target + " is running, but is " +
+                       describe_flap_damping(*evidence.flap_damping_left) +
+                       ". The member will rejoin automatically after that delay. To skip the "
+                       "delay, restart the member or run lifering uncordon NAME. Check its host "
+                       "for process pauses or packet loss."};
   }
   // An isolated member has joined, and the verdict reports its isolation.
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty()
@@ -225,15 +228,17 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const auto address = evidence.address.to_string();
   const auto seed = evidence.address.is_v4() ? address : '\'' + address + '\'';
   const auto problem = base::in_one_line(inspected.join_problem);
-  const auto* own_remedy =
-      problem.empty() ? "lifering join with a member's address" : "lifering why SEED";
-  const auto remedy = is_self ? own_remedy : "lifering join " + seed;
-  std::string reason =
-      "has not joined this cluster, or is suppressed by flap damping (check lifering status on "
-      "that host):";
-  if (!problem.empty()) reason = "cannot join (" + problem + "): check its seeds, or";
-  return finding{"not_joined", side,
-                 target + " is running, but " + reason + " run " + remedy + '.'};
+  const std::string symptom =
+      problem.empty()
+          ? " is running, but is not in the cluster. Either it has not joined, or it is suppressed "
+            "by flap damping. To find out which, run lifering status on its host. "
+          : " is running, but cannot join (" + problem + "). Check its seed addresses. ";
+  std::string remedy = "To connect this member to that process, run lifering join " + seed + '.';
+  if (is_self) {
+    remedy = problem.empty() ? "To join a cluster, run lifering join with a member's address."
+                             : "To diagnose a seed, run lifering why SEED.";
+  }
+  return finding{"not_joined", side, target + symptom + remedy};
 }
 
 /// Explains why a serving member nevertheless owns no keys on the ring.
@@ -241,8 +246,9 @@ std::string reason_for_no_keys(const member& serving, const std::string& ring) {
   if (serving.weight.owns_nothing()) return "its weight is 0";
   if (!serving.takes_keys(ring)) return "it is not on the ring " + base::quoted(ring);
   const ring_claims claims = serving.claims_on(ring);
-  if (claims.dedicated || claims.claims_only) return "it is dedicated, and no key is pinned to it";
-  return "the ring has too few slots for a member of its weight";
+  if (claims.dedicated || claims.claims_only)
+    return "it is reserved for pinned keys, and no key is pinned to it";
+  return "the ring has too few segments to assign one to a member with this weight";
 }
 
 }  // namespace
@@ -252,7 +258,8 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (!evidence.is_joined) {
       wrong->side = "unknown";
       wrong->explanation +=
-          " This member has no peers either, so it may be the one that is misconfigured.";
+          " However, this member has no peers, so the misconfiguration may be on this member "
+          "instead.";
     }
     return {*wrong};
   }
@@ -271,8 +278,8 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (std::ranges::count(each.members, evidence.inspected.name) == 0) continue;
     if (each.cause == "unresponsive" && findings.empty()) {
       findings.push_back({"no_queries", side,
-                          target + " is a member, but queries to it time out: check its load and "
-                                   "look for blocked threads, or restart it."});
+                          target + " is a member, but queries to it time out. Check the process "
+                                   "for high load or blocked threads, or restart it."});
     } else {
       findings.push_back({each.cause, side, target + " is unhealthy: " + each.text + '.'});
     }
@@ -295,14 +302,15 @@ reachability reachability_of(const inspection& inspected) {
 finding healthy_finding(const process_evidence& evidence, const ring_table& ring) {
   const member subject = evidence.member_with_name.value_or(evidence.self);
   const bool is_unheard = std::ranges::count(evidence.health.unheard, subject.name) > 0;
-  std::string text = describe_target(evidence) + (is_unheard ? " is a " : " is a healthy, ") +
-                     std::string(to_string(subject.phase)) + " member; " +
-                     protocol_name(evidence, "UDP and TCP") +
-                     (evidence.transport.empty() ? " work " : " works ") +
-                     (evidence.target_to_us ? "in both directions." : "from here to there.");
-  if (is_unheard) text += " It has not reported its health.";
+  std::string text =
+      describe_target(evidence) + (is_unheard ? " is a " : " is a healthy, ") +
+      std::string(to_string(subject.phase)) + " member. " + protocol_name(evidence, "UDP and TCP") +
+      (evidence.transport.empty() ? " work " : " works ") +
+      (evidence.target_to_us ? "in both directions." : "from this member to that address.");
+  if (is_unheard) text += " The member has not reported its health.";
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)
-    text += " It owns no keys, because " + reason_for_no_keys(subject, evidence.health.ring) + '.';
+    text += " The member owns no keys, because " +
+            reason_for_no_keys(subject, evidence.health.ring) + '.';
   if (!evidence.health.faults.empty())
     text += " However, the cluster is unhealthy: " + evidence.health.faults.front().text + '.';
   return {"none", "", text};
@@ -311,16 +319,16 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
 finding unknown_name_finding(const std::string& name) {
   return {"unknown", "unknown",
           "No member has a record of " + base::quoted(name) +
-              ": the process is not running, cannot reach any member, or has only just started. "
-              "Retry with its IP:PORT."};
+              ". The process is not running, cannot reach any member, or has only just started. "
+              "Run the command again with the gossip address (IP:PORT) of the process."};
 }
 
 finding address_taken_finding(const member& known, const std::string& answering_name) {
   return {"process_gone", "there",
           describe_process(known.name, known.address) + " is not running, and " +
-              base::quoted(answering_name) +
-              " now uses that address: start the member at a different address, or force it to "
-              "leave with lifering force-leave."};
+              base::quoted(answering_name) + " now uses that address. Start " +
+              base::quoted(known.name) +
+              " at a different address, or remove it with lifering force-leave."};
 }
 
 }  // namespace lifering::control

@@ -160,7 +160,7 @@ key_reports send_step_to_all(cluster& local, std::string step, std::chrono::mill
   for (const auto& [name, answer] : replies.responses)
     reports[name] = parse_key_report(answer);
   for (const auto& name : replies.declined)
-    reports[name].problem = "no control address is configured, which key management requires";
+    reports[name].problem = "key management requires a control address, but none is configured";
   for (const auto& name : replies.unresponsive)
     reports[name].problem = "no response";
   return reports;
@@ -185,8 +185,10 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
   for (const auto& [name, report] : reports)
     if (!report.problem.empty()) names_by_problem[report.problem].push_back(name);
   std::string explanation;
-  for (const auto& [problem, names] : names_by_problem)
-    explanation += base::name_list(names) + ": " + problem + "; ";
+  for (const auto& [problem, names] : names_by_problem) {
+    explanation += explanation.empty() ? "key rotation failed on " : "It also failed on ";
+    explanation += base::name_list(names) + ": " + problem + ". ";
+  }
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
@@ -202,7 +204,9 @@ std::vector<std::string> unknown_absences(const cluster& local, const survey& re
     std::size_t count = 0;
     for (const std::uint32_t id : answer.absent_ids)
       if (known.insert(id).second) ++count;
-    if (count > 0) absent.push_back(std::to_string(count) + " known only to " + base::quoted(name));
+    if (count == 0) continue;
+    absent.push_back(std::to_string(count) + (count == 1 ? " member" : " members") +
+                     " known only to " + base::quoted(name));
   }
   return absent;
 }
@@ -273,20 +277,22 @@ void require_whole_cluster(cluster& local, bool is_forced) {
   for (const fault& each : health.faults) {
     const bool is_absence =
         each.cause == "failed" || each.cause == "bootstrap" || each.cause == "alone";
-    if (!is_absence && std::ranges::count(harmless, each.cause) == 0) faults += each.text + "; ";
+    if (!is_absence && std::ranges::count(harmless, each.cause) == 0)
+      faults += (faults.empty() ? "" : "; ") + each.text;
   }
   if (!faults.empty()) {
     throw http_error(503, "cannot rotate the encryption key while the cluster is unhealthy: " +
-                              faults + "nothing was changed");
+                              faults + ". Nothing was changed");
   }
   if (is_forced) return;
   std::string absent;
   for (const std::string& each : absences(local, responses, health))
     absent += (absent.empty() ? "" : ", ") + each;
   if (absent.empty()) return;
-  throw http_error(503, "cannot rotate the encryption key while members are absent: " + absent +
-                            "; nothing was changed, because they could not rejoin with the old "
-                            "key. If none of them is still running, retry with --force");
+  throw http_error(
+      503, "cannot rotate the encryption key while members are absent: " + absent +
+               ". Nothing was changed. An absent member would miss the new key and be unable to "
+               "rejoin. If none of the absent members is still running, retry with --force");
 }
 
 }  // namespace
@@ -342,32 +348,34 @@ response post_rotate(context& shared, const request& asked) {
   require_whole_cluster(shared.cluster, bool_parameter(asked, "force"));
   auto initial_reports = send_step_to_all(shared.cluster, "check", timeout);
   mark_missing_keys(initial_reports);
-  require_no_problem(initial_reports, 409, "nothing was changed");
+  require_no_problem(initial_reports, 409, "Nothing was changed");
 
   const auto require_step = [&](std::string step, const std::string& consequence) {
     auto reports = send_step_to_all(shared.cluster, std::move(step), timeout);
     for (const auto& [name, report] : initial_reports)
       reports.try_emplace(name, key_report{.problem = "member left during the key rotation"});
     require_no_problem(reports, 503,
-                       consequence + "; retry the rotation when the cluster is healthy");
+                       consequence + ". Retry the rotation when the cluster is healthy");
   };
   const auto [id, new_key] = make_new_key(*monitor(shared.cluster).settings().keys);
   try {
-    require_step("install " + new_key, "the new key was never used");
-    require_step("verify " + id, "the new key was never used");
+    require_step("install " + new_key, "The new key was never used");
+    require_step("verify " + id, "The new key was never used");
   } catch (const http_error&) {
     send_step_to_all(shared.cluster, "discard " + id, query_timeout(shared.cluster));
     throw;
   }
   try {
-    require_step("use " + id, "reverting to the old encryption key");
-    require_step("confirm " + id, "reverting to the old encryption key");
+    require_step("use " + id, "The members are reverting to the old encryption key");
+    require_step("confirm " + id, "The members are reverting to the old encryption key");
   } catch (const http_error&) {
     send_step_to_all(shared.cluster, "revert " + id, timeout);
     throw;
   }
-  require_step("retire " + id, "all other members now have only encryption key " + id +
-                                   ", so copy their key file to the listed members");
+  require_step(
+      "retire " + id,
+      "All other members now have only the new encryption key " + id +
+          ". Copy the key file from one of them to each member on which the rotation failed");
   std::vector<std::string> left;
   for (const auto& each : monitor(shared.cluster).tombstones())
     left.push_back(each.name);

@@ -52,8 +52,9 @@ std::string ring_parameter(const context& shared, const request& asked) {
   if (offered.contains(ring)) return ring;
   const auto names = base::name_list(member_names(offered.begin(), offered.end()));
   const auto hint =
-      offered.empty() ? "there are no service rings" : "the service rings are " + names;
-  throw http_error(404, "no member offers the service " + base::quoted(ring) + "; " + hint);
+      offered.empty() ? "The cluster has no service rings" : "Available service rings: " + names;
+  throw http_error(404, "unknown ring " + base::quoted(ring) +
+                            ": no member offers a service with that name. " + hint);
 }
 
 std::string address_for_clients(const member& server, const std::string& ring) {
@@ -150,10 +151,10 @@ response post_balancer_command(context& shared, const request& asked) {
     throw http_error(409, "no member is running a lifering::balancer");
   json answer{{"members", replies.responses.size()}, {"unresponsive", replies.unresponsive}};
   if (replies.unresponsive.empty()) return reply(answer);
-  answer["error"] = std::to_string(replies.responses.size()) +
-                    " members have applied the command, but " +
-                    base::name_list(replies.unresponsive) +
-                    " did not respond; balancers also receive the command from their peers";
+  answer["error"] =
+      base::name_list(replies.unresponsive) + " did not respond to the balancer " + command +
+      " command, but may still receive it from a peer. Members that applied the command: " +
+      std::to_string(replies.responses.size());
   return reply(answer, 503);
 }
 

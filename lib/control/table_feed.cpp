@@ -136,8 +136,9 @@ table_request table_feed::parse_request(const request& asked) const {
   if (after.empty() ||
       (after.size() == 16 && std::from_chars(after.data(), end, result.after, 16).ptr == end))
     return result;
-  throw http_error(400, "invalid value " + base::quoted(after) +
-                            " for after: expected a tag of 16 hexadecimal digits");
+  throw http_error(400,
+                   "invalid value " + base::quoted(after) +
+                       " for the parameter \"after\": expected a tag of 16 hexadecimal digits");
 }
 
 std::shared_ptr<const encoded_table> table_feed::current(const std::string& name) try {
@@ -162,8 +163,9 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
       ring.size() > table_members_max) {
     return error_table(409,
                        "the ring table requires the slots placement, the default hash function and "
-                       "at most 65535 members, but this is a " +
-                           to_string(ring) + (has_custom_hash ? ", with a custom hash" : ""));
+                       "at most 65535 members. This member has a " +
+                           to_string(ring) +
+                           (has_custom_hash ? ", with a custom hash function" : ""));
   }
   if (alone && ring.empty())
     return error_table(503, "this member is alone and its ring is empty; try another member");

@@ -106,7 +106,7 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
     if (found != known.end()) places += " for " + base::quoted(found->name);
   }
   if (!is_by_key) {
-    return add_fault(health, "split", names, "the cluster is split by its transport",
+    return add_fault(health, "split", names, "the cluster is split by a transport mismatch",
                      "a different transport is in use at " + places +
                          "; set the same --transport on all members");
   }
@@ -184,7 +184,7 @@ void write_summary(verdict& health, const survey& responses) {
   std::string& text = health.summary;
   if (!health.faults.empty()) {
     health.headline[0] = static_cast<char>(std::toupper(health.headline[0]));
-    text = "Unhealthy, with " + count + " present";
+    text = "Unhealthy (" + count + (count == "1" ? " member" : " members") + " present)";
     for (const fault& each : health.faults)
       text += (&each == health.faults.data() ? ": " : "; ") + each.text;
     text += '.';
@@ -194,8 +194,9 @@ void write_summary(verdict& health, const survey& responses) {
     text = health.headline + " No health report from: " + base::name_list(health.unheard) + '.';
   } else {
     health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
-    text = "Healthy: all " + count + " members respond and agree on the ring " + health.fingerprint;
-    text += health.ring.empty() ? "." : " of " + base::quoted(health.ring) + '.';
+    text = "Healthy: all " + count + " members respond and agree on the ring";
+    if (!health.ring.empty()) text += " of " + base::quoted(health.ring);
+    text += " (checksum " + health.fingerprint + ").";
   }
   std::map<member_phase, member_names> not_serving;
   for (const member& each : health.members)
@@ -227,7 +228,9 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   if (is_out_of_touch) {
     const bool is_isolated = monitor(local).connectivity() == connectivity::isolated;
     add_fault(health, "out_of_touch", {local.name()}, "this member is " + isolation,
-              is_isolated ? advice_when_isolated(local.name(), members) : join_problem);
+              is_isolated ? "" : join_problem);
+    if (is_isolated)
+      health.faults.back().text += ". " + advice_when_isolated(local.name(), members);
   }
 
   for (const auto& [name, remaining] : extension(local).hold_downs()) {
@@ -287,16 +290,15 @@ std::string advice_when_isolated(const std::string& own_name, const member_list&
   member_names peers;
   for (const member& each : members)
     if (each.name != own_name) peers.push_back(each.name);
-  return "no peer responds, so check the network of this host first; if all peers (" +
-         base::name_list(peers) +
-         ") are permanently gone, force-leave each one on this member with: lifering force-leave "
-         "NAME";
+  return "No peer responds. Check the network of this host first. If all peers are permanently "
+         "gone, run lifering force-leave NAME against this member for each peer (" +
+         base::name_list(peers) + ')';
 }
 
 std::string describe_flap_damping(std::chrono::milliseconds remaining) {
   return "suppressed by flap damping for another " +
          std::to_string(std::chrono::ceil<std::chrono::seconds>(remaining).count()) +
-         " s after repeated failures";
+         " s because it failed repeatedly";
 }
 
 }  // namespace lifering::control

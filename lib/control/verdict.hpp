@@ -49,7 +49,7 @@ struct verdict {
 verdict judge(cluster& local, const survey& responses, const member_list& members,
               absence_rule counted = absence_rule::recently_failed);
 
-/// What the operator of an isolated member should do, as the end of a sentence.
+/// What the operator of an isolated member should do, in sentences without the final period.
 std::string advice_when_isolated(const std::string& own_name, const member_list& members);
 
 /// Describes flap damping, as in "held down for another 40 s, because it has failed repeatedly".

@@ -256,13 +256,12 @@ response get_metrics(context& shared, const request& asked) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
   };
   add_gauge("cluster_healthy",
-            "Whether the cluster is healthy: 1 if members have responded and lifering status "
-            "reports no fault, otherwise 0.",
+            "Whether the cluster is healthy (1) or not (0), as reported by lifering status. The "
+            "value is 0 until the first health reports arrive.",
             health.faults.empty());
-  add_gauge(
-      "member_healthy",
-      "Whether this member is healthy: 1 if lifering status reports no fault for it, otherwise 0.",
-      !health.unhealthy.contains(shared.cluster.name()));
+  add_gauge("member_healthy",
+            "Whether this member is healthy (1) or not (0), as reported by lifering status.",
+            !health.unhealthy.contains(shared.cluster.name()));
   add_gauge("ring_info",
             "Always 1. The fingerprint label contains the ring checksum as shown in logs and JSON.",
             true);

@@ -267,12 +267,13 @@ class slots_placement final : public placement_rule {
     }
     const placement_options defaults;
     std::string unused;
-    if (options.vnodes != defaults.vnodes) unused = "vnodes is " + to_string(options.vnodes);
-    if (options.label != defaults.label) unused = "label is " + base::quoted(options.label);
+    if (options.vnodes != defaults.vnodes)
+      unused = "vnodes option (set to " + to_string(options.vnodes) + ')';
+    if (options.label != defaults.label)
+      unused = "label option (set to " + base::quoted(options.label) + ')';
     if (unused.empty()) return std::nullopt;
-    return invalid_placement(unused +
-                             ", but this option is not supported by placement slots; set segments "
-                             "instead, or use placement classic or mixed");
+    return invalid_placement("the slots placement does not support the " + unused +
+                             "; use segments instead, or switch to the classic or mixed placement");
   }
 
   std::optional<problem> validate(const placement_options&, node_span) const override {
@@ -302,9 +303,9 @@ class slots_placement final : public placement_rule {
       if (!nodes[i]->weight.owns_nothing() && !owns[i + 1]) keyless.push_back(nodes[i]->name);
     }
     if (keyless.empty()) return {};
-    return {"with segments=" + std::to_string(options.segments) + ", none of the " +
-            std::to_string(table->size()) + " segments is assigned to " + base::name_list(keyless) +
-            "; increase segments, or reduce the difference between weights"};
+    return {base::name_list(keyless) + " will receive no keys because the ring has only " +
+            std::to_string(table->size()) + " segments; increase the segments option (currently " +
+            std::to_string(options.segments) + "), or make the weights more even"};
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {

@@ -79,9 +79,9 @@ std::vector<std::string> label_warnings(std::string_view label, node_span nodes)
       }
       const std::string_view rest = number_first ? name.substr(cut) : name.substr(0, cut);
       if (std::ranges::binary_search(nodes, rest, {}, &ring_node::name)) {
-        return {"label is " + base::quoted(label) + ", so nodes " + base::quoted(node->name) +
-                " and " + base::quoted(rest) +
-                " can have identical virtual node labels; add a separator between {node} and {i}"};
+        return {"nodes " + base::quoted(node->name) + " and " + base::quoted(rest) +
+                " can have identical virtual node labels because the label template " +
+                base::quoted(label) + " is ambiguous; add a separator between {node} and {i}"};
       }
     }
   }
@@ -108,9 +108,10 @@ class virtual_nodes_rule final : public placement_rule {
                                ": expected exactly one {node} and one {i}");
     }
     if (options.segments != placement_options{}.segments) {
-      return invalid_placement("segments is " + to_string(options.segments) +
-                               ", but this option is not supported by placement " + options.text() +
-                               "; set vnodes and label instead, or use placement slots");
+      return invalid_placement("the " + options.text() +
+                               " placement does not support the segments option (set to " +
+                               to_string(options.segments) +
+                               "); use vnodes and label instead, or switch to the slots placement");
     }
     return std::nullopt;
   }

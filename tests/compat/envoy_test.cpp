@@ -204,7 +204,7 @@ TEST_CASE("rings of impossible sizes are refused, and servers without a point wa
   const std::vector<ring_node> nodes{{"a"}, {"b"}, {"c"}};
   CHECK(options.placement().warnings(nodes) ==
         std::vector<std::string>{"envoy_ring: \"c\" will receive no keys because it owns none of "
-                                 "the 2 points; increase max, which is currently 2"});
+                                 "the 2 ring points; increase the max option (currently 2)"});
 
   compat::maglev table;
   CHECK_FALSE(table.placement().validate());

@@ -242,8 +242,8 @@ TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[
         "haproxy: \"10.0.0.1:80\" and \"10.0.0.1:81\" both map to server identity \"10.0.0.1:0\", "
         "so their ring points would collide; use distinct names or ids");
   CHECK(refusal(options, {{"cache-1"}}) ==
-        "haproxy: \"cache-1\" is not a valid address; key=addr and key=addr-port require IP:PORT "
-        "as the node name or in ids");
+        "haproxy: \"cache-1\" is not a valid address; with key=addr or key=addr-port, use IP:PORT "
+        "as the node name or set it in the ids option");
   options.key = compat::haproxy::keys::addr_port;
   CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) == "");
 
@@ -251,12 +251,12 @@ TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[
   CHECK(refusal(options, {{"a", weight_of(100'000)}}) == "");
   options.unit = 3;
   CHECK(refusal(options, {{"a", weight_of(100'000)}}) ==
-        "haproxy: invalid weight for \"a\": 100 times unit 3 must be an integer no greater than "
-        "256; change the unit or the weight");
+        "haproxy: invalid weight 100 for \"a\": the weight multiplied by the unit option (3) must "
+        "be an integer no greater than 256");
   options.unit = 1;
   options.ids = {{"a", "x"}};
   CHECK(refusal(options, {{"a"}}) ==
-        "haproxy: the id of \"a\" is \"x\"; expected an integer from 1 to 2147483647");
+        "haproxy: invalid server ID \"x\" for \"a\": expected an integer from 1 to 2147483647");
   options.ids = {{"a", "7"}, {"b", "07"}};
   CHECK(refusal(options, {{"a"}, {"b"}}) ==
         "haproxy: \"a\" and \"b\" both map to server identity \"7\", so their ring points would "

@@ -163,8 +163,9 @@ TEST_CASE("a weight that rounds to no point is warned of", "[compat]") {
   };
   CHECK(warned(79'000).empty());
   CHECK(warned(80'000) ==
-        std::vector<std::string>{"ketama: the weight of \"a:1\" (1 of 81) rounds to zero ring "
-                                 "points, so the node will receive no keys; increase its weight"});
+        std::vector<std::string>{
+            "ketama: the weight of \"a:1\" (1 out of a total of 81) rounds to zero ring "
+            "points, so the node will receive no keys; increase its weight"});
   const hash_ring ring =
       ring_of(options.placement(), {{"a:1"}, {"b:1", weight_of(80'000)}, {"c:1", weight_of(0)}});
   CHECK(ring.owners("key", 3) == std::vector<std::string>{"b:1"});

@@ -80,8 +80,8 @@ TEST_CASE("weights that nginx can't have, or that would fill memory, are refused
   };
   CHECK(refusal({}, 100'000) == "");
   CHECK(refusal({}, 500) ==
-        "nginx: invalid weight for \"a\": 0.5 times unit 1 must be an integer no greater than "
-        "100000000; change the unit or the weight");
+        "nginx: invalid weight 0.5 for \"a\": the weight multiplied by the unit option (1) must be "
+        "an integer no greater than 100000000");
   compat::nginx tens;
   tens.unit = 10;
   CHECK(refusal(tens, 500) == "");
@@ -109,12 +109,13 @@ TEST_CASE("a server that nginx would give no key is warned of", "[compat]") {
   const auto warnings = [&nodes](const char* text) { return compat::parse(text).warnings(nodes); };
   CHECK(warnings("nginx").empty());  // 1.6 points, rounded.
   CHECK(warnings("nginx:points=10") ==
-        std::vector<std::string>{
-            "nginx: the weight rounds to zero ring points for \"c\", so it will receive no keys"});
+        std::vector<std::string>{"nginx: \"c\" has no ring points and will receive no keys; "
+                                 "increase the weight or the points option"});
   CHECK(warnings("nginx:method=modulo,unit=100").empty());
   CHECK(warnings("nginx:method=modulo,unit=1000") ==
-        std::vector<std::string>{"nginx: none of the 32768 hash values is left for \"b\" and 1 "
-                                 "other, so they will receive no keys"});
+        std::vector<std::string>{
+            "nginx: \"b\" and 1 other server have no hash values and will receive no keys; reduce "
+            "the weights or the unit option so that the total weight is at most 32768"});
   const hash_ring ring = ring_of(compat::parse("nginx:method=modulo,unit=1000"), nodes);
   CHECK(ring.view().share("a") == std::uint64_t{1} << 32);
 }

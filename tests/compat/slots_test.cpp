@@ -73,9 +73,9 @@ TEST_CASE("slots are spread as redis-cli spreads them over new masters", "[compa
     const hash_ring ring = ring_of(placement, address_nodes(count));
     std::vector<std::string> expected;
     if (count > 16384) {
-      expected.push_back("redis_slots: none of the 16384 slots is left for \"" +
-                         ring.nodes()[16384].name +
-                         "\" and 3615 others, so they will receive no keys");
+      expected.push_back("redis_slots: \"" + ring.nodes()[16384].name +
+                         "\" and 3615 other servers have no slots and will receive no keys; assign "
+                         "slots with the ranges option, and use at most 16384 servers");
     }
     CHECK(placement.warnings(ring.nodes()) == expected);
   }
@@ -88,15 +88,15 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
   const auto placement = options.placement();
   hash_ring ring = ring_of(placement, named({"a", "b", "idle"}));
   CHECK(ends_of(ring, 16384) == ends{{"a", 99}, {"", 8191}, {"b", 16000}, {"", 16383}});
-  CHECK(
-      placement.warnings(ring.nodes()) ==
-      std::vector<std::string>{
-          "redis_slots: 8475 of 16384 slots are unassigned, so their keys have no owner",
-          "redis_slots: none of the 16384 slots is left for \"idle\", so it will receive no keys"});
+  CHECK(placement.warnings(ring.nodes()) ==
+        std::vector<std::string>{
+            "redis_slots: 8475 of 16384 slots are unassigned, so their keys have no owner",
+            "redis_slots: \"idle\" has no slots and will receive no keys; assign slots with the "
+            "ranges option, and use at most 16384 servers"});
   const std::vector<ring_node> idlers{{"a"}, {"b"}, {"idle"}, {"lazy"}, {"slow"}};
   CHECK(placement.warnings(idlers).back() ==
-        "redis_slots: none of the 16384 slots is left for \"idle\" and 2 others, so they will "
-        "receive no keys");
+        "redis_slots: \"idle\" and 2 other servers have no slots and will receive no keys; assign "
+        "slots with the ranges option, and use at most 16384 servers");
   CHECK(ring.view().share("b") == std::uint64_t{16000 - 8192 + 1} << 18);
 
   // A key in an unassigned slot has no owner and no replicas. Other keys' lists skip such slots.

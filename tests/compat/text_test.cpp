@@ -202,7 +202,7 @@ TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[c
       compat::parse("kafka:partitions=2")
           .warnings(std::vector<ring_node>{{"a"}, {"b", 10}})
           .at(0) ==
-      R"(kafka ignores weights, but "a" has 1 and "b" has 10; use equal weights or a different placement)");
+      R"(kafka ignores weights, but "a" has weight 1 and "b" has weight 10; use equal weights or a different placement)");
 }
 
 TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[compat]") {

@@ -84,7 +84,7 @@ TEST_CASE("lifering pins keys to another member, on the cluster ring and on a se
   CHECK(ask_at(at, {"owner", "1", "--ring", "history"}).out == "b\n");
   CHECK(ask_at(at, {"pin", "1", "b", "--ring", "history", "--timeout=60"}).code == 0);
   CHECK_THAT(ask_at(at, {"pins"}).out,
-             ContainsSubstring("history") && ContainsSubstring("Dedicated: b"));
+             ContainsSubstring("history") && ContainsSubstring("Dedicated members: b"));
 
   CHECK(ask_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
   CHECK(ask_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
@@ -175,9 +175,9 @@ TEST_CASE("a shell makes the member's name, and nothing else, of a command that 
   second.kill();
   first.wait_for_event("failed", name);
   const auto said = ask_at(folder / "a.sock", {"status"}).out;
-  REQUIRE_THAT(said, ContainsSubstring("Try: "));
+  REQUIRE_THAT(said, ContainsSubstring("For details, run: "));
   const std::string show_words = R"(lifering() { printf '<%s>' "$@"; echo; }; )";
-  CHECK(run_to_end({"/bin/bash", "-c", show_words + said.substr(said.find("Try: ") + 5)}).out ==
+  CHECK(run_to_end({"/bin/bash", "-c", show_words + said.substr(said.find("run: ") + 5)}).out ==
         (name.starts_with('-') ? "<why><--><" : "<why><") + name + ">\n");
 }
 
@@ -192,7 +192,7 @@ TEST_CASE("a rolling restart doesn't begin if a name is unsafe in a command, or 
   CHECK(is_refused({"rolling", "--", "ssh", "{name}"}, "cannot be safely substituted"));
   second.ask("drain");
   CHECK(is_refused({"rolling", "--", "false"}, "b;reboot is draining"));
-  CHECK(is_refused({"rolling", "a", "--", "false"}, "only a owns keys"));
+  CHECK(is_refused({"rolling", "a", "--", "false"}, "no other member can take over the keys of a"));
   CHECK(first.count_events("updated", "a") == 0);
 }
 
@@ -241,8 +241,8 @@ TEST_CASE("status names a member that is out of file descriptors, and blames no 
   CHECK(eventually([&] {
     return ask_at(at, {"status"})
         .out.starts_with(
-            "Unhealthy, with 2 present: \"b\" is out of file descriptors (increase the limit or "
-            "restart it). Try: lifering why b\n");
+            "Unhealthy (2 members present): \"b\" is out of file descriptors (increase the limit "
+            "or restart it). For details, run: lifering why b\n");
   }));
 
   REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &usual, nullptr) == 0);
@@ -353,7 +353,7 @@ TEST_CASE("drains, pins and a rolling restart go on while other rings keep chang
       {{"uncordon", "--wait"}, "every member has the new ring"},
       {{"dedicate", "b"}, "owns only the keys"},
       {{"pin", "acme", "b"}, "The pin survives"},
-      {{"unpin", "acme"}, "it now belongs to"},
+      {{"unpin", "acme"}, "The key is now owned by"},
       {{"rolling", "b", "--", "false"}, "stopped at b: false exited with status 1"}};
   for (const auto& step : steps) {
     // A member waits only two seconds for a peer's answer, whatever --timeout says. On a busy

@@ -92,20 +92,20 @@ class Changes(Case):
             ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
             ("uncordon --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/uncordon?timeout_ms=600000&wait=1",
              "a is serving, and every member has the new ring."),
-            ("drain b", {}, "/phase?name=b&phase=draining", "Requested phase draining for b."),
-            ("uncordon b", {}, "/phase?name=b&phase=serving", "Requested phase serving for b."),
+            ("drain b", {}, "/phase?name=b&phase=draining", "Sent the drain request to b."),
+            ("uncordon b", {}, "/phase?name=b&phase=serving", "Sent the uncordon request to b."),
             ("pin k b --ring db", {"owner": "b"}, f"/pin?key=k&member=b&ring=db&{default}",
-             "k is pinned to b; it now belongs to b.", pins_file),
-            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b; it now belongs to no member.",
+             "k is pinned to b. The key is now owned by b.", pins_file),
+            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b. The key currently has no owner.",
              "A pin takes effect only while its member is serving and has a nonzero weight.", pins_file),
             ("unpin k", {"owner": "a", "was_pinned": True}, f"/unpin?key=k&ring=&{default}",
-             "k is no longer pinned; it now belongs to a."),
+             "k is no longer pinned. The key is now owned by a."),
             ("unpin k --ring db", {"owner": "a", "was_pinned": False}, f"/unpin?key=k&ring=db&{default}",
-             "k was not pinned on this ring; it now belongs to a."),
+             "k was not pinned on this ring. The key is now owned by a."),
             ("dedicate b", {}, f"/dedicate?member=b&off=0&{default}", "b now owns only the keys that are pinned to it."),
             ("dedicate b --off", {}, f"/dedicate?member=b&off=1&{default}", "b now owns its normal share of keys."),
-            ("balancer pause", {"members": 2}, "/balancer/pause", "The balancer is paused on all 2 members that run a balancer."),
-            ("balancer resume", {"members": 2}, "/balancer/resume", "The balancer has resumed on all 2 members that run a balancer."),
+            ("balancer pause", {"members": 2}, "/balancer/pause", "The balancer is paused on every member that runs one (2 in total)."),
+            ("balancer resume", {"members": 2}, "/balancer/resume", "The balancer has resumed on every member that runs one (2 in total)."),
             ("leave", {"name": "a", "lagging": []}, "/leave?timeout_ms=25000", "a has left."),
             ("leave --timeout 0.0005", {"name": "a", "lagging": ["b", "c"]}, "/leave?timeout_ms=1",
              "a has left, but b, c did not confirm the new ring."),
@@ -114,9 +114,9 @@ class Changes(Case):
             ("force-leave -- '-b &%41'", {}, "/force-leave?name=-b &%41", "-b &%41 is now marked as left."),
             ("log debug", {}, "/log?level=debug", "Log level set to debug."),
             ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate",
-             "All 3 members now have only the encryption key k2, and have updated their key files."),
+             "Rotated the encryption key on all 3 members. Their key files now contain only the new key (ID k2)."),
             ("keys rotate --force", {"members": 2, "key": "k2", "left": ["c"]}, "/keys/rotate?force=true",
-             "All 2 members now have only the encryption key k2, and have updated their key files. "
+             "Rotated the encryption key on all 2 members. Their key files now contain only the new key (ID k2). "
              "These absent members need a copy of the new key file to rejoin: c."),
         ]:
             self.check_output(line, [answer], ["POST " + request], lines)
@@ -159,16 +159,16 @@ class Views(Case):
                           ["KEY  GROUP  STAGE   AGE   GUARDS", *(f"k    g      active  {text:4}  2" for text in ages.values())])
         groups = [{"name": "g", "total": 3, "keys": [{**keys[0], "stuck": True}]}, {"name": "h", "total": 1, "keys": []}]
         self.check_output("held", [{"groups": groups}], ["GET /held?limit=100"],
-                          ["KEY  GROUP  STAGE          AGE  GUARDS", "k    g      active, stuck  0s   2", "3 more; use --all to list them."])
+                          ["KEY  GROUP  STAGE          AGE  GUARDS", "k    g      active, stuck  0s   2", "Keys not shown: 3. Use --all to list them."])
         self.check_output("held", [{"groups": []}], ["GET /held?limit=100"], ["This member holds no keys."])
 
     def test_pins_are_listed_with_a_note_if_one_has_no_effect(self):
         pin = {"key": "k", "member": "a", "ring": "db", "segment": 7, "owner": "a"}
         table = ["KEY  MEMBER  RING  SEGMENT  OWNER", "k    a       db    7        a"]
-        self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No keys are pinned.", "Dedicated: a, b"])
+        self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No keys are pinned.", "Dedicated members: a, b"])
         self.check_output("pins --ring db", [{"pins": [pin], "dedicated": []}], ["GET /pins?ring=db"], table)
         self.check_output("pins", [{"pins": [pin, {**pin, "owner": None}], "dedicated": []}], ["GET /pins"], [
-            *table, "k    a       db    7        -", "If OWNER differs from MEMBER, either that member cannot currently own keys or another pin takes precedence."])
+            *table, "k    a       db    7        -", "A pin is not in effect if its OWNER differs from its MEMBER. Either MEMBER cannot currently own keys, or another pin takes precedence."])
 
     def test_questions_about_health_have_the_answer_in_their_exit_code(self):
         healthy = {"summary": "Healthy.", "suspect": None, "well": True, "services": []}
@@ -177,7 +177,7 @@ class Views(Case):
         findings = [{"explanation": "One."}, {"explanation": "Two."}]
         for line, answer, request, code, *lines in [
             ("status", healthy, "/status", 0, "Healthy."),
-            ("status", sick, "/status", 75, "Unhealthy. Try: lifering why -- -b", "NAME  COMPONENTS", "a     2 keys"),
+            ("status", sick, "/status", 75, "Unhealthy. For details, run: lifering why -- -b", "NAME  COMPONENTS", "a     2 keys"),
             ("why b", {"well": True, "findings": findings[:1]}, "/why?target=b", 0, "One."),
             ("why b", {"well": False, "findings": findings}, "/why?target=b", 1, "One.", "Two."),
             ("owner k --ring db", {"owner": "b"}, "/owner?key=k&ring=db", 0, "b"),
@@ -343,12 +343,12 @@ class Rolling(Case):
         nothing = "no members were restarted because "
         unsafe = '" cannot be safely substituted into a command; use a script that reads $LIFERING_MEMBER instead'
         for names, first, code, message in [
-            ("", status(A, B, problems=["x", "y"], changing=True, differing=["b"]), 75, nothing + "x; y"),
-            ("", status(A, B, problems=["x"], differing=["b"]), 75, nothing + "x"),
-            ("", status(A, B, problems=["x"], changing=True), 75, nothing + "x"),
+            ("", status(A, B, problems=["x", "y"], changing=True, differing=["b"]), 75, nothing + "the cluster is unhealthy: x; y"),
+            ("", status(A, B, problems=["x"], differing=["b"]), 75, nothing + "the cluster is unhealthy: x"),
+            ("", status(A, B, problems=["x"], changing=True), 75, nothing + "the cluster is unhealthy: x"),
             ("", status(A, DRAINED_B), 75, nothing + "b is draining; uncordon it, or specify the members to restart"),
             ("a z", status(A, B), 1, 'no active member is named "z"'),
-            ("a", status(A, DRAINED_B, member("o", weight=0)), 1, nothing + "only a owns keys"),
+            ("a", status(A, DRAINED_B, member("o", weight=0)), 1, nothing + "no other member can take over the keys of a"),
             ("", status(member("-x"), A), 1, '"-x' + unsafe),
             ("a 'b c'", status(A, member("b c")), 1, '"b c' + unsafe),
         ]:
@@ -357,22 +357,22 @@ class Rolling(Case):
 
     def test_a_drain_that_does_not_finish_is_undone_if_the_member_is_still_the_same(self):
         for reason, later, ending in [
-            ("timed out: x", status(A, DRAINED_B, problems=["x"]), "; the member was uncordoned"),
-            ("timed out: b is serving", status(A, B), "; the member was uncordoned"),
-            ("timed out: a is draining", status({**A, "phase": "draining"}, DRAINED_B), "; the member was uncordoned"),
-            ("timed out: b has left and has not rejoined", status(A), "; see lifering why b"),
-            ("timed out: b is serving", status(A, NEW_B), "; see lifering why b"),
-            ("timed out: later", (503, {"error": "later"}), "; see lifering status"),
-            ("a has restarted unexpectedly", status({**A, "epoch": 2}, B), "; the member was uncordoned"),
+            ("timed out waiting for the drain to complete (x)", status(A, DRAINED_B, problems=["x"]), ". The member was uncordoned"),
+            ("timed out waiting for the drain to complete (b is serving)", status(A, B), ". The member was uncordoned"),
+            ("timed out waiting for the drain to complete (a is draining)", status({**A, "phase": "draining"}, DRAINED_B), ". The member was uncordoned"),
+            ("timed out waiting for the drain to complete (b has left and has not rejoined)", status(A), ". Run lifering why b for details"),
+            ("timed out waiting for the drain to complete (b is serving)", status(A, NEW_B), ". Run lifering why b for details"),
+            ("timed out waiting for the drain to complete (later)", (503, {"error": "later"}), ". Run lifering status for details"),
+            ("a has restarted unexpectedly", status({**A, "epoch": 2}, B), ". The member was uncordoned"),
         ]:
             self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"rolling restart stopped at b: {reason}{ending}. Remaining members: b, a")
             self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "uncordoned" in ending else "GET /status")
 
     def test_an_answer_of_another_version_stops_the_restart_and_says_what_is_left(self):
-        for last, ending in ((status(A, DRAINED_B), "the member was uncordoned"), ({}, "the member may still be drained")):
+        for last, ending in ((status(A, DRAINED_B), "The member was uncordoned"), ({}, "The member may still be drained")):
             code, _, message = self.run_lifering("rolling -- true", status(A, B), {}, {}, {}, last)
             self.assertEqual(code, 1)
-            self.assertRegex(message, f"^rolling restart stopped at b: failed to parse the member's response .* the member has an unknown version; .*; {ending}. Remaining members: b, a$")
+            self.assertRegex(message, f"^rolling restart stopped at b: failed to parse the member's response .* the member has an unknown version; .*[.] {ending}. Remaining members: b, a$")
 
     def test_a_command_that_fails_stops_the_restart(self):
         for command, reason in {"-- ./none": "failed to run ./none: No such file or directory",
@@ -380,7 +380,7 @@ class Rolling(Case):
                                 "-- sh -c 'kill -PIPE $$'": "sh was terminated by signal 13",
                                 "--timeout 0.001 -- sleep 600": "the restart command did not exit within --timeout"}.items():
             self.assertEqual(self.run_lifering("rolling b " + command, *UNTIL_DRAINED, status(A, DRAINED_B)),
-                             (1, "b: drained\n", f"rolling restart stopped at b: {reason}; the member was uncordoned. Remaining members: b"))
+                             (1, "b: drained\n", f"rolling restart stopped at b: {reason}. The member was uncordoned. Remaining members: b"))
         was_drained = [status(A, DRAINED_B), *UNTIL_DRAINED[1:], status(A, DRAINED_B)]
         self.assertEqual(self.run_lifering("rolling b --json -- false", *was_drained)[1],
                          '{"name":"b","step":"drained"}\n{"remaining":["b"],"error":"rolling restart stopped at b: false exited with status 1. Remaining members: b"}\n')

@@ -112,50 +112,49 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
   using evidence = process_evidence;
   const std::string b = R"("b" at 10.0.0.2:2)";
   const std::string no_answer =
-      b + R"( does not respond over UDP or TCP (also unreachable from "c"))";
+      b + R"( does not respond over UDP or TCP, and is also unreachable from "c")";
   const std::string anywhere =
-      ": allow UDP port 2, inbound and outbound, on both hosts and between them.";
+      ". Allow UDP port 2, inbound and outbound, on both hosts and on any firewall between them.";
   const std::string not_joined =
-      " is running, but has not joined this cluster, or is suppressed by flap damping (check "
-      "lifering status on that host): "
-      "run lifering join ";
+      " is running, but is not in the cluster. Either it has not joined, or it is suppressed by "
+      "flap damping. To find out which, run lifering status on its host. ";
   const std::string healthy =
-      b + " is a healthy, serving member; UDP and TCP work in both directions.";
+      b + " is a healthy, serving member. UDP and TCP work in both directions.";
   // clang-format off
   const std::pair<void (*)(evidence&), std::string> rows[] = {
       {[](evidence& c) { c.inspected.same_placement = false, c.inspected.detail = "x", c.inspected.name = ""; },
-       "The process at 10.0.0.2:2 uses different placement options (x): restart it with the same placement options as the existing members."},
+       "The process at 10.0.0.2:2 uses different placement options (x). Restart the process with the same placement options as the existing members."},
       {[](evidence& c) { c.inspected.tcp = errc::not_a_member, c.is_joined = false; },
-       b + " does not use the lifering protocol: check the address and which program is listening on that port."
-           " This member has no peers either, so it may be the one that is misconfigured."},
+       b + " does not use the lifering protocol. Check that the address is correct, and which program is listening on that port."
+           " However, this member has no peers, so the misconfiguration may be on this member instead."},
       {[](evidence& c) { silent(c).inspected.name = "", c.other_failures = 1; },
-       no_answer + ": its host is down or partitioned; restore the host, or force the member to leave with lifering force-leave."},
+       no_answer + ". Its host is down or partitioned from the cluster. Restore the host, or remove the member with lifering force-leave."},
       {[](evidence& c) { silent(c).other_failures = 2; },
-       no_answer + ": its host is down or partitioned; since 2 other members have also failed, check for a network partition first."},
+       no_answer + ". Its host is down or partitioned from the cluster. Because 2 other members have also failed, check for a network partition first."},
       {[](evidence& c) { silent(c).is_joined = false, c.peers_to_target = {}; },
-       b + " does not respond over UDP or TCP, and this member cannot reach any peer: check the network of this host first, then the remote host."},
-      {[](evidence& c) { c.inspected.udp_arrived = c.target_to_us->udp = false; }, "UDP is blocked from here to " + b + anywhere},
-      {[](evidence& c) { c.inspected.udp = errc::timed_out; }, "UDP is blocked from " + b + " to here" + anywhere},
+       b + " does not respond over UDP or TCP. This member cannot reach any peer, so check the network of this host first. Then check the remote host."},
+      {[](evidence& c) { c.inspected.udp_arrived = c.target_to_us->udp = false; }, "UDP is blocked from this member to " + b + anywhere},
+      {[](evidence& c) { c.inspected.udp = errc::timed_out; }, "UDP is blocked from " + b + " to this member" + anywhere},
       {[](evidence& c) { c.peers_to_target["c"].udp = false; }, R"(UDP is blocked from "c" to )" + b + anywhere},
       {[](evidence& c) { without_tcp(c).target_to_us->tcp = false, c.peers_to_us = {{"c", {true, false}}}; },
-       "TCP is blocked in both directions between here and " + b +
-           ", and other members cannot reach this member either: allow TCP port 1, inbound and outbound, on this host."},
+       "TCP is blocked in both directions between this member and " + b +
+           ". Every peer that tested the connection failed to reach this member. Allow TCP port 1, inbound and outbound, on this member's host."},
       {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
-       b + " is running, but is suppressed by flap damping for another 2 s after repeated failures. It will rejoin automatically."
-           " To rejoin it immediately, restart it or run lifering uncordon for it. Check that host for process pauses or packet loss."},
-      {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "10.0.0.2:2."},
-      {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "with a member's address."},
+       b + " is running, but is suppressed by flap damping for another 2 s because it failed repeatedly. The member will rejoin automatically after that delay."
+           " To skip the delay, restart the member or run lifering uncordon NAME. Check its host for process pauses or packet loss."},
+      {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "To connect this member to that process, run lifering join 10.0.0.2:2."},
+      {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "To join a cluster, run lifering join with a member's address."},
       {[](evidence& c) { c.member_with_name.reset(), c.inspected.join_problem = "x", c.address = *endpoint::parse("[::2]:2"); },
-       R"("b" at [::2]:2 is running, but cannot join (x): check its seeds, or run lifering join '[::2]:2'.)"},
+       R"("b" at [::2]:2 is running, but cannot join (x). Check its seed addresses. To connect this member to that process, run lifering join '[::2]:2'.)"},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false, c.inspected.join_problem = "x"; },
-       b + " is running, but cannot join (x): check its seeds, or run lifering why SEED."},
+       b + " is running, but cannot join (x). Check its seed addresses. To diagnose a seed, run lifering why SEED."},
       {[](evidence& c) { c.health.faults = {{"degraded", {"b"}, "x"}, {"unresponsive", {"b"}, "y"}}; },
        b + " is unhealthy: x." + b + " is unhealthy: y."},
       {[](evidence& c) { c.member_with_name->phase = member_phase::draining, c.target_to_us.reset(), c.health.faults = {{"", {}, "x"}}; },
-       b + " is a healthy, draining member; UDP and TCP work from here to there. However, the cluster is unhealthy: x."},
+       b + " is a healthy, draining member. UDP and TCP work from this member to that address. However, the cluster is unhealthy: x."},
       {[](evidence& c) { c.member_with_name->claims[""].dedicated = true; },
-       healthy + " It owns no keys, because it is dedicated, and no key is pinned to it."},
-      {[](evidence&) {}, healthy + " It owns no keys, because the ring has too few slots for a member of its weight."}};
+       healthy + " The member owns no keys, because it is reserved for pinned keys, and no key is pinned to it."},
+      {[](evidence&) {}, healthy + " The member owns no keys, because the ring has too few segments to assign one to a member with this weight."}};
   // clang-format on
   for (const auto& row : rows) {
     const evidence given = evidence_after(row.first);

@@ -76,7 +76,7 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't b
   REQUIRE(becomes_well());
   const std::string restarted = folder / "restarted";
   const agent::words rolling{"rolling", "--timeout=1", "a", "--", "touch", restarted};
-  CHECK(fails_saying(named + "*; the member was uncordoned", rolling));
+  CHECK(fails_saying(named + "*. The member was uncordoned", rolling));
 
   CHECK(fails_saying(named, {"drain", "--wait", "--timeout=1"}, "a"));
   CHECK(fails_saying(named, {"drain", "a", "--wait", "--timeout=1"}));

@@ -55,10 +55,11 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
   local.start();
   REQUIRE(eventually([&] { return local.ring().size() == 1; }));
   const auto healthy = [&](int count) {
-    return "Healthy: all " + std::to_string(count) + " members respond and agree on the ring " +
-           lifering::fingerprint_text(local.ring().fingerprint()) + '.';
+    return "Healthy: all " + std::to_string(count) +
+           " members respond and agree on the ring (checksum " +
+           lifering::fingerprint_text(local.ring().fingerprint()) + ").";
   };
-  const std::string unhealthy = "Unhealthy, with 5 present: ";
+  const std::string unhealthy = "Unhealthy (5 members present): ";
   const std::string see_guide = R"( for this cluster size; see "Large clusters" in the guide.)";
   const char* const unheard = "No faults found on 4 of 5 members.";
   // clang-format off
@@ -76,7 +77,7 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
        "The cluster is split by an encryption key mismatch.",
        unhealthy + "the cluster is split by an encryption key mismatch (this member has no encryption key, but a different key is in use at 10.0.0.9:1; install the same key file on all members)."},
       {[](evidence& e) { e.resize(1), e.answers.join_problem = "x\n"; },
-       "This member is alone.", R"(Unhealthy, with 1 present: this member is alone (x\x0a).)", "a alone "},
+       "This member is alone.", R"(Unhealthy (1 member present): this member is alone (x\x0a).)", "a alone "},
       {[](evidence& e) { e.answers.silent = {"b", "gone"}; },
        R"("b" is not responding.)", unhealthy + R"("b" is not responding.)", "b unresponsive "},
       {[](evidence& e) { e.answers.silent = {"b", "c", "d"}; },

@@ -223,7 +223,7 @@ TEST_CASE_METHOD(operated_trio, "the list of keys says why a member's keys are u
     });
   };
   c.routes.reset();
-  CHECK(lists("no control address is configured, which key management requires"));
+  CHECK(lists("key management requires a control address, but none is configured"));
   const auto garbled = messenger(c.member).on_query(
       "lifering.keys", [](const lifering::incoming_query& query) { query.respond("[]"); });
   CHECK(lists("malformed response"));
@@ -313,7 +313,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was 
 
 TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a member is gone",
                  "[operations][long]") {
-  std::string reason = R"(absent: \"a\" (failed), \"b\" (failed);)";
+  std::string reason = R"(absent: \"a\" (failed), \"b\" (failed).)";
   SECTION("newcomers") {
     start('f');
     start('g');
@@ -330,7 +330,7 @@ TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a m
       all.erase(name);
     for (const char name : std::string("cde"))
       start(name);
-    reason = "absent: seed 10.0.0.1:7946 (not responding), seed 10.0.0.2:7946 (not responding);";
+    reason = "absent: seed 10.0.0.1:7946 (not responding), seed 10.0.0.2:7946 (not responding).";
   }
   REQUIRE(comes_to_say('c', R"("well":true)"));
   const auto first_key = all.at('c').keys->ids();
@@ -389,8 +389,8 @@ TEST_CASE_METHOD(operated_trio, "a rotation stops for a member that only a peer 
     answer.absent_ids = {12345};
     query.respond(encode(answer, query.max_response_size));
   });
-  CHECK(
-      eventually([this] { return a.rotate().body.find("1 known only to") != std::string::npos; }));
+  CHECK(eventually(
+      [this] { return a.rotate().body.find("1 member known only to") != std::string::npos; }));
   c.member.stop();
 }
 
@@ -472,8 +472,8 @@ TEST_CASE("an isolated member advises a force-leave, and can't be forced to rota
   const lifering::monitor monitor(a.member);
   REQUIRE(eventually([&] { return monitor.connectivity() == lifering::connectivity::isolated; }));
   for (const std::string& text : {a.status(), a.why("a"), a.why("b")}) {
-    CHECK_THAT(text,
-               ContainsSubstring("force-leave each one on this member with: lifering force-leave"));
+    CHECK_THAT(
+        text, ContainsSubstring("run lifering force-leave NAME against this member for each peer"));
     CHECK_THAT(text, !ContainsSubstring("lifering join"));
   }
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 503);

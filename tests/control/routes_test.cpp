@@ -643,7 +643,7 @@ TEST_CASE("the operator learns which member has restarted, lacks a key or does n
   }
   const freezer frozen(all.c);
   CHECK(all.comes_to_say({"GET", "/confirmed", {{"name", "c"}, {"timeout_ms", "1"}}},
-                         R"(the last change of \"c\" is incomplete: \"c\" is not responding)"));
+                         R"(have applied the latest update from \"c\": \"c\" is not responding)"));
 }
 
 TEST_CASE("a member logs the steps of a rotation that change its keys, and no others") {
@@ -674,10 +674,9 @@ TEST_CASE(
     const char* fault;
   };
   const row rows[] = {
-      {"b", "cb db eb",
-       R"(from \"c\" and \"d\" to \"b\" at 10.0.0.2:7946, and other members cannot)",
+      {"b", "cb db eb", R"(from \"c\" and \"d\" to \"b\" at 10.0.0.2:7946. Every peer that tested)",
        R"(TCP is blocked between \"c\" and \"b\")"},
-      {"c", "ca", R"(TCP is blocked from \"c\" at 10.0.0.3:7946 to here: allow)",
+      {"c", "ca", R"(TCP is blocked from \"c\" at 10.0.0.3:7946 to this member. Allow)",
        R"(TCP is blocked between \"c\" and \"a\")"}};
   for (const row& each : rows) {
     std::vector<lifering::listener> listeners;
@@ -758,9 +757,9 @@ TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[lon
       {{"GET", "/status"}, "All 4 members agree."},
       {{"GET", "/members"}, R"("state":"failed")"},
       {{"GET", "/keys"}, R"({"name":"g","encryption":"","keys":[],"problem":"failed"})"},
-      {{"GET", "/why", {{"target", "e"}}}, "since 2 other members have also failed"},
+      {{"GET", "/why", {{"target", "e"}}}, "Because 2 other members have also failed"},
       {{"POST", "/keys/rotate"},
-       R"(absent: \"e\" (failed), \"f\" (failed), \"g\" (failed); nothing was changed)"},
+       R"(absent: \"e\" (failed), \"f\" (failed), \"g\" (failed). Nothing was changed)"},
       {{"POST", "/keys/rotate"}, "retry with --force"}};
   for (const auto& row : rows) {
     std::string body;
@@ -805,12 +804,12 @@ TEST_CASE(
   };
   CHECK(says(
       "x",
-      R"("x" at 224.0.0.6 cannot join because the cluster has reached its member limit ("c" rejected it 7 s ago): )"));
+      R"("x" at 224.0.0.6 cannot join because the cluster has reached its member limit ("c" rejected it 7 s ago). )"));
   CHECK(says(
       "b:no-port",
       R"(The process at 224.0.0.1 uses a different encryption key or mode ("c" rejected it 1 s )"
-      R"(ago): restart it with the key file and encryption mode of an existing member. Its name )"
-      R"(could not be decoded; it may be "b:no-port".)"));
+      R"(ago). Restart the process with the key file and encryption mode of an existing member. )"
+      R"(This process may be "b:no-port", but its name could not be decoded.)"));
 }
 
 TEST_CASE("status and overview have the fields that `lifering` and the status page read") {
@@ -953,7 +952,7 @@ TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing
       {{"GET", "/drain"}, 405, "expected POST"},
       {{"GET", "/owner"}, 400, "expected /owner?key="},
       {{"GET", "/owner", {{"key", "k"}, {"n", "1025"}}}, 400, "from 0 to 1024"},
-      {{"GET", "/ring", {{"ring", "web"}}}, 404, R"(the service rings are \"db\")"},
+      {{"GET", "/ring", {{"ring", "web"}}}, 404, R"(Available service rings: \"db\")"},
       {{"POST", "/drain", {{"wait", "yes"}}}, 400, "true or false"},
       {{"POST", "/drain", {{"name", "b"}}}, 400, "unknown parameter"},
       {{"POST", "/drain", {}, R"({"name":"b"})"}, 400, "does not accept a request body"},

@@ -163,7 +163,7 @@ class Verdicts(Case):
         self.assertEqual(a.get("/status")["fingerprint"], a.get("/ring?ring=db")["fingerprint"])
         for name, reason in {"a": None, "b": "its weight is 0", "c": 'it is not on the ring "db"'}.items():
             said = eventually(lambda: (why := a.why(name))["well"] and why)["findings"][0]["explanation"]
-            self.assertEqual(re.findall(r"It owns no keys, because (.*)\.", said), [reason] if reason else [])
+            self.assertEqual(re.findall(r"The member owns no keys, because (.*)\.", said), [reason] if reason else [])
 
     def test_a_member_with_another_key_is_not_ready_and_its_seed_stays_ready(self):
         a = Agent(self, "a", *self.key_file("a", "a"))
@@ -219,7 +219,7 @@ class Why(Case):
         serving = Agent(self, "serving")
         first = Agent(self, "first", "--transport", "tcp")
         second = Agent(self, "second", "--transport", "tcp", "--join", first.address, seed=serving)
-        eventually(lambda: "split by its transport" in second.get("/status")["summary"], lambda: second.get("/status"))
+        eventually(lambda: "split by a transport mismatch" in second.get("/status")["summary"], lambda: second.get("/status"))
 
     def test_a_process_that_is_alone_says_why_its_join_has_failed(self):
         a = Agent(self, "a")
@@ -251,7 +251,7 @@ class Why(Case):
     def test_a_process_whose_packets_cannot_be_read_may_have_any_name(self):
         a, b, c = self.trio()
         Agent(self, "foreign", "--cluster", "other", "--bind", self.on_other_host(a.address), seed=b)
-        self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('it may be "foreign".'))
+        self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('may be "foreign", but its name could not be decoded.'))
         c.post("/leave")
         c.end()
         self.check_causes(a, "c", "left", "wrong_cluster")
@@ -279,7 +279,7 @@ class Keys(Case):
         for each in (a, b):
             each.post("/drain?wait")
         c.post("/leave")
-        eventually(lambda: "required by bootstrap_expect are present; nothing was changed" in a.ask("POST", "/keys/rotate")[1])
+        eventually(lambda: "required by bootstrap_expect are present. Nothing was changed" in a.ask("POST", "/keys/rotate")[1])
         self.assertEqual(a.post("/keys/rotate?force")["left"], ["c"])
 
 
@@ -419,7 +419,7 @@ class Commands(Case):
         self.addCleanup(freeze, c.process, False)
         self.check_verdict(a, '"c" is not responding', ["c"])
         eventually(lambda: self.run_lifering("--at", a.socket, "status") ==
-                   (75, 'Unhealthy, with 3 present: "c" is not responding. Try: lifering why c\n'))
+                   (75, 'Unhealthy (3 members present): "c" is not responding. For details, run: lifering why c\n'))
 
 
 # Just enough of lib/wire. A message is a dict of fields: an int is a varint, and a Fixed has 8 bytes.

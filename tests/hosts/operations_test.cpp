@@ -209,7 +209,7 @@ TEST_CASE("a rotation fails no member, and each rejoins after a kill", "[hosts][
   const auto mounted = at.keys[2].path();
   run({"mount", "--bind", mounted, mounted});
   CHECK_THAT(at.ask({"keys", "rotate"}, 1)["error"].text(),
-             Catch::StartsWith("\"n2\": the key file"));
+             Catch::StartsWith("key rotation failed on \"n2\": the key file"));
   run({"umount", mounted});
 
   const auto key = at.ask({"keys", "rotate"}, 0)["key"].text();

@@ -177,7 +177,7 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is forc
   c.member.kill();
   a.member.wait_for_event("failed", "c");
   REQUIRE(a.becomes_healthy());
-  CHECK_THAT(a.ask("POST /keys/rotate"), ContainsSubstring(R"(absent: \"c\" (failed);)"));
+  CHECK_THAT(a.ask("POST /keys/rotate"), ContainsSubstring(R"(absent: \"c\" (failed).)"));
   CHECK(b.key_in_file() == key);
   REQUIRE(a.status_of("POST /force-leave?name=c") == 200);
   CHECK(eventually([&] { return a.status_of("POST /keys/rotate") == 200; }));

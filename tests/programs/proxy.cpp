@@ -197,7 +197,8 @@ void check_routing_through(const proxy_setup& setup) {
         std::make_unique<agent>(name, agent::words{all[0]->member().address()},
                                 agent::words{"--placement", setup.placement, "--weight", "0"}));
     unusable.back()->ask("set-weight " + weight);
-    const std::string report = "the member at " + unusable.back()->address() + " is left out";
+    const std::string report =
+        "omitting the member at " + unusable.back()->address() + " from the proxy configuration";
     CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
   }
   // The writer must not follow a symbolic link that somebody has planted beside the file.

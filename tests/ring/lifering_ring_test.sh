@@ -132,7 +132,7 @@ refuses "nodes, line 2: node name is empty: expected 1 to 255 bytes" owner --nod
 printf 'a\nb 2 z1\n' >nodes
 refuses 'nodes, line 2: "b\x202\x20z1" contains a byte that must be escaped as \x20' owner --nodes-file nodes k
 printf 'a\t1\tz\tid\tmore\n' >nodes
-refuses 'nodes, line 1: 5 fields, but expected at most 4 tab-separated fields (name, weight, zone, id)' owner --nodes-file nodes k
+refuses 'nodes, line 1: found 5 fields, but expected at most 4 tab-separated fields (name, weight, zone, id)' owner --nodes-file nodes k
 refuses 'missing node count; specify --nodes N (1 to 100000)' report
 refuses 'missing node count; specify --nodes N (1 to 100000)' report --names pod
 refuses 'invalid value "0" for --nodes: expected an integer from 1 to 100000' report --nodes 0
@@ -144,11 +144,11 @@ refuses 'failed to write file "planted.svg"; check that the directory exists and
 
 # What the placement doesn't use, whichever flag comes first.
 for other in classic mixed; do
-  refuses "segments is 12, but this option is not supported by placement $other; set vnodes and label instead, or use placement slots" owner --nodes a --segments 12 --placement $other k
+  refuses "the $other placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement" owner --nodes a --segments 12 --placement $other k
 done
-refuses 'segments is 12, but this option is not supported by placement classic; set vnodes and label instead, or use placement slots' report --placement classic --nodes 5 --segments 12
-refuses 'vnodes is 5, but this option is not supported by placement slots; set segments instead, or use placement classic or mixed' report --nodes 5 --placement slots --vnodes 5
-refuses 'label is "{i}{node}", but this option is not supported by placement slots; set segments instead, or use placement classic or mixed' owner --nodes a --label '{i}{node}' --placement slots k
+refuses 'the classic placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement' report --placement classic --nodes 5 --segments 12
+refuses 'the slots placement does not support the vnodes option (set to 5); use segments instead, or switch to the classic or mixed placement' report --nodes 5 --placement slots --vnodes 5
+refuses 'the slots placement does not support the label option (set to "{i}{node}"); use segments instead, or switch to the classic or mixed placement' owner --nodes a --label '{i}{node}' --placement slots k
 
 # One line, whatever bytes are in it; nothing before an error; and an error when nobody takes the answers.
 refuses 'unknown option "--no\x0ade"'"; run 'lifering ring --help' for usage" owner $'--no\nde' a key
@@ -188,7 +188,7 @@ reports '"nginx",5,1.0958,0.9017,0.0653,0.0706,0.1619,0.2,0.0,0.1666,0.3331' --n
 reports '"maglev:size=101",6,1.0099,0.9504,0.0221,0.2370,0.1782,0.2260,0.0594,0.1428,0.2769' --nodes 6 --placement maglev:size=101
 "$program" ring report --nodes 3 --placement classic --vnodes 2 --plot picture.svg >report
 grep -qE '"build_ms":[0-9.e-]*[1-9]' report || fail "the report has no build time: $(cat report)"
-[[ $(cksum <picture.svg) == "2720648245 2438" ]] || fail "the picture has changed: $(cat picture.svg)"
+[[ $(cksum <picture.svg) == "968437951 2469" ]] || fail "the picture has changed: $(cat picture.svg)"
 
 # Differences between two sets of nodes.
 printf 'a\n' >from
@@ -238,7 +238,7 @@ refuses 'vnodes, label, segments and hash are not supported by placement nginx; 
 refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k
 "$program" ring owner --placement classic --nodes 12.0.0.1:80,2.0.0.1:80 --label '{i}{node}' k 2>err >/dev/null
-grep -q '^lifering ring: warning: label is "{i}{node}"' err || fail "no warning of an ambiguous label: $(cat err)"
+grep -q '^lifering ring: warning: nodes .* label template "{i}{node}" is ambiguous' err || fail "no warning of an ambiguous label: $(cat err)"
 printf 'b:1\t2\na:1\t1\t\t7\r\n' >nodes
 for placement in nginx nginx:method=modulo haproxy haproxy:number=name ketama 'ketama:client=twemproxy,hash_tag="<' \
   envoy_ring:min=1024,max=4096 maglev:size=5003 redis_slots kafka:partitions=40; do

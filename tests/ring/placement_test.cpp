@@ -143,21 +143,22 @@ TEST_CASE("what another kind of placement uses is refused, as it would do nothin
     const std::string kind{to_string(options.kind)};
     options.segments = 12;
     CHECK(problem_text(options) ==
-          "segments is 12, but this option is not supported by placement " + kind +
-              "; set vnodes and label instead, or use placement slots");
+          "the " + kind +
+              " placement does not support the segments option (set to 12); use vnodes and label "
+              "instead, or switch to the slots placement");
     options.segments = 18;
     CHECK(problem_text(options).empty());
   }
   auto options = placement_options::slots();
   options.vnodes = 200;
   CHECK(problem_text(options) ==
-        "vnodes is 200, but this option is not supported by placement slots; set segments instead, "
-        "or use placement classic or mixed");
+        "the slots placement does not support the vnodes option (set to 200); use segments "
+        "instead, or switch to the classic or mixed placement");
   options.vnodes = 0;
   options.label = "{node}-{i}";
   CHECK(problem_text(options) ==
-        "label is \"{node}-{i}\", but this option is not supported by placement slots; set "
-        "segments instead, or use placement classic or mixed");
+        "the slots placement does not support the label option (set to \"{node}-{i}\"); use "
+        "segments instead, or switch to the classic or mixed placement");
 }
 
 TEST_CASE("the words for placements read back", "[ring][placement]") {
@@ -205,9 +206,10 @@ TEST_CASE("nodes for which no segment is left are named", "[ring][placement]") {
   const auto warnings = few.warnings(nodes);
   REQUIRE(warnings.size() == 1);
   std::sort(idle.begin(), idle.end());
-  CHECK(warnings.front() == "with segments=10, none of the 1024 segments is assigned to " +
-                                lifering::base::name_list(idle) +
-                                "; increase segments, or reduce the difference between weights");
+  CHECK(warnings.front() ==
+        lifering::base::name_list(idle) +
+            " will receive no keys because the ring has only 1024 segments; increase the segments "
+            "option (currently 10), or make the weights more even");
   // A node of weight 0 wants no segment.
   CHECK(few.warnings(std::vector<ring_node>{{"a"}, {"b", weight_of(10)}, {"c", weight_of(0)}})
             .empty());
@@ -240,10 +242,9 @@ TEST_CASE("a warning names two nodes whose labels can be equal", "[ring][placeme
     const placement_options options{.kind = placement_kind::classic, .label = each.label};
     std::vector<std::string> expected;
     if (each.collide) {
-      expected.push_back(
-          "label is \"" + options.label + "\", so nodes \"" + each.longer + "\" and \"" +
-          each.shorter +
-          "\" can have identical virtual node labels; add a separator between {node} and {i}");
+      expected.push_back("nodes \"" + each.longer + "\" and \"" + each.shorter +
+                         "\" can have identical virtual node labels because the label template \"" +
+                         options.label + "\" is ambiguous; add a separator between {node} and {i}");
     }
     CHECK(options.warnings(std::vector<ring_node>{{each.longer}, {each.shorter}}) == expected);
   }

@@ -76,8 +76,8 @@ function showServices(metrics) {
 function describeEvent({ event, member, restarted, changed = [] }) {
   if (restarted) return 'restarted';
   const changes = { phase: `started ${member.phase}`, weight: `changed weight to ${member.weight}`,
-    service: 'changed the service address', services: 'changed the named services', meta: 'changed the metadata',
-    claims: 'changed the pins or assignments' };
+    service: 'changed its service address', services: 'changed its named services', meta: 'changed its metadata',
+    claims: 'changed its pinned keys or assigned segments' };
   return { updated: changed.map(field => changes[field]).join(' and ') || `is at ${member.address}`,
     suspected: 'stopped responding', recovered: 'recovered', isolated: 'became isolated',
     evicted: 'was declared failed by its peers', superseded: 'was replaced by another process' }[event] ?? event;

@@ -190,8 +190,8 @@ std::vector<flag> placement_flags(placement_options& placement, foreign_placemen
        "virtual nodes per unit of weight (classic and mixed placements), 1 to 65536 (default 150)",
        [&placement](const flag_value& given) { placement.vnodes = given.number(); }},
       {"label", "L",
-       "template that is hashed for each virtual node (classic and mixed placements; default "
-       "{node}#{i})",
+       "template for the names of virtual nodes, which are hashed onto the ring (classic and mixed "
+       "placements; default {node}#{i})",
        store(placement.label)},
       {"segments", "K", "divide the ring into 2^K segments (slots placement), 1 to 22 (default 18)",
        [&placement](const flag_value& given) { placement.segments = given.number(); }},
@@ -226,14 +226,14 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "address to advertise to peers, if different from --bind: IP[:PORT] or HOST[:PORT]",
        store(options.advertise)},
       {"peers-file", "F",
-       "file in which to store peer addresses, which are tried in addition to the seeds after a "
-       "restart",
+       "file in which to store peer addresses; after a restart, the member tries these addresses "
+       "in addition to the seeds",
        store(options.peers_file)},
       {"allow", "NETWORK", "accept traffic only from this network, for example 10.0.0.0/8",
        store(options.allow), is_list},
       {"name-server", "IP", "DNS server to use instead of the system resolver",
        store(options.name_server)},
-      {"pin", "KEY", "pin this key to this member",
+      {"pin", "KEY", "pin KEY to this member, overriding hash-based placement",
        [&options](const flag_value& given) { options.pins.push_back({given.text}); }, is_list},
       {"named-pin", "NAME=KEY", "pin KEY to this member on the ring of the service NAME",
        with(read_named_pin), is_list},
@@ -251,9 +251,9 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "/run/lifering/NAME.sock",
        with(read_control)},
       {"control-token-file", "F",
-       "file containing a bearer token of at least 16 characters. TCP clients of --control, "
-       "including loopback clients, must send it for all routes except /ready and /metrics. "
-       "Requires the same file permissions as --key-file",
+       "file containing the bearer token for the control API (at least 16 characters). All TCP "
+       "clients must send the token, even on loopback; only /ready and /metrics are exempt. The "
+       "file requires the same permissions as --key-file",
        with(read_token_file<&options::control_token>)},
       {"control-read-token-file", "F",
        "file containing a second bearer token that grants read-only access",
@@ -278,16 +278,18 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
       {"not-ready", "", "own no keys until the uncordon command is received",
        [&options](const flag_value&) { options.phase = member_phase::joining; }},
       {"no-serve-alone", "",
-       "own no keys until another member is reached, unless this member is the only seed",
+       "wait for contact with another member before owning keys; has no effect if this member is "
+       "the only seed",
        [&options](const flag_value&) { options.serve_alone = false; }},
       {"bootstrap-expect", "N", "in a new cluster, own no keys until N members are present",
        [&options](const flag_value& given) { options.bootstrap_expect = given.number(); }},
       {"missing-time", "MS",
-       "how long a failed member is reported as a fault, unless it is replaced (default 60000)",
+       "how long lifering status reports a failed member as a fault, in milliseconds (default "
+       "60000); the fault clears sooner if the member is replaced",
        store_milliseconds(options.protocol.missing_time)},
       {"tolerated-outage", "MS",
-       "how long a host can be unresponsive without being declared failed (default depends on "
-       "--profile)",
+       "how long a host can be unresponsive without being declared failed, in milliseconds "
+       "(default depends on --profile)",
        store_milliseconds(options.protocol.tolerated_outage)},
       {"log", "LEVEL", "log level: debug, info (default), warning, error or off",
        with(read_log_level)},

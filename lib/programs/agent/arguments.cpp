@@ -29,17 +29,19 @@ Exit codes:
   76  another process is using this member's name; stop that process first
   1   any other error
 
-Each command produces one response line, in order. With `@ID COMMAND`, the response has "id":"ID".
+Each command produces one response line, in order. To match a response to its command, prefix the
+command with @ID. The response then contains "id":"ID".
   members             list the active members
   owner KEY           show the owner of KEY, which is the rest of the line
-  owners KEY N        list the first N members of the key's preference list
+  owners KEY N        list the owner of KEY and its fallback members, up to N members in total
   connectivity        show the connectivity state: alone, joined, refused or isolated
   fingerprint         show the ring checksum, which is equal on members that have the same ring
   stats               show all counters and gauges
   set-meta TEXT       update this member's metadata
   set-weight W        update this member's weight
   set-service ADDRESS update this member's service address
-  uncordon, drain     acquire or release this member's share of the keys
+  drain               release this member's share of the keys
+  uncordon            acquire this member's share of the keys
   health good|bad     report application health; bad releases the keys after 3 s, and good
                       reacquires them after 10 s
   send NAME TEXT, send-reliably NAME TEXT, broadcast TEXT

@@ -39,7 +39,10 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   const auto deadline = std::chrono::steady_clock::now() + call.timeout;
   const auto answer = call.member.post("/phase", {{"name", name}, {"phase", phase}});
   if (!call.switches.contains("--wait"))
-    return print(call, answer, "Requested phase " + phase + " for " + name + '.');
+    return print(
+        call, answer,
+        (phase == "draining" ? "Sent the drain request to " : "Sent the uncordon request to ") +
+            name + '.');
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     const auto reason = reason_to_wait(call, name, phase);
     if (reason.empty())
@@ -62,8 +65,10 @@ int change_phase(const invocation& call, const std::string& path, const std::str
 }
 
 int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
-  const std::string owner = answer.at("owner").is_null() ? "no member" : answer.value("owner", "");
-  return print(call, answer, call.words[0] + change + "; it now belongs to " + owner + '.');
+  const std::string owner = answer.at("owner").is_null()
+                                ? "The key currently has no owner."
+                                : "The key is now owned by " + answer.value("owner", "") + '.';
+  return print(call, answer, call.words[0] + change + ". " + owner);
 }
 
 }  // namespace
@@ -120,7 +125,8 @@ int run_balancer(const invocation& call) {
   const auto answer = call.member.post("/balancer/" + action);
   return print(call, answer,
                "The balancer " + std::string(action == "pause" ? "is paused" : "has resumed") +
-                   " on all " + answer.at("members").dump() + " members that run a balancer.");
+                   " on every member that runs one (" + answer.at("members").dump() +
+                   " in total).");
 }
 
 int run_leave(const invocation& call) {

@@ -53,8 +53,8 @@ constexpr command commands[] = {
 };
 
 constexpr const char* help_after_flags = R"(
-The bearer token can also be set in $LIFERING_CONTROL_TOKEN. $LIFERING_CONFIG is ignored, because it
-refers to the member's configuration file.
+The bearer token can also be set in $LIFERING_CONTROL_TOKEN. This command ignores $LIFERING_CONFIG,
+because that variable refers to the member's configuration file.
 )";
 
 constexpr const char* exit_codes =

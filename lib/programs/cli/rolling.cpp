@@ -138,8 +138,8 @@ class rolling_restart {
   /// The members to restart, in order. Throws if the restart must not begin.
   string_list plan() const {
     if (!is_healthy(initial_status_))
-      throw failure(exit_try_again,
-                    "no members were restarted because " + problems_of(initial_status_));
+      throw failure(exit_try_again, "no members were restarted because the cluster is unhealthy: " +
+                                        problems_of(initial_status_));
     const json& members = initial_status_.at("members");
     string_list names = call_.words;
     if (names.empty()) {
@@ -164,7 +164,9 @@ class rolling_restart {
         return each.at("name") != name && each.at("phase") == "serving" && each.at("weight") > 0;
       };
       if (std::none_of(members.begin(), members.end(), takes_over))
-        throw failure(exit_failed, "no members were restarted because only " + name + " owns keys");
+        throw failure(
+            exit_failed,
+            "no members were restarted because no other member can take over the keys of " + name);
     }
     return names;
   }
@@ -211,7 +213,10 @@ class rolling_restart {
       }
       if (reason.empty()) return;
       if (std::chrono::steady_clock::now() >= deadline)
-        throw failure(exit_failed, "timed out: " + reason);
+        throw failure(exit_failed,
+                      (is_restarted ? "timed out waiting for recovery after the restart ("
+                                    : "timed out waiting for the drain to complete (") +
+                          reason + ')');
     }
   }
 
@@ -235,14 +240,14 @@ class rolling_restart {
     const auto name = target.value("name", "");
     const auto current = member_in(call_.member.get("/status"), name);
     if (current.is_null() || current.at("epoch") != target.at("epoch"))
-      return "; see " + why_command(name);
+      return ". Run " + why_command(name) + " for details";
     if (target.at("phase") != "serving") return "";
     call_.member.post("/phase", {{"name", name}, {"phase", "serving"}});
-    return "; the member was uncordoned";
+    return ". The member was uncordoned";
   } catch (const failure&) {
-    return "; see lifering status";
+    return ". Run lifering status for details";
   } catch (const json::exception&) {
-    return "; the member may still be drained";
+    return ". The member may still be drained";
   }
 
   void report(const std::string& name, const std::string& step) const {

@@ -30,9 +30,9 @@ int rotate_keys(const invocation& call) {
   const auto answer = call.switches.contains("--force")
                           ? call.member.post("/keys/rotate", {{"force", "true"}})
                           : call.member.post("/keys/rotate", {});
-  auto explanation = "All " + answer.at("members").dump() +
-                     " members now have only the encryption key " + answer.value("key", "") +
-                     ", and have updated their key files.";
+  auto explanation = "Rotated the encryption key on all " + answer.at("members").dump() +
+                     " members. Their key files now contain only the new key (ID " +
+                     answer.value("key", "") + ").";
   if (const auto left = joined(answer.at("left")); !left.empty())
     explanation += " These absent members need a copy of the new key file to rejoin: " + left + '.';
   return print(call, answer, explanation);
@@ -66,7 +66,8 @@ std::string await_confirmation(const invocation& call, const std::string& name,
 int run_status(const invocation& call) {
   const auto status = call.member.get("/status");
   std::string explanation = status.at("summary");
-  if (!status.at("suspect").is_null()) explanation += " Try: " + why_command(status.at("suspect"));
+  if (!status.at("suspect").is_null())
+    explanation += " For details, run: " + why_command(status.at("suspect"));
   print(call, status, explanation);
   text_table rows{{"NAME", "COMPONENTS"}};
   for (const auto& each : status.value("services", json::array()))

@@ -97,7 +97,8 @@ int run_held(const invocation& call) {
   print_table(rows);
   const std::size_t unlisted = total - (rows.size() - 1);
   if (unlisted > 0)
-    print(call, answer, std::to_string(unlisted) + " more; use --all to list them.");
+    print(call, answer,
+          "Keys not shown: " + std::to_string(unlisted) + ". Use --all to list them.");
   return 0;
 }
 
@@ -118,11 +119,11 @@ int run_pins(const invocation& call) {
   if (rows.size() == 1) print(call, answer, "No keys are pinned.");
   if (!all_pins_apply) {
     print(call, answer,
-          "If OWNER differs from MEMBER, either that member cannot currently own keys or another "
-          "pin takes precedence.");
+          "A pin is not in effect if its OWNER differs from its MEMBER. Either MEMBER cannot "
+          "currently own keys, or another pin takes precedence.");
   }
   const auto dedicated = joined(answer.at("dedicated"));
-  return dedicated.empty() ? 0 : print(call, answer, "Dedicated: " + dedicated);
+  return dedicated.empty() ? 0 : print(call, answer, "Dedicated members: " + dedicated);
 }
 
 /// `lifering watch`: prints the member's events as they happen.

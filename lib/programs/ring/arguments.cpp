@@ -13,30 +13,35 @@ constexpr const char* help_before_flags = R"(lifering ring: compute key placemen
   lifering ring owner (--nodes a,b,c | --nodes-file F) (KEY ... | --keys-file F)
                 [--replicas R] [--hex] [option...]
       Prints one line per key: key<TAB>owner[<TAB>second owner...]. The second field is
-      empty if the key has no owner. A nodes file has one node per line:
-      name[<TAB>weight[<TAB>zone[<TAB>id]]]. A keys file has one key per line. With --hex,
-      keys are read and printed in hexadecimal. In nodes files and in the output, the
-      backslash and bytes outside 0x21..0x7e are escaped as \xHH. For the placement of
-      another system, list the nodes in that system's server order, and set id to that
-      system's server ID. With kafka and no nodes, prints partitions, like the slot command.
+      empty if the key has no owner.
+
+      A nodes file has one node per line: name[<TAB>weight[<TAB>zone[<TAB>id]]]. A keys file
+      has one key per line. With --hex, keys are read and printed in hexadecimal. In nodes
+      files and in the output, backslashes and bytes outside 0x21..0x7e are escaped as \xHH.
+
+      To reproduce the placement of another system, list the nodes in the same order as in
+      that system's configuration, and set id to the server's ID in that system. If you use
+      the kafka placement and specify no nodes, the command prints each key's partition.
 
   lifering ring slot (KEY ... | --keys-file F) [--hex] [--placement P]
-      Prints one line per key: key<TAB>slot. Uses Redis Cluster slots, unless P is
-      kafka:... or maglev.
+      Prints one line per key: key<TAB>slot. By default, the slots are those of Redis
+      Cluster. P can also be kafka:... or maglev.
 
   lifering ring report --nodes N [--names ip|pod|padded|uuid] [--set S] [--plot FILE.svg]
                 [option...]
       Prints a JSON report on key distribution across N nodes, and on key movement when a
-      node is added or removed. Shares are relative to an even share. S selects a different
-      set of generated node names.
+      node is added or removed. A share of 1 means that a node owns exactly 1/N of the keys.
+      The node names are generated; use --set to select a different set of names.
 
   lifering ring diff (--from a,b | --from-file F) (--to a,b,c | --to-file F) [option...]
-      Prints share<TAB>old owner<TAB>new owner for the keys that would move, and their total.
+      Shows which keys would move if the nodes changed. Prints one line per pair of nodes:
+      share of all keys<TAB>old owner<TAB>new owner. The last line is the total share.
 
 )";
 
 constexpr const char* help_after_flags = R"(
-The default placement is the one that a cluster uses by default. Most other libraries use classic.
+The default placement is slots, as in a cluster. The classic placement is the algorithm that most
+other consistent-hashing libraries use.
 Specify the placement of another system as NAME[:option=value,...]:
   nginx          method=consistent|modulo points=160 unit=1
   haproxy        hash=sdbm|djb2|wt6|crc32|none avalanche=on|off number=position|name

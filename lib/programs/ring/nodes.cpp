@@ -68,7 +68,7 @@ node_list read_nodes(const std::string& file) {
     const std::vector<std::string> fields = split(line, '\t');
     if (fields.size() > 4) {
       throw usage_error(
-          location + ": " + std::to_string(fields.size()) +
+          location + ": found " + std::to_string(fields.size()) +
           " fields, but expected at most 4 tab-separated fields (name, weight, zone, id)");
     }
     lifering::ring_node node{unescaped(fields[0], location)};

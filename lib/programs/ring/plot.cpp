@@ -79,8 +79,8 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
   }
   out << "<text x='260' y='262' text-anchor='middle' font-size='15'>" << ring.nodes().size()
       << " nodes</text>\n"
-      << "<text x='260' y='284' text-anchor='middle' font-size='13' fill='#c0392b'>red: the "
-         "busiest one</text>\n";
+      << "<text x='260' y='284' text-anchor='middle' font-size='13' fill='#c0392b'>Red: node with "
+         "the most keys</text>\n";
 }
 
 void draw_shares(std::ostream& out, const share_statistics& report) {
@@ -103,20 +103,20 @@ void draw_shares(std::ostream& out, const share_statistics& report) {
   out << "<line x1='" << left - 8 << "' x2='" << right << "' y1='" << y(1) << "' y2='" << y(1)
       << "' stroke='#222' stroke-dasharray='4 3'/>\n"
       << "<text x='" << left - 12 << "' y='" << y(1) + 4
-      << "' text-anchor='end' font-size='13'>fair</text>\n"
+      << "' text-anchor='end' font-size='13'>mean</text>\n"
       << "<line x1='" << left << "' x2='" << right << "' y1='" << bottom << "' y2='" << bottom
       << "' stroke='#222'/>\n"
       << "<text x='" << left << "' y='" << y(report.shares.front()) - 8
-      << "' font-size='14' fill='#c0392b'>busiest " << report.shares.front() << "</text>\n"
+      << "' font-size='14' fill='#c0392b'>largest: " << report.shares.front() << "</text>\n"
       << "<text x='" << right << "' y='" << y(report.shares.back()) - 8
       << "' text-anchor='end' font-size='14' stroke='white' stroke-width='4' "
-         "paint-order='stroke'>idlest "
+         "paint-order='stroke'>smallest: "
       << report.shares.back() << "</text>\n"
       << "<text x='" << left << "' y='" << bottom + 30
-      << "' font-size='13'>shares of all nodes, sorted; standard deviation " << report.deviation
-      << ",</text>\n<text x='" << left << "' y='" << bottom + 48
-      << "' font-size='13'>where random placement of that size gives " << report.expected_deviation
-      << "</text>\n";
+      << "' font-size='13'>Keys per node, relative to the mean. Standard deviation: "
+      << report.deviation << "</text>\n<text x='" << left << "' y='" << bottom + 48
+      << "' font-size='13'>Expected standard deviation for a ring of this size: "
+      << report.expected_deviation << "</text>\n";
 }
 
 }  // namespace
