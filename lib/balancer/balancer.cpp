@@ -204,13 +204,13 @@ class balancer::shell : part {
       // Runbook: Control request
       extension(cluster_).log(log_level::warning, "Control request from the member " +
                                                       base::quoted(query.from) + " at " +
-                                                      query.source.to_string() + ": balancer " +
-                                                      query.payload);
+                                                      query.source.to_string() + " to " +
+                                                      query.payload + " the balancer.");
     } else if (query.payload != "status") {
       return;
     }
     if (machine_.is_cluster_paused())
-      return query.respond("is paused by an operator; run lifering balancer resume to resume it");
+      return query.respond("is paused by an operator; run 'lifering balancer resume' to resume it");
     if (is_paused_by_application_) return query.respond("is paused by the application");
     if (machine_.is_paused()) return query.respond("is paused while the lease store is slow");
     query.respond(machine_.backoff().is_limited() ? describe_backoff() : "");
@@ -221,7 +221,8 @@ class balancer::shell : part {
     const auto time = std::chrono::ceil<std::chrono::seconds>(rounds * interval_);
     return (rounds > 0 ? "will accept no tenants for " + std::to_string(time.count()) + " s"
                        : "accepts only small tenants") +
-           ", because the tenants it took over brought far less load than expected";
+           ", because the tenants that recently moved to this member generated far less load than "
+           "expected";
   }
 
   /// Writes the list of segments that we ask to serve (our claims) to our member record, from where
@@ -264,30 +265,33 @@ class balancer::shell : part {
     loads[name_] = machine_.load();
     for (const auto& [name, load] : loads) {
       gauge("balancer_load",
-            "Load most recently reported by each member, in cost units per second.", load,
+            "Most recent load reported by each member, measured as request cost per second.", load,
             {{"member", name}});
     }
     for (const tenant& each : hottest_tenants_) {
       gauge("balancer_tenant_load",
-            "Load of each of this member's hottest tenants, in cost units per second.", each.load,
-            {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
+            "Load of each of this member's busiest tenants, measured as request cost per second.",
+            each.load, {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
     }
-    gauge("balancer_usual_load", "Load of a typical member, with min_load as the lower bound.",
+    gauge("balancer_usual_load",
+          "Load of a typical member. The value is never lower than the min_load option.",
           machine_.usual_load());
-    gauge("balancer_relative_load",
-          "Ratio of this member's load to the typical load for its weight.",
-          machine_.relative_load());
-    gauge("balancer_claims", "Number of ring segments claimed by this member.",
+    gauge(
+        "balancer_relative_load",
+        "Ratio of this member's load to the load of a typical member, adjusted for member weight.",
+        machine_.relative_load());
+    gauge("balancer_claims",
+          "Number of hash ring segments that the balancer has assigned to this member.",
           static_cast<double>(published_claims_.segments.size()));
     gauge("balancer_shedding",
-          "Whether this member is shedding load by serving only its claimed segments and pinned "
-          "keys (1) or not (0).",
+          "Whether this member is shedding load (1) or not (0). While shedding, it serves only the "
+          "keys that the balancer or a pin explicitly assigns to it.",
           published_claims_.claims_only);
     gauge("balancer_paused", "Whether this member's balancer is paused (1) or not (0).",
           machine_.is_paused());
     gauge("balancer_barred",
-          "Whether this member is rejecting new tenants (1) or not (0). A member backs off when "
-          "tenants that it took over bring far less load than expected.",
+          "Whether this member is rejecting new tenants (1) or not (0). This happens when tenants "
+          "that recently moved to the member generate far less load than expected.",
           machine_.backoff().refusing_rounds() > 0);
     gauge("balancer_move_cost",
           "Ratio of a tenant's load immediately after a move to its normal load.",

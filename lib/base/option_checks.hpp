@@ -79,8 +79,8 @@ class option_checks {
   void require_range(std::string_view option, Value value, Value min, Value max,
                      const char* alternative = "") {
     require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(option) + " is " + to_text(value) + "; it must be " + alternative +
-             to_text(min) + " to " + to_text(max);
+      return std::string(option) + " is " + to_text(value) + ", but must be " + alternative +
+             "between " + to_text(min) + " and " + to_text(max);
     });
   }
 

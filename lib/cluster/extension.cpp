@@ -23,18 +23,19 @@ void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
     };
     for (const auto& [key, generation] : claims.pins)
       add("routing_pin",
-          "Whether the member that this key is pinned to is eligible to own keys (1) or not (0).",
+          "One series per pinned key. The value is 1 if the member in the label can currently own "
+          "keys, and 0 otherwise.",
           {{"key", key}});
     for (const std::uint32_t segment : claims.segments) {
       add("routing_claim",
-          "Whether the member that claims this ring segment is eligible to own keys (1) or not "
-          "(0).",
+          "One series per ring segment that is explicitly assigned to a member. The value is 1 if "
+          "that member can currently own keys, and 0 otherwise.",
           {{"segment", std::to_string(segment)}});
     }
     if (claims.dedicated || claims.claims_only)
       add("routing_dedicated",
-          "Whether this dedicated member, which owns only its pinned keys or claimed segments, is "
-          "eligible to own keys (1) or not (0).",
+          "One series per member that serves only explicitly assigned keys. The value is 1 if that "
+          "member can currently own keys, and 0 otherwise.",
           {});
   }
 }

@@ -91,9 +91,9 @@ void check_protocol(const protocol_options& config, option_checks& check) {
   check.range("protocol.probe_interval", config.probe_interval, 10ms, 1min);
   check.range("protocol.probe_timeout", config.probe_timeout, 1ms, 1min);
   check.require(config.probe_timeout < config.probe_interval, errc::invalid_option, [&] {
-    return "protocol.probe_timeout is " + to_text(config.probe_timeout) +
-           "; it must be below protocol.probe_interval, which is " +
-           to_text(config.probe_interval) + ", to leave time for indirect probes";
+    return "protocol.probe_timeout (" + to_text(config.probe_timeout) +
+           ") must be less than protocol.probe_interval (" + to_text(config.probe_interval) +
+           ") to leave time for indirect probes";
   });
   check.range("protocol.indirect_probes", config.indirect_probes, 0, 16);
   check.range("protocol.suspicion_multiplier", config.suspicion_multiplier, 1, 100);
@@ -128,8 +128,8 @@ void check_bearer_tokens(const options& config, option_checks& check) {
     const bool is_valid = has_right_size && std::ranges::all_of(token, is_visible);
     // The bearer token is a secret, so this message must not show the value.
     check.require(is_valid, errc::invalid_option, [&] {
-      return "the " + what + " has " + std::to_string(token.size()) +
-             " bytes; expected 16 to 255 random printable ASCII characters without spaces";
+      return "invalid " + what + " (" + std::to_string(token.size()) +
+             " bytes): expected 16 to 255 random printable ASCII characters without spaces";
     });
   };
   check_bearer_token("control token", config.control_token);
@@ -183,8 +183,8 @@ options options::local() {
 std::optional<problem> validate_seed(std::string_view text) {
   if (net::seed::parse(text)) return std::nullopt;
   return problem{errc::invalid_seed, "invalid seed " + base::quoted(text) + port_range_hint(text) +
-                                         ": expected HOST:PORT, HOST, [IPV6]:PORT, an IP address "
-                                         "or srv:SERVICE, such as 10.0.0.1:7946"};
+                                         ": expected an address such as 10.0.0.1:7946 (HOST:PORT, "
+                                         "HOST, [IPV6]:PORT, an IP address or srv:SERVICE)"};
 }
 
 std::optional<problem> options::validate() const {

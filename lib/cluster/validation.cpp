@@ -86,15 +86,16 @@ std::optional<problem> check_record(const options& config, const swim::record_fi
         errc::service_too_long,
         "the named services total " + std::to_string(services_size) + " bytes; at most " +
             std::to_string(swim::services_max) +
-            " are allowed, with names of 1 to 255 bytes and addresses of up to 255 bytes"};
+            " are allowed. Each name must be 1 to 255 bytes, and each address at most 255 bytes"};
   }
   if (auto found = check_own_claims(config, record)) return found;
   const auto needed = datagram_needed(config, record);
   if (needed <= config.limits.datagram) return std::nullopt;
-  return problem{if_too_large, "limits.datagram is " + std::to_string(config.limits.datagram) +
-                                   ", which is too small for this member's name, zone, service "
-                                   "addresses, pins and metadata; expected at least " +
-                                   std::to_string(needed)};
+  return problem{
+      if_too_large,
+      "limits.datagram is " + std::to_string(config.limits.datagram) + ", but must be at least " +
+          std::to_string(needed) +
+          " to fit this member's name, zone, service addresses, pins and metadata in one packet"};
 }
 
 std::optional<problem> apply_update(const options& config, const member_update& change,

@@ -156,7 +156,7 @@ void driver::log_listening() const {
     options_.log(
         log_level::warning,
         "Advertised address " + advertised +
-            " is not in the allow list, so peers with the same list will drop this member's "
+            " is not in the allow list. Peers that use the same list will drop this member's "
             "traffic. Add the address to the list (--allow), or advertise an allowed address.");
   }
   const bool has_key = options_.keys && !options_.keys->ids().empty();
@@ -576,8 +576,8 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       if (!swim::is_accepted(from.id()))
         rejections_.add_over_tcp(errc::wrong_key, from.peer(), true);
       apply(swim::stream_ended{from.id(), errc::wrong_key,
-                               "the peer lacks this member's encryption key, or requires "
-                               "encryption that is not enabled on this member; " +
+                               "encryption mismatch: either the peer lacks this member's "
+                               "encryption key, or only the peer has encryption enabled; " +
                                    codec_.describe_keys()});
       break;
   }

@@ -570,8 +570,8 @@ void key_machine::invalidate_guards(key_state& key) {
   if (!data.is_live || leases_.conflict_since()) return;
   log(notice::kind::guards_overdue,
       "A request for key " + base::quoted(*key.name) +
-          " exceeded release_timeout, so its guard is no longer valid. Long-running requests "
-          "should check tenure::stop_token().");
+          " exceeded release_timeout and is no longer allowed to use the key. Long-running "
+          "requests should check tenure::stop_token() and stop early.");
 }
 
 void key_machine::mark_stuck(key_state& key, time_point now) {
@@ -583,8 +583,8 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
       count >= std::max<std::size_t>(2, settings_.calls_max / 4)) {
     text += ' ' + std::to_string(count) +
             " calls to this handler are running concurrently. If they overload your database, "
-            "reduce ownership_options::max_threads from " +
-            std::to_string(settings_.calls_max) + '.';
+            "reduce ownership_options::max_threads (currently " +
+            std::to_string(settings_.calls_max) + ").";
   }
   log(notice::kind::handler_is_stuck, std::move(text));
 }
@@ -900,7 +900,8 @@ result<> key_machine::reason_of_timeout(const key_state& key, time_point now) co
   if (leases_.sessions().location_of(key.shard).target == nullptr)
     return {errc::timed_out, "no member is currently available to hold keys" + cause};
   return {errc::timed_out,
-          "timed out waiting for the key: a handoff is in progress, or its holder is unresponsive"};
+          "timed out waiting for the key: either a handoff is in progress, or the member that "
+          "holds the key is unresponsive"};
 }
 
 // --- For the operator ---

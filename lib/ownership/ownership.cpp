@@ -87,9 +87,10 @@ std::string to_string(const ownership_options& settings) {
 }
 
 std::string to_string(const ownership_status& state) {
-  return std::string{state.serving ? "serving" : "not serving"} + " as one of " +
-         std::to_string(state.members) + " members, " + std::to_string(state.active_keys) +
-         " active keys, " + std::to_string(state.shards_moving) + " shards moving" +
+  return std::string{state.serving ? "serving" : "not serving"} +
+         " (members: " + std::to_string(state.members) +
+         ", active keys: " + std::to_string(state.active_keys) +
+         ", shards moving: " + std::to_string(state.shards_moving) + ')' +
          (state.waiting_for.empty() ? "" : ", waiting for " + base::name_list(state.waiting_for)) +
          (state.error_message.empty() ? "" : "; " + state.error_message);
 }

@@ -91,7 +91,8 @@ std::string reachability::find_conflict(const session_table& sessions,
   if (group->shard_bits != sessions.shard_bits() && sessions.has_session_with(group->shard_bits)) {
     return "shard_bits is " + std::to_string(sessions.shard_bits()) +
            ", but the existing members use " + std::to_string(group->shard_bits) +
-           "; use that value, or stop all members to change it";
+           "; set shard_bits to " + std::to_string(group->shard_bits) +
+           ", or stop all members before changing it";
   }
   return {};
 }
@@ -132,9 +133,9 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
     has_found_store_copy_ = false;
   }
   if (!has_found_store_copy_) return {};
-  return "the older member " + base::quoted(absent_oldest_holder->contact->name) +
-         " holds keys but has no lease in this member's lease store, which indicates that the two "
-         "members use different copies of the store; configure all members to use the same store";
+  return "this member and the older member " + base::quoted(absent_oldest_holder->contact->name) +
+         " use different copies of the lease store. The older member holds keys but has no lease "
+         "in this member's copy. Configure all members to use the same store";
 }
 
 void reachability::count_reached_sessions(const session_table& sessions, time_point now) {

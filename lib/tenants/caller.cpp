@@ -47,10 +47,11 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
   if (is_queue_full || pending_bytes_ >= full_queues_max * queue_max_) {
     const std::string subject =
         is_queue_full ? "tenant " + base::quoted(asked.key) : "all tenants combined";
-    out_.results.push_back({number,
-                            {{errc::busy, "too many pending requests for " + subject +
-                                              "; max_queue_size is " + std::to_string(queue_max_)},
-                             {}}});
+    out_.results.push_back(
+        {number,
+         {{errc::busy, "too many pending requests for " + subject + " (max_queue_size is " +
+                           std::to_string(queue_max_) + " bytes); retry later"},
+          {}}});
     return number;
   }
 
@@ -108,7 +109,7 @@ void caller::make_attempt(call& pending, time_point now) {
     if (!pending.address.empty()) {
       pending.awaited.push_back(pending.address);
       if (pending.failures == 0)
-        pending.last_error = "no response from the holder at " + pending.address;
+        pending.last_error = "no response from the tenant's holder at " + pending.address;
     }
   }
   schedule(pending, now + holder_check_interval, "");
@@ -135,11 +136,13 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
 
   if (is_final(got.type)) return end(number, result_of(std::move(got)));
   if (got.type == reply_type::needs_ticket && must_spare(pending, got.new_ticket.member)) {
-    return end(number,
-               {{errc::unreachable, "two holders of tenant " + base::quoted(pending.asked.key) +
-                                        " became unresponsive while handling this request; not "
-                                        "retrying, because the request may have crashed them"},
-                {}});
+    return end(
+        number,
+        {{errc::unreachable,
+          "two members in a row became unresponsive while handling this request for tenant " +
+              base::quoted(pending.asked.key) +
+              ". The request may have crashed them, so it will not be retried"},
+         {}});
   }
   const bool had_ticket = std::erase(pending.silent_holders, got.new_ticket.member) != 0;
   pending.may_be_executed |= got.type == reply_type::retry || pending.asked.is_repeat;
@@ -164,7 +167,7 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
 
 void caller::handle_failure(std::uint64_t number, const std::string& address,
                             const std::string& reason, time_point now) {
-  const std::string text = "cannot reach the holder at " + address + ": " + reason;
+  const std::string text = "cannot reach the tenant's holder at " + address + ": " + reason;
   handle_reply(number, address, {reply_type::retry, text, {}, id_, number}, now);
 }
 

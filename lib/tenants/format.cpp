@@ -79,7 +79,8 @@ bool decode(std::string_view bytes, reply& value) {
   const bool is_known = in.outcome() != pb::NO_OUTCOME && pb::Outcome_IsValid(in.outcome());
   value = {is_known ? static_cast<reply_type>(in.outcome()) : reply_type::retry,
            is_known ? std::string(in.text())
-                    : "unrecognized response type; the holder runs a newer version of lifering",
+                    : "unrecognized response type; the member that holds the tenant runs a newer "
+                      "version of lifering",
            {in.member(), in.steady_ms(), to_time(in.store_ms())},
            in.caller(),
            in.number()};
@@ -97,8 +98,8 @@ std::string encode(const response& value) {
 response decode_response(std::string_view bytes) {
   if (bytes.empty())
     return {reply_type::forgotten,
-            "the stored response is no longer available because the tenant was erased after this "
-            "change"};
+            "this request was already processed, but its response is no longer available because "
+            "the tenant has since been erased"};
   pb::Response in;
   if (!parse(bytes, in) || in.outcome() < pb::SUCCEEDED || in.outcome() > pb::KEY_REUSED)
     return {reply_type::forgotten,

@@ -14,7 +14,7 @@ namespace {
 /// have created and erased the tenant meanwhile, and its empty record must still be there. The
 /// other half of that record's time is a margin for a slow call of the store.
 constexpr auto creation_time = state_store::empty_record_time / 2;
-constexpr const char* lease_ended_text = "the holder's lease expired";
+constexpr const char* lease_ended_text = "the member that held the tenant lost its lease";
 
 std::uint64_t hash_of_body(const request& asked) {
   if (asked.type == operation::erase) return 0;
@@ -162,9 +162,9 @@ reply holder::serve(const request& asked, pass& current) {
     return {earlier.type, std::move(earlier.text)};
   }
   if (asked.expires <= time_)
-    return {
-        reply_type::forgotten,
-        "cannot determine whether the change was applied: its stored response may have expired"};
+    return {reply_type::forgotten,
+            "cannot determine whether the write was applied, because the record of its result may "
+            "have expired"};
 
   if (const auto first = has_key ? find_response(response_name(asked)) : std::nullopt) {
     response earlier = decode_response(first->bytes);

@@ -73,7 +73,7 @@ class links::driver {
         port_(io_, monitor(members).settings(),
               net::stream_port::bind_address(options.bind, monitor(members).settings(),
                                              monitor(members).local_address(), default_port_offset),
-              "tenants_options::bind, whose default is the gossip port plus 2000",
+              "tenants_options::bind (default: gossip port + 2000)",
               {std::bind_front(&driver::on_accepted, this),
                [this](const std::string& warning) { events_.on_port_trouble(warning); },
                [this](std::error_code error) {

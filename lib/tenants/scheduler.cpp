@@ -92,7 +92,8 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
   };
   if (asked.type == operation::unknown) {
     reject(reply_type::retry,
-           "the holder runs an older version of lifering that does not support this operation");
+           "the member that holds the tenant runs an older version of lifering that does not "
+           "support this operation");
   } else if (!has_valid_ticket(asked, member_, steady_of(now))) {
     reject(reply_type::needs_ticket, "");
   } else if (const auto first = tenant.origins.find({asked.caller, asked.number});
@@ -100,7 +101,8 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
     if (std::ranges::count(first->second, from) == 0) first->second.push_back(from);
   } else if (tenant.queued_bytes >= options_.max_queue_size) {
-    reject(reply_type::retry, "the tenant's request queue on the holder is full (max_queue_size)");
+    reject(reply_type::retry,
+           "the request queue is full on the member that holds the tenant (max_queue_size)");
   } else {
     tenant.origins[{asked.caller, asked.number}] = {from};
     tenant.queued_bytes += queued_size_of(asked);

@@ -38,8 +38,8 @@ void send_buffer::push(connection_id to, reply made, time_point now) {
   const std::size_t size = made.text.size();
   if (size > capacity_) {
     made = substitute_for(made, reply_type::too_large,
-                          "the response of " + std::to_string(size) +
-                              " bytes does not fit into the holder's send buffer of " +
+                          "the response is too large: " + std::to_string(size) +
+                              " bytes, but the responding member's send buffer holds only " +
                               std::to_string(capacity_) + " bytes");
   }
   if (made.text.size() <= small_reply_max)
@@ -81,10 +81,10 @@ void send_buffer::drop(connection_id from, const entry& dropped, const char* rea
   bytes_ -= dropped.size;
   if (const auto* asked = std::get_if<request>(&dropped.content))
     return failures_.push_back({from, asked->number, reason});
-  source.small_replies.push_back(substitute_for(std::get<reply>(dropped.content), reply_type::retry,
-                                                "the holder failed to send the response of " +
-                                                    std::to_string(dropped.size) +
-                                                    " bytes: " + reason));
+  source.small_replies.push_back(
+      substitute_for(std::get<reply>(dropped.content), reply_type::retry,
+                     "the member that holds the tenant failed to send the response (" +
+                         std::to_string(dropped.size) + " bytes): " + reason));
 }
 
 std::vector<send_buffer::message> send_buffer::take(connection_id from, time_point now) {

@@ -322,7 +322,8 @@ reply shell::rejection_for(const result<entry>& entered) {
     const auto port = other->services.find(port_service_);
     if (port != other->services.end()) return {reply_type::redirect, port->second};
     return {reply_type::retry,
-            "the holder " + base::quoted(other->name) + " has not advertised its tenants port"};
+            "member " + base::quoted(other->name) +
+                " holds the tenant but has not advertised a port for tenant requests"};
   }
   const std::string standing = watch_.trouble();
   return {reply_type::retry, !standing.empty() ? standing
@@ -415,8 +416,8 @@ void shell::on_bad_message() {
 void shell::check_workers(time_point now) {
   if (scheduler_.are_workers_exhausted(now)) {
     note_trouble(trouble_kind::workers,
-                 "all worker threads are busy, and requests are waiting; max_threads is " +
-                     std::to_string(options_.max_threads));
+                 "all worker threads are busy, and requests are waiting (max_threads is " +
+                     std::to_string(options_.max_threads) + ')');
   }
   if (const auto key = scheduler_.hung_tenant(now)) {
     note_trouble(trouble_kind::hung, "a method of tenant " + base::quoted(*key) +
@@ -516,7 +517,7 @@ void shell::add_metrics(std::vector<metric>& all) {
     all.push_back(
         {"tenants_" + name, help, {{"group", options_.name}}, true, static_cast<double>(value)});
   };
-  add("saves", "Total number of tenant records saved. One save can include several changes.",
+  add("saves", "Total number of tenant records saved. One save can include several updates.",
       status_.saves);
   add("conflicts",
       "Total number of saves rejected because the stored record was locked or modified.",

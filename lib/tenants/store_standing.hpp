@@ -63,8 +63,8 @@ class store_standing {
       objection_ =
           "the tenants in the state store belong to cluster " + base::quoted(found.cluster) +
           ", but this member is in cluster " + base::quoted(cluster_) +
-          "; set a unique tenants_options::name for each service, or, if the cluster was renamed, "
-          "update the cluster column in the store's groups table";
+          ". If several services share the store, give each a unique tenants_options::name. If the "
+          "cluster was renamed, update the cluster column in the store's groups table";
     } else if (group_id && !*group_id) {
       if (found.id != accepted_.id)
         objection_ =
@@ -72,10 +72,10 @@ class store_standing {
     } else if (group_id && group_id->value.empty()) {
       objection_.clear();  // No store was accepted yet, so this member still waits.
     } else if (group_id && group_id->value != std::to_string(found.id)) {
-      objection_ = "state store id mismatch: found " + std::to_string(found.id) + ", expected " +
+      objection_ = "state store id mismatch (found " + std::to_string(found.id) + ", expected " +
                    base::escaped(group_id->value, "") +
-                   "; check the state store address, or, to switch to this store, update the id "
-                   "column in its groups table";
+                   "). Check the state store address. To switch to this store deliberately, set "
+                   "the id column in its groups table to the expected id";
     } else {
       objection_.clear();
       is_in_doubt_ = false;
@@ -113,10 +113,11 @@ class store_standing {
   std::string trouble() const {
     if (!objection_.empty()) return "this member is not accepting tenants: " + objection_;
     if (error_.empty())
-      return has_stepped_aside_ ? "the state store recovered; waiting for it to remain available "
-                                  "before accepting tenants"
+      return has_stepped_aside_ ? "the state store recovered; this member will accept tenants "
+                                  "again after the store has been available for " +
+                                      std::to_string(probation.count()) + " ms"
                                 : "";
-    return (has_stepped_aside_ ? "handing off tenants to other members: " : "") +
+    return (has_stepped_aside_ ? "handing off tenants to other members because a " : "") +
            ("state store request failed on this member: " + error_);
   }
   /// The pause before the next check. If the last one, which took `elapsed`, has left expired rows,

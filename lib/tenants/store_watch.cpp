@@ -130,11 +130,10 @@ void store_watch::advertise(const std::string& id) {
     cluster_.update({.services = {{id_service_, id}}});
   });
   if (updated || updated.error == errc::stopped || id.empty()) return;
-  extension(cluster_).log(log_level::warning,
-                          options_.name +
-                              ": failed to advertise the state store's id; peers cannot learn it "
-                              "from this member if the lease store is wiped: " +
-                              updated.message);
+  extension(cluster_).log(
+      log_level::warning,
+      options_.name + ": failed to advertise the state store's id: " + updated.message +
+          ". If the lease store is wiped, peers cannot recover the id from this member.");
 }
 
 std::set<std::string> store_watch::ids_from_peers() const {

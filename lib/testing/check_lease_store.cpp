@@ -254,7 +254,7 @@ void check_timeouts(const store_client& client, const freezer& freeze) {
     late = late_calls(client, stale, freeze);
     if (late.empty()) return;
   }
-  throw std::runtime_error("calls with a 1 s timeout did not return within 1.5 s:" + late);
+  throw std::runtime_error("these calls had a 1 s timeout but did not return within 1.5 s:" + late);
 }
 
 }  // namespace

@@ -136,7 +136,7 @@ TEST_CASE_METHOD(two_members, "the operator's pause is its own switch, and reach
   CHECK(testing::eventually([&] { return log.says("Control request from the member \"b\""); }));
   balancer_a.resume();
   CHECK(send_command("status", "a") ==
-        "is paused by an operator; run lifering balancer resume to resume it");
+        "is paused by an operator; run 'lifering balancer resume' to resume it");
   const balancer balancer_b(b, {.interval = 10ms});
   CHECK(testing::eventually([&] { return value_of(b, "balancer_paused") == 1.0; }, 120s));
   CHECK(send_command("resume", "b").empty());
@@ -201,7 +201,7 @@ TEST_CASE("the ten hottest tenants are named, even after a stop or without a sta
 TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
   CHECK_FALSE(balancer_options{.tolerance = 0.02, .min_load = 0.001}.validate());
   CHECK(balancer_options{.tolerance = 2}.validate()->text ==
-        "tolerance is 2; it must be 0.02 to 1");
+        "tolerance is 2, but must be between 0.02 and 1");
   testing::network network;
   cluster member(network.options("a"));
   for (const balancer_options& wrong :

@@ -183,7 +183,7 @@ TEST_CASE("while a peer is frozen, requests and waits end at their timeouts or w
   a.member.drain();
   const result<> waited = a.node.wait_balanced(10ms);
   CHECK(waited.error == errc::timed_out);
-  CHECK(waited.message.starts_with("timed out waiting for the cache node; current state: "));
+  CHECK(waited.message.starts_with("timed out waiting for the cache to rebalance"));
   CHECK(eventually([&] { return a.report() && !a.report()->settled_in; }));
 
   auto balanced = begin_call([&](reply done) { a.node.when_balanced(long_wait, done); });
@@ -246,8 +246,8 @@ TEST_CASE("a node names the source that its allow list turns away, in its report
 
   const auto began = clock_now();
   const std::string warning =
-      "connections from 127.0.0.2 are rejected by the allow list (--allow); if this address is a "
-      "sidecar proxy, exclude the members' ports from the service mesh";
+      "connections from 127.0.0.2 are rejected by the allow list (--allow). If this address is a "
+      "sidecar proxy, exclude lifering's ports from the service mesh";
   int attempts = 0;
   CHECK(eventually([&] {
     asio::io_context io;

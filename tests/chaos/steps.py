@@ -204,7 +204,7 @@ class Operator:
         self.world.database.query("DROP TABLE IF EXISTS copy; CREATE TABLE copy (LIKE leases INCLUDING ALL); "
                                   "INSERT INTO copy SELECT * FROM leases")
         bad = self.create(leases="copy")
-        self.watch_outsiders([bad], 20, "different copies of the store")
+        self.watch_outsiders([bad], 20, "different copies of the lease store")
         bad.delete()
 
     @step([1, 4])

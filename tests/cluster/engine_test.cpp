@@ -108,7 +108,7 @@ TEST_CASE("after a leave, operations say that the member has left") {
   member.leave(patience).or_throw();
   CHECK(member.leave().message == "this member has left");
   CHECK(member.await_agreement().message == "this member has left");
-  CHECK(member.join().message.starts_with("this member has left its cluster"));
+  CHECK(member.join().message.starts_with("this member is leaving or has left the cluster"));
   std::future<lifering::result<>> serving;
   member.serve_when_joined(into(serving));
   CHECK(serving.get().error == errc::stopped);

@@ -112,7 +112,8 @@ TEST_CASE("when a leave floods a slow database, the warning about stuck keys nam
   const auto warning =
       std::ranges::find(only.notices, notice::kind::handler_is_stuck, &notice::type);
   REQUIRE(warning != only.notices.end());
-  CHECK(warning->text.ends_with("reduce ownership_options::max_threads from 256.") == (keys > 1));
+  CHECK(warning->text.ends_with("reduce ownership_options::max_threads (currently 256).") ==
+        (keys > 1));
 }
 
 TEST_CASE("a leave makes max_threads calls at once, however uneven they are") {

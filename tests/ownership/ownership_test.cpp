@@ -65,8 +65,9 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
   test_member a(here, "a", here.handlers_of("a"));
   CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
   CHECK(!a.report().available);
-  CHECK(a.keys->wait_balanced(0ms).message.starts_with(
-      "timed out waiting for shards to rebalance: not serving"));
+  const std::string timed_out = a.keys->wait_balanced(0ms).message;
+  CHECK(timed_out.starts_with("timed out waiting for shards to rebalance"));
+  CHECK(timed_out.find(". This member is not serving: ") != std::string::npos);
   here.store->start();
   REQUIRE(a.keys->wait_balanced(patience));
   CHECK(a.report().available);

@@ -670,7 +670,7 @@ class Etcd(EtcdTest):
         not_one_url = 'endpoints contains the invalid URL "%s"; expected one http://HOST:PORT or https://HOST:PORT per entry'
         not_tls = 'endpoints contains "http://etcd"; expected https://HOST:PORT because TLS files are configured'
         no_user = "user is required when password or password_file is set"
-        not_one_password = 'user is "shop"; set exactly one of password and password_file'
+        not_one_password = 'exactly one of password and password_file must be set for user "shop"'
         for urls, environment, message in [
                 ([], {}, "endpoints is empty; specify each server as http://HOST:PORT"),
                 (["http://etcd", "etcd:2379"], {}, not_one_url % "etcd:2379"),

@@ -428,7 +428,7 @@ TEST_CASE("the metrics are the counters of the status") {
            a.metric("acquired_total") == is.acquired && is.failed >= 3 &&
            a.metric("handler_failures_total") == is.failed && is.store_requests > 0 &&
            a.metric("store_requests_total") == is.store_requests &&
-           to_string(is) == "serving as one of 1 members, 5 active keys, 0 shards moving";
+           to_string(is) == "serving (members: 1, active keys: 5, shards moving: 0)";
   }));
 }
 

@@ -42,10 +42,10 @@ TEST_CASE("an agent that can't be reached at its advertised address is told so, 
   }
   agent lost("lost", {all[0]->address()}, encrypted(newcomer_mode, {"--advertise", address}));
   const auto log = [&] { return lost.own().errors(); };
-  eventually([&] { return log().find("cannot reach member at") != std::string::npos; });
-  CHECK_THAT(log(), Catch::Matchers::ContainsSubstring("cannot reach member at " + address + ": "));
-  CHECK_THAT(log(),
-             Catch::Matchers::ContainsSubstring("advertise an address that members can reach"));
+  eventually([&] { return log().find("the advertised address ") != std::string::npos; });
+  CHECK_THAT(log(), Catch::Matchers::ContainsSubstring("the advertised address " + address + ' '));
+  CHECK_THAT(log(), Catch::Matchers::ContainsSubstring(
+                        "Advertise an address that other members can reach"));
   CHECK(lost.member_count() == 1);
   agent right("right", {all[1]->address()}, encrypted(newcomer_mode, {}));
   for (const auto& each : all) {

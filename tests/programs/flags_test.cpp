@@ -122,7 +122,7 @@ TEST_CASE("a wrong value is refused with the place where it was given", "[flags]
 TEST_CASE("a member with a control address takes the bearer token that its clients send",
           "[flags]") {
   CHECK_THAT(refusal({"LIFERING_CONTROL_TOKEN=short"}, {"--control", "127.0.0.1:1"}),
-             Catch::Matchers::ContainsSubstring("the control token has 5 bytes"));
+             Catch::Matchers::ContainsSubstring("invalid control token (5 bytes)"));
 }
 #endif
 

@@ -270,7 +270,7 @@ class TenantService(unittest.TestCase):
 
         for change in take, add:
             self.assertEqual(change.code(), grpc.StatusCode.UNAVAILABLE)
-            self.assertIn("the holder did not respond", change.details())
+            self.assertIn("the key's holder did not respond", change.details())
             self.assertNotIn("x-not-executed", dict(change.trailing_metadata()))
         for each in lists:  # On a busy machine the take-over may outlast the 15 s for which a repeats a call.
             self.assertTrue(each.exception() or each.result().items == ["second", "third"])

@@ -52,9 +52,8 @@ TEST_CASE("a silent candidate is refused with a reason after half the stream tim
   REQUIRE(refused(tested));
   CHECK(refused(tested)->reason == refusal_reason::invalid_member);
   CHECK(refused(tested)->detail ==
-        "cannot reach member at 10.0.0.77:7946: no response over UDP or TCP (host down or blocked "
-        "by a firewall); "
-        "advertise an address that members can reach");
+        "the advertised address 10.0.0.77:7946 did not respond over UDP or TCP (host down or "
+        "blocked by a firewall). Advertise an address that other members can reach");
   CHECK(pings_for(tested, process).size() == admission::tries_max);
   CHECK(tested.count(event_kind::joined) == 0);
   tested.run_for(10s);
@@ -316,7 +315,7 @@ TEST_CASE("a joiner admits only a reachable seed, and reports an unreachable one
   tested.run_for(1ms);
   REQUIRE(tested.done.size() == 1);
   CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().detail.find("cannot reach member at 10.0.1.9:7946: no response") !=
+  CHECK(tested.done.front().detail.find("address 10.0.1.9:7946 did not respond") !=
         std::string::npos);
   CHECK(tested.count(event_kind::joined) == 0);
 }
@@ -353,7 +352,7 @@ TEST_CASE("members that join each other simultaneously admit all but the unreach
   REQUIRE(cluster.at(lost).done.size() == 1);
   CHECK(cluster.at(lost).done.front().error == errc::invalid_address);
   CHECK(cluster.at(lost).done.front().detail.find(
-            "cannot reach member at " + cluster.at(lost).address.to_string()) != std::string::npos);
+            "the advertised address " + cluster.at(lost).address.to_string()) != std::string::npos);
 }
 
 TEST_CASE("a seed that can't reach a newcomer doesn't end a join that another one can serve",

@@ -89,7 +89,7 @@ TEST_CASE("a newcomer with an unusable address is refused with a reason", "[swim
                                                 {"[ff02::1]:7946", "multicast"},
                                                 {"127.0.0.1:7946", "loopback"},
                                                 {"[::1]:7946", "loopback"},
-                                                {"10.0.0.77:0", "the port is 0"}}));
+                                                {"10.0.0.77:0", "has port 0"}}));
   fixture tested(3);
   record_fields process = fields_of(*tested.record_of(1));
   process.name = "newcomer";

@@ -158,7 +158,7 @@ with contextlib.ExitStack() as cleanup:
         follow("Accept another cluster or store")
         set_state("other", "{}")
         run("UPDATE lifering_tenants_groups SET id = 1")
-        right = comes_to("read acme", r".*id mismatch: found 1, expected (\d+);.*")[1]
+        right = comes_to("read acme", r".*id mismatch \(found 1, expected (\d+)\).*")[1]
         run(unused["Accept another cluster or store"].pop(0).replace("12345", right))
         has("acme", ACME)
 

@@ -199,8 +199,8 @@ TEST_CASE("A message that doesn't fit into the send buffer is reported to its ca
                  {reply_type::succeeded, std::string(too_many_bytes, 'x'), {}, 1, 2});
   REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
   CHECK(a.seen().replies.at(0) == reply{reply_type::too_large,
-                                        "the response of 67112961 bytes does not fit into the "
-                                        "holder's send buffer of 67112960 bytes",
+                                        "the response is too large: 67112961 bytes, but the "
+                                        "responding member's send buffer holds only 67112960 bytes",
                                         {},
                                         1,
                                         2});

@@ -541,7 +541,7 @@ TEST_CASE(
   const reply to_b{reply_type::redirect, "b"}, no_lease{reply_type::retry, "no lease"};
   const std::pair<std::string, std::string> cases[] = {
       {attempts_for(to_b, reply{reply_type::succeeded, "yes"}, 1s), "0 0b yes"},
-      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 no response from the holder at b"},
+      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 no response from the tenant's holder at b"},
       {attempts_for(no_lease, std::nullopt, 201ms), "0 20 60 120 200 no lease"},
       {attempts_for(to_b, no_lease, 60ms), "0 0b 20 20b no lease"},
       {attempts_for(to_b, to_b, 21ms),
@@ -638,12 +638,14 @@ TEST_CASE("A caller limits the requests for one tenant and for all, until they e
     return calls.out().results.empty() ? "" : calls.out().results[0].second.message;
   };
   CHECK(refusal_for("acme") + refusal_for("acme") == "");
-  CHECK(refusal_for("acme") ==
-        "too many pending requests for tenant \"acme\"; max_queue_size is 2048");
+  CHECK(
+      refusal_for("acme") ==
+      "too many pending requests for tenant \"acme\" (max_queue_size is 2048 bytes); retry later");
   for (int key = 2; key < 128; ++key)
     REQUIRE(refusal_for(std::to_string(key)) == "");
   CHECK(refusal_for("new") ==
-        "too many pending requests for all tenants combined; max_queue_size is 2048");
+        "too many pending requests for all tenants combined (max_queue_size is 2048 bytes); retry "
+        "later");
   calls.end(1, {});
   CHECK(refusal_for("acme") == "");
 }

@@ -110,8 +110,9 @@ TEST_CASE("A request is admitted only with a ticket, a known operation, and room
   CHECK(
       at.replies() ==
       strings{"1:ticket",
-              "1:the holder runs an older version of lifering that does not support this operation",
-              "1:the tenant's request queue on the holder is full (max_queue_size)"});
+              "1:the member that holds the tenant runs an older version of lifering that does not "
+              "support this operation",
+              "1:the request queue is full on the member that holds the tenant (max_queue_size)"});
   CHECK(at.machine.out().ended_permits.size() == 3);
   at.run();
   at.ask("a");

@@ -155,7 +155,7 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK_THROWS(tenants(member, all.leases, nullptr, make_tenant<notebook>, good));
   CHECK_THROWS(tenants(member, all.leases, all.states, nullptr, good));
   CHECK_THROWS_WITH(all.add("b", {.max_state_size = 1}),
-                    "max_state_size is 1; it must be 1024 to 268435456");
+                    "max_state_size is 1, but must be between 1024 and 268435456");
 }
 
 TEST_CASE("A forwarded read fails without retries if its response exceeds the whole send buffer") {
@@ -269,7 +269,7 @@ TEST_CASE("A member whose requests are timing out is unhealthy, and the error ha
   CHECK(eventually([&] { return is_saving.load(); }));
   CHECK_FALSE(is_degraded(b.member));
   CHECK(eventually([&] {
-    return comes_to_fail(*b.books, "request queue on the holder is full (max_queue_size)") &&
+    return comes_to_fail(*b.books, "the member that holds the tenant (max_queue_size)") &&
            is_degraded(b.member);
   }));
   CHECK(b.books->status().error_message.starts_with(
@@ -290,7 +290,7 @@ TEST_CASE("A member whose workers are exhausted is unhealthy") {
     a.books->read(key, "", patient, [](const auto&) {});
   CHECK(eventually([&] { return is_degraded(a.member); }));
   CHECK(a.books->status().error_message ==
-        "all worker threads are busy, and requests are waiting; max_threads is 2");
+        "all worker threads are busy, and requests are waiting (max_threads is 2)");
   gate.count_down();
 }
 
@@ -325,7 +325,7 @@ TEST_CASE("A call from a tenant's function fails immediately") {
 
   const auto outer = target->read("acme", "throw", patient);
   CHECK(outer.error == std::errc::invalid_argument);
-  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("must not call lifering::tenants"));
+  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("from inside a tenant's function"));
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {

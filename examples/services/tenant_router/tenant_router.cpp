@@ -59,8 +59,8 @@ constexpr const char* usage =
   --width N       backend: how many backends may share one tenant (default 8)
   --min-load N    backend: requests per second below which no tenant is moved away (default 50)
   --interval MS   backend: interval between balancer rounds (default 5000)
-  --weight W      backend: its capacity relative to the others, such as 0.5 or 2 (default 1)
-  --zone NAME     backend: the backends that share a tenant are taken from different zones
+  --weight W      backend: capacity relative to other backends, such as 0.5 or 2 (default 1)
+  --zone NAME     backend: availability zone; a shared tenant is spread across zones
   --control ADDR  serve the status page, /metrics and the lifering command at IP:PORT or a path
 If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";

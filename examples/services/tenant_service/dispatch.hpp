@@ -81,7 +81,7 @@ class dispatcher final : public grpc::ServerUnaryReactor {
     call_.handle(*guard_, [this](grpc::Status status) {
       const bool still_held = guard_->valid();
       guard_ = {};
-      if (!still_held) status = {grpc::UNAVAILABLE, "the key was lost"};
+      if (!still_held) status = {grpc::UNAVAILABLE, "this member lost ownership of the key"};
       may_have_run_ = true;
       conclude(status);
     });
@@ -92,7 +92,7 @@ class dispatcher final : public grpc::ServerUnaryReactor {
     // If the channel is not connected, fail without sending. The call has then certainly not run,
     // so even a write can be retried once another member has taken over the key.
     if (channel->GetState(true) != GRPC_CHANNEL_READY)
-      return conclude({grpc::UNAVAILABLE, "there is no connection to the holder at " + address});
+      return conclude({grpc::UNAVAILABLE, "no connection to the key's holder at " + address});
     forward_context_ = grpc::ClientContext::FromCallbackServerContext(context_);
     for (std::size_t hop = 0; hop <= hops_; ++hop)
       forward_context_->AddMetadata("x-hop", "1");
@@ -104,7 +104,7 @@ class dispatcher final : public grpc::ServerUnaryReactor {
       const auto& trailers = forward_context_->GetServerTrailingMetadata();
       may_have_run_ |= !trailers.contains("x-not-executed");
       if (!trailers.contains("x-answered"))  // The status is that of gRPC, or of a proxy.
-        status = {grpc::UNAVAILABLE, "the holder did not respond: " + status.error_message()};
+        status = {grpc::UNAVAILABLE, "the key's holder did not respond: " + status.error_message()};
       conclude(status);
     });
   }

@@ -41,7 +41,7 @@ constexpr const char* usage =
     R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
   DATABASE        a libpq connection string, such as "host=db dbname=shop"
   --cluster ID    the id that all members share (default tenant_service)
-  --advertise IP  the address advertised to peers, if it listens on [::] or 0.0.0.0
+  --advertise IP  the address to advertise to peers when listening on [::] or 0.0.0.0
   --control ADDR  serve /ready, /metrics and the lifering command at IP:PORT or a path
   --lease MS      how long a member may be unresponsive before it loses its tenants (default 4000)
 lifering-agent's environment variables also apply, such as LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
@@ -179,7 +179,8 @@ class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
  private:
   void send_if_changed() {
     if (call_.IsCancelled() || guard_->stop_token().stop_requested() || !guard_->valid())
-      return Finish({grpc::UNAVAILABLE, "the tenant is moving; watch it again"});
+      return Finish(
+          {grpc::UNAVAILABLE, "the tenant is moving to another member; restart the watch"});
     const std::int64_t version = list(tenant_of(*guard_), reply_, sent_version_);
     if (version != sent_version_) {
       sent_version_ = version;

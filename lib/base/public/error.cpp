@@ -50,12 +50,12 @@ constexpr std::pair<errc, const char*> descriptions[]{
      "the peer uses a different transport, or the transport rejected the connection"},
     {errc::not_listening, "the target member has no message listener"},
     {errc::invalid_claim,
-     "the length of a pinned key or the number of a claimed segment is out of range"},
-    {errc::too_many_claims, "the member's pins and claims exceed the size limit"},
+     "invalid pin or claim: the key length or ring segment number is out of range"},
+    {errc::too_many_claims, "too many pinned keys or claimed ring segments on one member"},
     {errc::pin_conflict,
-     "pin conflict: a key in the same ring segment is pinned to a different member"},
+     "pin conflict: another key in the same ring segment is already pinned to a different member"},
     {errc::too_many_rings, "this member has reached the maximum number of service rings"},
-    {errc::keys_lost, "ownership of some keys was lost before they were released"},
+    {errc::keys_lost, "the member left the cluster but could not store the state of some keys"},
     {errc::idempotency_key_reused, "the idempotency key was used for a different request"},
 };
 

@@ -81,8 +81,9 @@ void forwarder::abort() {
 
 void forwarder::fail(const call& done) {
   if (done.may_have_run || !done.awaited.empty()) return finish(done.request.id, outcome::unknown);
-  finish(done.request.id, outcome::unavailable,
-         "this member has left the cluster, and none of its former peers could apply the write");
+  finish(
+      done.request.id, outcome::unavailable,
+      "failed to forward the write after leaving the cluster: no remaining member could apply it");
 }
 
 void forwarder::finish(call_id id, outcome result, std::string body) {

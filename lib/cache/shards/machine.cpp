@@ -207,7 +207,7 @@ std::optional<node_condition> machine::report_condition() const {
     condition.summary += ", no response from " + base::quoted(name);
   if (!state.serving) {
     condition.available = condition.degraded = true;
-    condition.summary += ", loading without caching";
+    condition.summary += ", loading values without caching them";
     // Let a drain or a leave finish if waiting is pointless: our settings keep us out of the group,
     // we have long been without a lease, or we have neither a group nor a weight.
     condition.settled = !difference.empty() || group_.lacks_lease_for(context_.reconnect_time()) ||

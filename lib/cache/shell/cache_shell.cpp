@@ -376,9 +376,9 @@ void cache_shell::add_metrics(std::vector<metric>& all) {
   };
   const cache_stats counted = stats();
   add("cache_hits", counted.hits,
-      "Total number of get requests served from the cache without a load.");
+      "Total number of get requests served from the cache without calling the loader.");
   add("cache_misses", counted.misses,
-      "Total number of get requests that waited for a load or failed.");
+      "Total number of get requests that had to wait for the loader or that failed.");
   add("cache_loads", counted.loads, "Total number of key loads started by this member.");
   add("cache_load_failures", counted.load_failures,
       "Total number of loads that failed or timed out.");

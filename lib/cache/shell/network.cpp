@@ -125,8 +125,7 @@ network::network(asio::io_context& io, const lifering::options& member, const en
     : identity_(identity),
       events_(events),
       silence_max_(std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
-      port_(io, member, bind,
-            "cache_node_options::bind (--peers), whose default is the gossip port plus 1000",
+      port_(io, member, bind, "cache_node_options::bind or --peers (default: gossip port + 1000)",
             {std::bind_front(&network::on_accepted, this),
              [this](const std::string& warning) {
                if (!has_left_) events_.on_turned_away(warning);

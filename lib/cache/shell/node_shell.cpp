@@ -51,9 +51,9 @@ result<std::string> result_of(outcome ended, std::string body) {
       return {{}, std::move(body)};
     case outcome::moved:
     case outcome::unavailable:
-      return failure(
-          errc::unreachable,
-          "shard is unavailable: its replicas or a majority of the cache nodes are not responding");
+      return failure(errc::unreachable,
+                     "shard is unavailable: either its replicas are not responding, or the cache "
+                     "has lost quorum");
     case outcome::busy:
       return failure(errc::busy, "too many pending requests; retry later");
     case outcome::threw:
@@ -586,7 +586,7 @@ void node_shell::report_to_cluster() {
     next_unresponsive_log_ = clock_now() + error_log_interval;
     const std::string names = base::name_list(condition->unresponsive);
     warn("requests are not getting a response from " + names +
-         "; loading the affected keys locally");
+         "; this member is calling the loader directly for the affected keys");
   }
   if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
   extension(cluster_).report(
@@ -600,8 +600,8 @@ void node_shell::report_to_cluster() {
 
 void node_shell::rejoin() {
   warn(
-      "other cache nodes continued serving without this node; discarded local entries and "
-      "rejoining");
+      "other cache nodes continued serving without this node; discarding its local entries and "
+      "rejoining the cache");
   network_.close_connections();
   start_machine(machine_->end());
   if (forwarder_) forwarder_->abort();
@@ -668,8 +668,14 @@ void node_shell::check_waiters(instant now) {
     } else if (!reached && stopping_) {
       ended = stopped_error();
     } else if (!reached) {
-      ended = {errc::timed_out, "timed out waiting for the cache node; current state: " +
-                                    to_string(machine_->stats())};
+      const cache_node_stats state = machine_->stats();
+      ended = {errc::timed_out,
+               each.wanted == goal::left
+                   ? "timed out waiting for this cache node to hand off its entries"
+                   : "timed out waiting for the cache to rebalance"};
+      if (state.shards_moving > 0)
+        ended.message += " (" + std::to_string(state.shards_moving) + " shards still moving)";
+      if (!state.serving) ended.message += ". This node is not serving requests";
       const std::string_view difference = machine_->group().bootstrap().incompatibility();
       if (!difference.empty()) ended.message = difference;
     }

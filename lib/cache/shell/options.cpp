@@ -21,7 +21,7 @@ std::optional<problem> cache_node_options::validate() const {
   constexpr std::uint64_t rate_max = 1'000'000'000'000;
   base::option_checks check;
   check.range("memory", memory, 64 << 10, SIZE_MAX);
-  check.range("the length of name", name.size(), 1, 64);
+  check.range("the length of the name", name.size(), 1, 64);
   check.range("replicas", replicas, 1, 8);
   check.range("shard_bits", shard_bits, 1, 16);
   check.range("request_timeout", request_timeout, 1ms, 1h);
@@ -53,9 +53,10 @@ std::string to_string(const cache_node_options& settings) {
 }
 
 std::string to_string(const cache_node_stats& state) {
-  return std::string{state.serving ? "serving" : "not serving"} + " as one of " +
-         std::to_string(state.nodes) + " nodes, " + std::to_string(state.shards_owned) +
-         " shards owned, " + std::to_string(state.shards_moving) + " moving";
+  return std::string{state.serving ? "serving" : "not serving"} +
+         " (cache nodes: " + std::to_string(state.nodes) +
+         ", shards owned: " + std::to_string(state.shards_owned) +
+         ", shards moving: " + std::to_string(state.shards_moving) + ')';
 }
 
 std::string to_string(const cache_options& settings) {

@@ -139,7 +139,9 @@ void framing::on_hello(std::string_view hello) {
          "; set the same value on all cache nodes");
     met_incompatible_group_ = peer_has_group_;
   } else if (id == 0 || id == identity_.id) {
-    fail("the peer's node ID is zero or the same as this node's; check the advertised addresses");
+    fail(
+        "the peer sent an invalid node ID (zero, or this node's own ID); check the advertised "
+        "addresses");
   } else {
     peer_ = id;
     commitment_ = is_dialer_ ? proof : commitment_to(proof);

@@ -97,10 +97,10 @@ void add_ring(const ring_table& ring, const ring_agreement& agreement, metric_ta
             agreement.agreeing);
   out.gauge("peers_differing", "Number of peers whose ring differs from this member's ring.",
             agreement.differing);
-  out.gauge(
-      "peers_unheard",
-      "Number of peers that have not reported their ring since this member's ring last changed.",
-      agreement.unheard);
+  out.gauge("peers_unheard",
+            "Number of peers that have not yet reported their ring checksum since the last local "
+            "ring change.",
+            agreement.unheard);
 }
 
 void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
@@ -117,10 +117,10 @@ void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
   out.gauge("queued_broadcasts", "Number of application broadcasts in the gossip queue.",
             now.queued_broadcasts);
   out.gauge("suspicions", "Number of active suspicion timers.", now.suspicions);
-  out.gauge("exchanges_awaited",
-            "Number of seeds and peers that have accepted a connection from this member but have "
-            "not yet sent their member list.",
-            now.exchanges_awaited);
+  out.gauge(
+      "exchanges_awaited",
+      "Number of outgoing state syncs that are connected and waiting for the peer's member list.",
+      now.exchanges_awaited);
   out.gauge("round_trip_microseconds", "Smoothed ping round-trip time across all peers.",
             now.round_trip);
   out.gauge("round_trip_deviation_microseconds", "Smoothed deviation of the ping round-trip time.",

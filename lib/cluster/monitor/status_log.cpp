@@ -100,11 +100,11 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
   std::string line = "This member is still alone (no live peers)";
   if (current == connectivity::isolated) line = "This member is isolated: no peers are responding";
   if (current == connectivity::refused) {
-    line = "This member is rejected by its peers and owns no keys; its advertised address is " +
+    line = "This member is rejected by its peers and owns no keys. Its advertised address is " +
            self.to_string();
   }
   for (const auto& each : seeds)
-    line += "; seed " + each.seed + ": " + each.why;
+    line += ". Failed to join through seed " + each.seed + ": " + each.why;
   const bool may_be_intended = current == connectivity::alone && seeds.empty();
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "This member is still alone", or isolated, or rejected
@@ -130,10 +130,11 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
       symptom = is_udp ? "on new connections but not on existing ones"
                        : "on existing connections but not on new ones";
     }
-    log_(log_level::warning, name_and_address(peer->name(), peer->address) + " responds " +
-                                 symptom + "; check that firewalls allow " + blocked + " port " +
-                                 std::to_string(peer->address.port) + " on that host and port " +
-                                 std::to_string(self.port) + " on this host.");
+    log_(log_level::warning, "Member " + name_and_address(peer->name(), peer->address) +
+                                 " responds " + symptom + "; check that firewalls allow " +
+                                 blocked + " port " + std::to_string(peer->address.port) +
+                                 " on that host and port " + std::to_string(self.port) +
+                                 " on this host.");
   }
 }
 

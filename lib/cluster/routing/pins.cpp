@@ -93,8 +93,8 @@ void own_pins::on_request(const incoming_query& query) {
   const auto change = read_pin_request(query.payload);
   if (!change) return;
   engine_.log()(query.from == engine_.options().name ? log_level::info : log_level::warning,
-                "Updating this member's pins at the request of " + base::quoted(query.from) +
-                    " from " + query.source.to_string() + '.');
+                "Updating this member's pins at the request of member " + base::quoted(query.from) +
+                    " at " + query.source.to_string() + '.');
   engine_.change_claims(*change, [this, query](const outcome& done) {
     if (!done.reason.empty()) return query.respond(done.reason.substr(0, query.max_response_size));
     save([query, answer = std::to_string(engine_.gossiped_record().incarnation)] {
@@ -110,8 +110,10 @@ void own_pins::drop_replaced() {
       const std::string& key = pin.first;
       const auto replaced = members_with_replaced_pin(*state.members, ring, key);
       if (std::ranges::count(replaced, engine_.options().name) == 0) continue;
-      engine_.log()(log_level::info, "Removing this member's pin for key " + base::quoted(key) +
-                                         ": another member has a newer pin.");
+      engine_.log()(
+          log_level::info,
+          "Unpinning key " + base::quoted(key) +
+              " from this member, because the key was more recently pinned to another member.");
       engine_.change_claims({ring, [key](ring_claims& own) { own.pins.erase(key); }},
                             [this](const outcome&) { save([] {}); });
     }

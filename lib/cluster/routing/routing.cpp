@@ -106,7 +106,8 @@ class pin_change {
         continue;
       return {errc::pin_conflict, "key " + base::quoted(key_) + " is in the same ring segment as " +
                                       base::quoted(other.key) + ", which is pinned to " +
-                                      base::quoted(other.member) + "; unpin that key first"};
+                                      base::quoted(other.member) + "; unpin " +
+                                      base::quoted(other.key) + " first"};
     }
     return {};
   }
@@ -156,9 +157,9 @@ class pin_change {
     };
     const auto on_wait_ended = [name, then](bool is_shown) {
       if (is_shown) return then({});
-      then({errc::timed_out,
-            "member " + name +
-                " applied the change, but it did not reach the local ring before the timeout"});
+      then({errc::timed_out, "member " + name +
+                                 " applied the pin change, but this member timed out waiting for "
+                                 "the update to arrive through gossip"});
     };
     engine_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }

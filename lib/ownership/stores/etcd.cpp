@@ -247,8 +247,8 @@ std::string error_in_options(const etcd_options& given) {
   if (given.user.empty() && !(given.password + given.password_file).empty())
     return "user is required when password or password_file is set";
   if (!given.user.empty() && given.password.empty() == given.password_file.empty())
-    return "user is " + base::quoted(given.user) +
-           "; set exactly one of password and password_file";
+    return "exactly one of password and password_file must be set for user " +
+           base::quoted(given.user);
   return "";
 }
 

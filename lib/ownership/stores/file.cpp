@@ -122,9 +122,10 @@ class file_store final : public lease_store {
           !error || fs::exists(folder / (current_prefix + found.name), ignored))
         return found;
     } while (milliseconds_until(deadline) > 0);
-    throw store_error{errc::timed_out, folder.string() +
-                                           " must contain exactly one \"current.*\" file; stop all "
-                                           "members and delete the directory"};
+    throw store_error{errc::timed_out,
+                      "the lease directory " + folder.string() +
+                          " appears to be corrupt: expected exactly one \"current.*\" file. Stop "
+                          "all members and delete the directory"};
   }
 
   /// Replaces the record by `next`, or erases it if that is null, provided that it has `version`.
@@ -139,8 +140,9 @@ class file_store final : public lease_store {
       if (next != nullptr) state.records.push_back(*next);
       if (commit(folder, state)) return true;
     } while (milliseconds_until(deadline) > 0);
-    throw store_error{errc::timed_out,
-                      "timed out because other members repeatedly modified " + folder.string()};
+    throw store_error{
+        errc::timed_out,
+        "timed out retrying a write, because other members kept modifying " + folder.string()};
   }
 
   /// Makes these records current, unless the file that they were read from has been replaced.

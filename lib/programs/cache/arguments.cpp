@@ -53,8 +53,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        "1000)",
        [&to](const flag_value& given) { to.node.bind = read_endpoint(given).to_string(); }},
       {"advertise-peers", "IP:PORT",
-       "address that other members use to reach --peers, for example behind NAT (default: the "
-       "--advertise IP address with the --peers port)",
+       "address that other members use to reach this member's --peers port, for example behind NAT "
+       "(default: the --advertise IP address with the --peers port)",
        [&to](const flag_value& given) { to.node.advertise = read_endpoint(given).to_string(); }},
       {"take-all-when-isolated", "",
        "keep serving when all other members are unreachable, at the risk of split brain",
@@ -66,8 +66,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
          to.node.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
        }},
       {"replicas", "R",
-       "number of members that store each entry; if members differ, the highest value applies "
-       "(default: 1)",
+       "number of members that store each entry; if members set different values, the highest "
+       "applies (default: 1)",
        [&to](const flag_value& given) { to.node.replicas = given.number(1, 8); }},
       {"peer-timeout", "MS",
        "how long requests wait for an unresponsive member (default: 500, or 120 if --replicas is "
@@ -76,8 +76,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
          to.node.peer_timeout = std::chrono::milliseconds{given.number(1, 3'600'000)};
        }},
       {"threads", "N",
-       "number of threads that serve clients, limited to one per 32 MiB of --memory (default: half "
-       "the number of CPU cores)",
+       "number of threads that serve clients (default: half the number of CPU cores); at most one "
+       "thread is started per 32 MiB of --memory",
        [&to](const flag_value& given) { to.threads = given.number(1, 256); }},
   };
 }

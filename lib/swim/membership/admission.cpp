@@ -201,13 +201,13 @@ bool admission::validate(const record& subject, bool is_fetched) {
 }
 
 std::string_view admission::address_problem(const endpoint& address) const {
-  if (address.port == 0) return "the port is 0";
-  if (address.is_unspecified()) return "it is a wildcard address";
-  if (address.is_multicast()) return "it is a multicast address";
+  if (address.port == 0) return "has port 0";
+  if (address.is_unspecified()) return "is a wildcard address";
+  if (address.is_multicast()) return "is a multicast address";
   if (address.is_loopback() && spans_hosts_)
-    return "it is a loopback address, but the cluster has members on other hosts";
+    return "is a loopback address, but the cluster has members on other hosts";
   if (shared_.settings.allows && !shared_.settings.allows(address))
-    return "it is not in the allow list";
+    return "is not in the allow list";
   return {};
 }
 
@@ -273,8 +273,9 @@ std::optional<refusal> admission::check_request(const sender& from,
   // tries again later. If both processes answered `name_in_use`, both would stop.
   if (wants_our_name && !shared_.epoch_confirmed &&
       shared_.now - shared_.started < shared_.probe_interval()) {
-    return refusal{refusal_reason::busy,
-                   "a process with the same name has just started at the target address"};
+    return refusal{
+        refusal_reason::busy,
+        "the target member has just started and has the same name as the joining member"};
   }
   if (wants_our_name || (!request.fresh && known.present() && known.subject->epoch > from.epoch)) {
     return refusal{refusal_reason::name_in_use, name_in_use_message(*known.subject)};
@@ -337,7 +338,8 @@ void admission::merge_peer_row(stream_id stream, const endpoint& peer, const rec
   const endpoint& address = subject->address;
   std::string problem(address_problem(address));
   if (address.is_loopback() && !peer.is_loopback()) {
-    problem = "it is a loopback address, but the remote host is " + peer.to_string();
+    problem =
+        "is a loopback address, but the member is on a remote host (" + peer.to_string() + ')';
   }
   if (!validate(*subject, !is_accepted(stream)) && problem.empty()) return;
   candidates_.push_back({.subject = subject, .stream = stream, .is_provisional = is_provisional});
@@ -526,9 +528,10 @@ void admission::refuse(candidate& waiting, refusal reason) {
 }
 
 void admission::refuse_address(candidate& waiting, std::string_view problem) {
-  refuse(waiting, {refusal_reason::invalid_member,
-                   "cannot reach member at " + waiting.subject->address.to_string() + ": " +
-                       std::string(problem) + "; advertise an address that members can reach"});
+  refuse(waiting,
+         {refusal_reason::invalid_member,
+          "the advertised address " + waiting.subject->address.to_string() + ' ' +
+              std::string(problem) + ". Advertise an address that other members can reach"});
 }
 
 refusal admission::cluster_full_refusal() const {
@@ -573,10 +576,10 @@ void admission::advance() {
       const std::string protocols = !transport.empty()     ? "over " + transport
                                     : waiting.tried_stream ? "over UDP or TCP"
                                                            : "over UDP";
-      refuse_address(
-          waiting,
-          is_closed ? "connection refused " + protocols + " (port closed or rejected by a firewall)"
-                    : "no response " + protocols + " (host down or blocked by a firewall)");
+      refuse_address(waiting, is_closed ? "refused the connection " + protocols +
+                                              " (port closed or rejected by a firewall)"
+                                        : "did not respond " + protocols +
+                                              " (host down or blocked by a firewall)");
     }
   }
 }

@@ -122,7 +122,7 @@ void stream_handler::on_request(stream_state& state, const packet& content,
                 {refusal_reason::wrong_placement,
                  "placement mismatch: the cluster uses " + shared_.settings.placement_name});
   } else if (peer.state == sender_state::invalid) {
-    refuse(state, {refusal_reason::ourselves, "the target address belongs to the sender itself"});
+    refuse(state, {refusal_reason::ourselves, "this member connected to its own address"});
   } else if (peer.state == sender_state::misdirected) {
     ++shared_.counters.dropped_not_for_us;
     close(state);

@@ -348,7 +348,7 @@ TEST_CASE("the options and the state of a node can be printed") {
               .serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4};
   CHECK(text.str() ==
         "\"cache\" with 2^10 shards and 2 replicas in 65536 bytes\n"
-        "serving as one of 3 nodes, 9 shards owned, 4 moving");
+        "serving (cache nodes: 3, shards owned: 9, shards moving: 4)");
 }
 
 }  // namespace

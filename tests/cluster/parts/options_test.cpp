@@ -172,33 +172,39 @@ TEST_CASE("each number has the range that its header states", "[options]") {
     return text.replace(value, text.find("must be") + 7 - value, ":");
   };
   auto& timing = config.protocol;
-  CHECK(range_of(timing.probe_interval) == "protocol.probe_interval: 10 ms to 60000 ms");
-  CHECK(range_of(timing.probe_timeout) == "protocol.probe_timeout: 1 ms to 60000 ms");
-  CHECK(range_of(timing.indirect_probes) == "protocol.indirect_probes: 0 to 16");
-  CHECK(range_of(timing.suspicion_multiplier) == "protocol.suspicion_multiplier: 1 to 100");
+  CHECK(range_of(timing.probe_interval) == "protocol.probe_interval: between 10 ms and 60000 ms");
+  CHECK(range_of(timing.probe_timeout) == "protocol.probe_timeout: between 1 ms and 60000 ms");
+  CHECK(range_of(timing.indirect_probes) == "protocol.indirect_probes: between 0 and 16");
+  CHECK(range_of(timing.suspicion_multiplier) ==
+        "protocol.suspicion_multiplier: between 1 and 100");
   CHECK(range_of(timing.suspicion_max_timeout_multiplier) ==
-        "protocol.suspicion_max_timeout_multiplier: 1 to 100");
-  CHECK(range_of(timing.tolerated_outage) == "protocol.tolerated_outage: 0 ms to 3600000 ms");
-  CHECK(range_of(timing.gossip_interval) == "protocol.gossip_interval: 1 ms to 60000 ms");
-  CHECK(range_of(timing.gossip_peers) == "protocol.gossip_peers: 1 to 100");
-  CHECK(range_of(timing.retransmit_multiplier) == "protocol.retransmit_multiplier: 1 to 100");
-  CHECK(
-      range_of(timing.push_pull_interval).ends_with("interval: 0 (off) or 100 ms to 86400000 ms"));
-  CHECK(range_of(timing.stream_timeout) == "protocol.stream_timeout: 10 ms to 600000 ms");
-  CHECK(range_of(timing.tombstone_time) == "protocol.tombstone_time: 5000 ms to 604800000 ms");
-  CHECK(range_of(timing.missing_time) == "protocol.missing_time: 0 ms to 604800000 ms");
+        "protocol.suspicion_max_timeout_multiplier: between 1 and 100");
+  CHECK(range_of(timing.tolerated_outage) ==
+        "protocol.tolerated_outage: between 0 ms and 3600000 ms");
+  CHECK(range_of(timing.gossip_interval) == "protocol.gossip_interval: between 1 ms and 60000 ms");
+  CHECK(range_of(timing.gossip_peers) == "protocol.gossip_peers: between 1 and 100");
+  CHECK(range_of(timing.retransmit_multiplier) ==
+        "protocol.retransmit_multiplier: between 1 and 100");
+  CHECK(range_of(timing.push_pull_interval)
+            .ends_with("interval: 0 (off) or between 100 ms and 86400000 ms"));
+  CHECK(range_of(timing.stream_timeout) == "protocol.stream_timeout: between 10 ms and 600000 ms");
+  CHECK(range_of(timing.tombstone_time) ==
+        "protocol.tombstone_time: between 5000 ms and 604800000 ms");
+  CHECK(range_of(timing.missing_time) == "protocol.missing_time: between 0 ms and 604800000 ms");
   CHECK(range_of(timing.flap_damping_time) ==
-        "protocol.flap_damping_time: 0 (off) or 1000 ms to 3600000 ms");
-  CHECK(range_of(config.limits.datagram) == "limits.datagram: 512 to 65507");
-  CHECK(range_of(config.limits.members) == "limits.members: 2 to 1000000");
-  CHECK(range_of(config.limits.tombstones) == "limits.tombstones: 16 to 1000000");
-  CHECK(range_of(config.limits.streams) == "limits.streams: 4 to 10000");
-  CHECK(range_of(config.limits.streams_per_source) == "limits.streams_per_source: 1 to 10000");
-  CHECK(range_of(config.limits.message_queue) == "limits.message_queue: 65536 to 1073741824");
-  CHECK(range_of(config.bootstrap_expect) == "bootstrap_expect: 0 to 16384");
-  CHECK(range_of(config.warm_up) == "warm_up: 0 (off) or 100 ms to 86400000 ms");
-  CHECK(range_of(config.health.bad_for) == "health.bad_for: 0 ms to 86400000 ms");
-  CHECK(range_of(config.health.good_for) == "health.good_for: 0 ms to 86400000 ms");
+        "protocol.flap_damping_time: 0 (off) or between 1000 ms and 3600000 ms");
+  CHECK(range_of(config.limits.datagram) == "limits.datagram: between 512 and 65507");
+  CHECK(range_of(config.limits.members) == "limits.members: between 2 and 1000000");
+  CHECK(range_of(config.limits.tombstones) == "limits.tombstones: between 16 and 1000000");
+  CHECK(range_of(config.limits.streams) == "limits.streams: between 4 and 10000");
+  CHECK(range_of(config.limits.streams_per_source) ==
+        "limits.streams_per_source: between 1 and 10000");
+  CHECK(range_of(config.limits.message_queue) ==
+        "limits.message_queue: between 65536 and 1073741824");
+  CHECK(range_of(config.bootstrap_expect) == "bootstrap_expect: between 0 and 16384");
+  CHECK(range_of(config.warm_up) == "warm_up: 0 (off) or between 100 ms and 86400000 ms");
+  CHECK(range_of(config.health.bad_for) == "health.bad_for: between 0 ms and 86400000 ms");
+  CHECK(range_of(config.health.good_for) == "health.good_for: between 0 ms and 86400000 ms");
 }
 
 TEST_CASE("a number just outside of its range is refused, as is one in conflict", "[options]") {
@@ -209,7 +215,7 @@ TEST_CASE("a number just outside of its range is refused, as is one in conflict"
       {"short flap damping", [](options& o) { o.protocol.flap_damping_time = 999ms; }, invalid,
        "is 999 ms"},
       {"no time for indirect probes", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid,
-       "be below"},
+       "must be less than protocol.probe_interval"},
       {"few segments", [](options& o) { o.placement.segments = 0; }, errc::invalid_placement, "0"},
   });
 }
@@ -226,8 +232,8 @@ TEST_CASE("limits.datagram must hold the member's largest packet, to the byte", 
     config.limits.datagram = datagram;
     CHECK_FALSE(config.validate());
     --config.limits.datagram;
-    CHECK(
-        config.validate().value().text.ends_with("expected at least " + std::to_string(datagram)));
+    CHECK(config.validate().value().text.find("must be at least " + std::to_string(datagram) +
+                                              " to fit") != std::string::npos);
   }
 }
 

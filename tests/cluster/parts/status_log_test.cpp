@@ -41,12 +41,14 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
   CHECK(lines_after(connectivity::alone, 0s) == 0);
   CHECK(lines_after(connectivity::alone, 59s) == 0);
   CHECK(lines_after(connectivity::alone, 60s) == 1);
-  CHECK(test.log.says("still alone (no live peers); seed one: no address; seed two: refused."));
+  CHECK(
+      test.log.says("still alone (no live peers). Failed to join through seed one: no address. "
+                    "Failed to join through seed two: refused."));
   CHECK(lines_after(connectivity::alone, 119s) == 1);
   CHECK(lines_after(connectivity::alone, 120s) == 2);
   CHECK(lines_after(connectivity::joined, 200s) == 2);
   CHECK(lines_after(connectivity::refused, 201s) == 3);
-  CHECK(test.log.says("owns no keys; its advertised address is 10.0.0.1:7946"));
+  CHECK(test.log.says("owns no keys. Its advertised address is 10.0.0.1:7946"));
 }
 
 TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts", "[status_log]") {

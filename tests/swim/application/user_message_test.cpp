@@ -202,7 +202,7 @@ TEST_CASE("a reliable message to an address that leads to ourselves is said to b
   send(cluster, 0, "m2", true, "hello", 900);
   REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 100ms));
   CHECK(cluster.at(0).done.front().error == errc::unreachable);
-  CHECK(cluster.at(0).done.front().detail == "the target address belongs to the sender itself");
+  CHECK(cluster.at(0).done.front().detail == "this member connected to its own address");
   CHECK(cluster.at(0).done.front().count == 0);
   CHECK(cluster.at(0).messages.empty());
 }
