@@ -125,11 +125,14 @@ void store_watch::check() {
 }
 
 void store_watch::advertise(const std::string& id) {
-  if (std::exchange(advertised_id_, id) == id) return;
+  if (advertised_id_ == id) return;
   const result<> updated = base::run_catching([&] {
     cluster_.update({.services = {{id_service_, id}}});
   });
-  if (updated || updated.error == errc::stopped || id.empty()) return;
+  if (updated) advertised_id_ = id;
+  // The next check tries again, but only the first failure is logged.
+  const bool has_failed_before = std::exchange(has_failed_to_advertise_, !updated);
+  if (updated || has_failed_before || updated.error == errc::stopped || id.empty()) return;
   extension(cluster_).log(
       log_level::warning,
       options_.name + ": failed to advertise the state store's id: " + updated.message +

@@ -66,7 +66,9 @@ class store_watch {
   const std::string topic_;  ///< Of the question whether the store works.
   /// The entry of member::services that has store_standing::group_id().
   const std::string id_service_;
-  std::string advertised_id_;  ///< Used by the thread, and by stop() after it has exited.
+  // These two are used by the thread, and by stop() after it has exited.
+  std::string advertised_id_;
+  bool has_failed_to_advertise_ = false;
   std::shared_ptr<shared_leases> leases_;
   ownership* keys_ = nullptr;
   std::uint64_t lease_rollbacks_ = 0;  ///< ownership_status::store_rollbacks at the last check.

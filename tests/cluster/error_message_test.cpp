@@ -190,7 +190,8 @@ TEST_CASE("of two queued updates that exceed a limit together, the second fails"
   std::future<lifering::result<>> first, second;
   std::optional<freezer> frozen(member.start());
   member.update({.services = {{"x", std::string(255, 'x')}}}, into(first));
-  member.update({.services = {{"y", std::string(255, 'y')}}}, into(second));
+  member.update({.services = {{"y", std::string(255, 'y')}, {"z", std::string(255, 'z')}}},
+                into(second));
   frozen.reset();
   CHECK(first.get());
   CHECK(second.get().error == errc::service_too_long);

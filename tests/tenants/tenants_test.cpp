@@ -587,6 +587,46 @@ TEST_CASE("A member that starts with the wrong state store after a wipe register
   CHECK_FALSE(a.member.self().services.contains("lifering.store.tenants"));
 }
 
+TEST_CASE("Three groups and the application's own service fit into a member's record") {
+  group all;
+  auto& a = all.add("a");
+  a.member.update({.services = {{"http", "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:8080"}}});
+  std::list<tenants> more;
+  for (const char* name : {"accounts", "sessions"}) {
+    tenants& added = more.emplace_back(a.member, all.leases, all.states, all.make,
+                                       tenants_options{.name = name, .shard_bits = 4});
+    CHECK(added.change("acme", "1", patient));
+  }
+  CHECK(a.books->change("acme", "1", patient));
+  for (const std::string name : {"tenants", "accounts", "sessions"})
+    CHECK(eventually([&] { return a.member.self().services.contains("lifering.store." + name); }));
+}
+
+TEST_CASE("A member advertises its entries as soon as its record has room for them", "[long]") {
+  group all;
+  const auto leases = std::make_shared<testing::memory_lease_store>();
+  all.leases = leases;
+  leases->stop();  // The member can't learn the id yet.
+  auto& a = all.add("a");
+  service_map padding;
+  try {
+    for (;;) {
+      const std::string name = "padding-" + std::to_string(padding.size());
+      a.member.update({.services = {{name, "x"}}});
+      padding[name] = "";
+    }
+  } catch (const std::system_error& full) {
+    REQUIRE(full.code() == errc::service_too_long);
+  }
+  leases->start();
+  REQUIRE(eventually([&] { return all.log.says("failed to advertise the state store's id"); }));
+  a.member.update({.services = padding});
+  CHECK(eventually([&] {
+    const service_map services = a.member.self().services;
+    return services.contains("lifering.store.tenants") && services.contains("tenants");
+  }));
+}
+
 TEST_CASE("A member that alone has lost the state store hands its tenants over", "[long]") {
   struct own_link final : state_store {
     explicit own_link(state_store& to) : shared(to) {}

@@ -52,7 +52,7 @@ LIFERING_API std::string_view to_string(member_state state) noexcept;
 LIFERING_API std::string_view to_string(member_phase phase) noexcept;
 
 /// Named services and their addresses, such as {"http", "10.0.0.1:8080"}. A name has 1 to 255
-/// bytes, and an address up to 255. All together may take 512 bytes, counting 2 extra for each
+/// bytes, and an address up to 255. All together may take 750 bytes, counting 2 extra for each
 /// pair.
 using service_map = std::map<std::string, std::string, std::less<>>;
 

@@ -21,8 +21,9 @@ inline constexpr std::size_t zone_max = 64;
 /// The limit for a service address, and for each name and each address in `services`.
 inline constexpr std::size_t service_max = 255;
 /// The limit for all names and addresses in `services` together, counting 2 more bytes for each
-/// pair.
-inline constexpr std::size_t services_max = 512;
+/// pair. That leaves room for three groups of tenants, and keeps the number of pairs below 256,
+/// which the ring table requires.
+inline constexpr std::size_t services_max = 750;
 inline constexpr std::size_t metadata_max = 512;
 /// The size limit in bytes for a member's claims: the ring segments and keys that the balancer or
 /// an operator has assigned to it, on all rings together. `claim_map` says how they are counted.

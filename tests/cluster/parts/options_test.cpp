@@ -242,9 +242,9 @@ TEST_CASE("named services and pins are checked against their limits", "[options]
   check({
       {"services",
        [&](options& o) {
-         o.services = {{"a", longest}, {"b", longest}};
+         o.services = {{"a", longest}, {"b", longest}, {"c", longest}};
        },
-       errc::service_too_long, "total 516 bytes; at most 512"},
+       errc::service_too_long, "total 774 bytes; at most 750"},
       {"ring's name",
        [&](options& o) {
          o.pins = {{"key", longest + 'x'}};

@@ -165,7 +165,8 @@ TEST_CASE("services are accepted up to each limit, and each name only once", "[s
   const std::string longest(service_max, 's');
   const auto filling = [&](std::size_t extra) {
     return service_map{{"a", longest},
-                       {"b", std::string(services_max - service_max - 6 + extra, 's')}};
+                       {"b", longest},
+                       {"c", std::string(services_max - 2 * service_max - 9 + extra, 's')}};
   };
   const std::pair<service_map, bool> cases[] = {{service_map{{longest, longest}}, true},
                                                 {service_map{{longest + "s", ""}}, false},
