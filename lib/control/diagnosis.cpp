@@ -115,18 +115,31 @@ finding explain_silence(const process_evidence& evidence) {
                 ", but not to this member. Check the routes and firewalls between this host and "
                 "that address."};
   }
-  if (inspected.tcp_connected && inspected.tcp == errc::timed_out)
-    return {"process_hangs", "there",
-            " accepts TCP connections but does not respond. The process may be suspended or "
-            "overloaded, or another program may be using the port. Resume or restart the process."};
-  if (inspected.tcp_connected)
-    return {"connection_closed", "there",
-            " closes connections without responding. Check that the port is a gossip port, and "
-            "that the process allows traffic from this member's network (--allow)."};
-  if (evidence.listed_member && evidence.listed_member->state == member_state::left)
+  // The default transport can't run behind a sidecar, which accepts every connection.
+  const bool may_have_sidecar = !evidence.transport.empty();
+  const bool has_left =
+      evidence.listed_member && evidence.listed_member->state == member_state::left;
+  if (has_left && (may_have_sidecar || !inspected.tcp_connected))
     return {"left", "there",
             " has left the cluster or was forced to leave. Its address does not respond. If the "
             "member is still needed, start it again."};
+  if (inspected.tcp_connected) {
+    finding found =
+        inspected.tcp == errc::timed_out
+            ? finding{"process_hangs", "there",
+                      " accepts TCP connections but does not respond. The process may be suspended "
+                      "or overloaded, or another program may be using the port. Resume or restart "
+                      "the process."}
+            : finding{"connection_closed", "there",
+                      " closes connections without responding. Check that the port is a gossip "
+                      "port, and that the process allows traffic from this member's network "
+                      "(--allow)."};
+    if (may_have_sidecar)
+      found.explanation +=
+          " In a service mesh, the sidecar accepts connections even if the process or its host is "
+          "down, so check first that the process is running.";
+    return found;
+  }
   if (inspected.udp == errc::unreachable)
     return {"process_gone", "there",
             " is not running: its host is reachable, but the port is closed. Start the process. If "
@@ -260,6 +273,13 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
       wrong->explanation +=
           " However, this member has no peers, so the misconfiguration may be on this member "
           "instead.";
+    } else if (wrong->cause == "wrong_transport" && evidence.listed_member &&
+               evidence.listed_member->state == member_state::alive) {
+      // Open connections outlive a certificate, so the one that has expired may be ours.
+      wrong->side = "unknown";
+      wrong->explanation +=
+          " However, the process is still a member, so first check the transport settings of both "
+          "members, such as their certificates.";
     }
     return {*wrong};
   }

@@ -107,8 +107,9 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
   }
   if (!is_by_key) {
     return add_fault(health, "split", names, "the cluster is split by a transport mismatch",
-                     "a different transport is in use at " + places +
-                         "; set the same --transport on all members");
+                     "a different transport or transport configuration is in use at " + places +
+                         "; set the same --transport on all members, and check the certificates of "
+                         "a custom transport");
   }
   const auto& keys = monitor(local).settings().keys;
   const auto ids = keys ? keys->ids() : std::vector<std::string>();

@@ -454,7 +454,7 @@ void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
 
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
   limited_log_(log_topic::send, log_level::warning, now(), [&] {
-    return "Failed to send a UDP packet to " + to.to_string() + ": " + error.message();
+    return "Failed to send a packet to " + to.to_string() + ": " + error.message();
   });
   // Tell the protocol that our own host can't send. The exception is a missing route to an address
   // of the other IP version: a host that has only IPv4 or only IPv6 is not faulty.
@@ -598,7 +598,7 @@ void driver::greeting_received(stream& from, const endpoint& claimed) {
 
 void driver::stream_rejected(stream& ended, const std::string& reason) {
   const std::string detail = "the connection was rejected: " + base::in_one_line(reason);
-  rejections_.add(errc::wrong_transport, ended.peer(), !swim::is_accepted(ended.id()));
+  rejections_.add_over_tcp(errc::wrong_transport, ended.peer(), !swim::is_accepted(ended.id()));
   limited_log_(log_topic::transport, log_level::warning, now(), [&] {
     return "Failed to communicate with " + ended.peer().to_string() + ": " + detail;
   });

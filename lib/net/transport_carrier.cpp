@@ -222,7 +222,7 @@ class transport_carrier final : public carrier, private datagram_port {
       : transport_(std::move(custom)),
         settings_(std::move(with)),
         inbox_(std::make_shared<transport_inbox>(settings_.executor, [this] {
-          receive_pending();
+          if (!deliver_batch()) inbox_->wake();
           if (settings_.datagrams != nullptr) settings_.datagrams->batch_ended();
         })) {}
   ~transport_carrier() override { close(); }
@@ -272,13 +272,17 @@ class transport_carrier final : public carrier, private datagram_port {
     if (is_open_ && std::exchange(needs_flush_, false)) transport_->flush();
   }
 
-  void receive_pending() override {
+  // If anything remains, the inbox's own callback is posted already.
+  void receive_pending() override { deliver_batch(); }
+
+  /// Returns whether the inbox is empty.
+  bool deliver_batch() {
     for (std::size_t i = 0; i < arrival_batch_size; ++i) {
       const auto next = inbox_->take(settings_.count);
-      if (!next) return;
+      if (!next) return true;
       deliver(*next);
     }
-    inbox_->wake();
+    return false;
   }
 
   void deliver(const arrival& item) {

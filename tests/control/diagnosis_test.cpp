@@ -67,6 +67,25 @@ TEST_CASE("the findings of a member with another transport never mention UDP") {
   }
 }
 
+TEST_CASE("an accepted connection proves nothing if it may be a sidecar's") {
+  auto evidence = evidence_after([](process_evidence& c) { silent(c); });
+  evidence.transport = "TCP";
+  evidence.inspected.tcp_connected = true;
+  evidence.inspected.tcp = GENERATE(errc::timed_out, errc::busy);
+  evidence.listed_member->state = member_state::failed;
+  CHECK_THAT(diagnose(evidence).at(0).explanation, Catch::Matchers::ContainsSubstring("sidecar"));
+  evidence.listed_member->state = member_state::left;
+  CHECK(diagnose(evidence).at(0).cause == "left");
+}
+
+TEST_CASE("a rejected connection between two members may be the fault of either") {
+  auto evidence =
+      evidence_after([](process_evidence& c) { c.inspected.tcp = errc::wrong_transport; });
+  CHECK(diagnose(evidence).at(0).side == "unknown");
+  evidence.listed_member.reset();
+  CHECK(diagnose(evidence).at(0).side == "there");
+}
+
 TEST_CASE("each kind of evidence has its own cause, and its own side to repair") {
   // clang-format off
   const std::pair<const char*, void (*)(process_evidence&)> rows[] = {

@@ -133,6 +133,7 @@ TEST_CASE("A stream that the transport rejects fails the join, and both ends log
   run_ready(test.context);
   CHECK(test.log.says("the connection was rejected: certificate has expired"));
   CHECK(test.driver().rejections().entries().at(0).reason == errc::wrong_transport);
+  CHECK(test.driver().rejections().entries().at(0).is_over_tcp);  // So `status` can find a split.
   CHECK((test.driver().protocol().rejection() == errc::wrong_transport) == is_outgoing);
   if (!is_outgoing) return;
   CHECK(test.member->completion(join)->error == errc::wrong_transport);
@@ -153,6 +154,34 @@ TEST_CASE("An ack is sent and flushed in the batch of its ping, unless the sende
   CHECK(test.driver().count().dropped_not_allowed == 1);
 }
 
+TEST_CASE("A flood gets one batch per turn of the event loop, however many timers were late") {
+  struct idle_handler final : datagram_handler {
+    void datagram_received(const endpoint&, std::span<const std::uint8_t>) override {}
+    void datagram_refused(const endpoint&, std::optional<std::span<const std::uint8_t>>) override {}
+    void datagram_failed(const endpoint&, std::error_code) override {}
+    void batch_ended() override { ++batches; }
+    int batches = 0;
+  } handler;
+  asio::io_context context;
+  const io::executor strand(context.get_executor());
+  pending_operations pending(strand);
+  counters count;
+  const auto network = std::make_shared<fake_transport>();
+  std::unique_ptr<carrier> opened;
+  REQUIRE_FALSE(open_transport(network, {}, {strand, pending, count, &handler, {}, {}, 0}, opened));
+  opened->start();
+  for (int i = 0; i < 1000; ++i)
+    network->receiver->datagram_received(address_of("10.0.0.2:5"), {});
+  for (int late_timers = 0; late_timers < 5; ++late_timers)
+    opened->datagrams().receive_pending();
+
+  int batches_in_first_turn = 0;
+  io::post(strand, [&] { batches_in_first_turn = handler.batches; });
+  run_ready(context);
+  CHECK(batches_in_first_turn == 1);
+  CHECK(count.datagrams_received == 1000);
+}
+
 TEST_CASE(
     "A failed send worsens the local health, unless we lack a route of the other IP version") {
   using enum std::errc;
@@ -168,7 +197,7 @@ TEST_CASE(
     test.network->send_error = make_error_code(error);
     test.member->send(to, "text", /*reliable=*/false);
     const std::string line =
-        "Failed to send a UDP packet to " + to + ": " + make_error_code(error).message();
+        "Failed to send a packet to " + to + ": " + make_error_code(error).message();
     INFO(line);
     CHECK(test.driver().protocol().local_health() == health);
     CHECK(test.log.lines() == std::vector{line});

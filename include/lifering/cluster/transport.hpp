@@ -67,7 +67,8 @@ class LIFERING_API transport_stream {
 
   /// Called before close() if the stream ends, fails with any error, or times out. If either end
   /// rejected the connection, return the reason, such as "certificate has expired". Otherwise,
-  /// return an empty string.
+  /// return an empty string. The library uses the reason only for the gossip port's short-lived
+  /// streams, and not for pooled connections or the streams of another_port().
   ///
   /// The library does not send the reason to the peer, so your protocol must tell the connecting
   /// member that it was rejected. Otherwise, the connecting member treats the seed as unresponsive.
@@ -183,7 +184,8 @@ class LIFERING_API transport {
   /// errc::invalid_option.
   virtual std::shared_ptr<transport> another_port() { return nullptr; }
 
-  /// The last call after a successful open(). All streams are closed by then.
+  /// The last call after a successful open(). All streams in use are closed by then. A stream that
+  /// has just connected may be destroyed later, so its destructor must not rely on the transport.
   virtual void close() = 0;
 };
 
