@@ -18,7 +18,7 @@ std::string encode_whole(const survey_answer& answer) {
   out.set_condition(answer.condition.encode());
   for (const std::uint32_t id : answer.absent_ids)
     out.add_absent_ids(id);
-  if (answer.other_side_at) out.set_other_key_at(answer.other_key_at->to_string());
+  if (answer.other_side_at) out.set_other_side_at(answer.other_side_at->to_string());
   write_path(answer.next_member, *out.mutable_next_member());
   out.set_balancer_status(answer.balancer_status);
   return out.SerializeAsString();
@@ -62,7 +62,7 @@ std::optional<survey_answer> decode_survey_answer(std::string_view bytes) {
   return survey_answer{.view_checksum = in.view_checksum(),
                        .condition = *std::move(condition),
                        .absent_ids = {in.absent_ids().begin(), in.absent_ids().end()},
-                       .other_side_at = endpoint::parse(in.other_key_at()),
+                       .other_side_at = endpoint::parse(in.other_side_at()),
                        .next_member = {in.next_member().udp(), in.next_member().tcp()},
                        .balancer_status = in.balancer_status()};
 }
