@@ -204,7 +204,7 @@ class balancer::shell : part {
       // Runbook: Control request
       extension(cluster_).log(log_level::warning, "Control request from the member " +
                                                       base::quoted(query.from) + " at " +
-                                                      query.source.to_string() + " to " +
+                                                      query.source.to_string() + ": " +
                                                       query.payload + " the balancer.");
     } else if (query.payload != "status") {
       return;
@@ -212,17 +212,16 @@ class balancer::shell : part {
     if (machine_.is_cluster_paused())
       return query.respond("is paused by an operator; run 'lifering balancer resume' to resume it");
     if (is_paused_by_application_) return query.respond("is paused by the application");
-    if (machine_.is_paused()) return query.respond("is paused while the lease store is slow");
+    if (machine_.is_paused()) return query.respond("is paused because the lease store is slow");
     query.respond(machine_.backoff().is_limited() ? describe_backoff() : "");
   }
 
   std::string describe_backoff() const LIFERING_REQUIRES(mutex_) {
     const unsigned rounds = machine_.backoff().refusing_rounds();
     const auto time = std::chrono::ceil<std::chrono::seconds>(rounds * interval_);
-    return (rounds > 0 ? "will accept no tenants for " + std::to_string(time.count()) + " s"
+    return (rounds > 0 ? "will not accept new tenants for " + std::to_string(time.count()) + " s"
                        : "accepts only small tenants") +
-           ", because the tenants that recently moved to this member generated far less load than "
-           "expected";
+           ", because recently moved tenants generated far less load than expected on this member";
   }
 
   /// Writes the list of segments that we ask to serve (our claims) to our member record, from where
@@ -274,27 +273,29 @@ class balancer::shell : part {
             each.load, {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
     }
     gauge("balancer_usual_load",
-          "Load of a typical member. The value is never lower than the min_load option.",
+          "Estimated average load per member. Estimates below the min_load option are raised to "
+          "min_load. The value is 0 until the first estimate is available.",
           machine_.usual_load());
-    gauge(
-        "balancer_relative_load",
-        "Ratio of this member's load to the load of a typical member, adjusted for member weight.",
-        machine_.relative_load());
+    gauge("balancer_relative_load",
+          "Ratio of this member's load to the average load per member, adjusted for member weight.",
+          machine_.relative_load());
     gauge("balancer_claims",
           "Number of hash ring segments that the balancer has assigned to this member.",
           static_cast<double>(published_claims_.segments.size()));
     gauge("balancer_shedding",
-          "Whether this member is shedding load (1) or not (0). While shedding, it serves only the "
-          "keys that the balancer or a pin explicitly assigns to it.",
+          "Whether this member is shedding load (1) or not (0). A member that is shedding load "
+          "serves only pinned keys and keys assigned by the balancer.",
           published_claims_.claims_only);
     gauge("balancer_paused", "Whether this member's balancer is paused (1) or not (0).",
           machine_.is_paused());
     gauge("balancer_barred",
-          "Whether this member is rejecting new tenants (1) or not (0). This happens when tenants "
-          "that recently moved to the member generate far less load than expected.",
+          "Whether the balancer has temporarily stopped moving tenants to this member (1) or not "
+          "(0). It stops if recently moved tenants generate far less load than expected, which can "
+          "indicate that their requests are not reaching this member.",
           machine_.backoff().refusing_rounds() > 0);
     gauge("balancer_move_cost",
-          "Ratio of a tenant's load immediately after a move to its normal load.",
+          "Factor by which a tenant's load temporarily increases after the tenant moves to another "
+          "member, for example because of cold caches.",
           machine_.move_cost_factor());
     metrics.push_back({"balancer_offers_taken",
                        "Total number of ring segments that this member accepted from peers.",

@@ -47,7 +47,9 @@ struct reader {
   }
 
   void count_entry() {
-    require(++entries <= entries_max, "more than 262144 services and shared-segment entries");
+    require(++entries <= entries_max,
+            "too many entries: the service lists and shared segment lists exceed the combined "
+            "limit of 262144");
   }
 
   std::string_view rest;
@@ -78,7 +80,8 @@ void read_shared_segments(reader& input, table& parsed) {
       require(claimants.back() >= 1 && claimants.back() <= parsed.members.size(),
               "a segment is shared by a member that does not exist");
     }
-    require(claimants.size() >= 2, "a shared segment has fewer than two members");
+    require(claimants.size() >= 2,
+            "a segment is marked as shared but lists fewer than two members");
   }
 }
 
@@ -130,7 +133,7 @@ result<table> parse_table(std::string_view bytes, const table& previous) try {
   parsed.bits = input.number<std::uint8_t>();
   require(parsed.tag != 0 && flags <= (flag_minority | flag_changes) && parsed.bits >= 1 &&
               parsed.bits <= bits_max,
-          "the tag, flags or segment count is out of range");
+          "a header field is out of range (tag, flags or segment count)");
   read_members(input, parsed);
   read_shared_segments(input, parsed);
   (flags & flag_changes) != 0 ? read_delta(input, previous, parsed) : read_owners(input, parsed);

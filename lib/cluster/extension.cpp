@@ -23,19 +23,19 @@ void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
     };
     for (const auto& [key, generation] : claims.pins)
       add("routing_pin",
-          "One series per pinned key. The value is 1 if the member in the label can currently own "
-          "keys, and 0 otherwise.",
+          "Whether the member that a key is pinned to is available to own keys (1) or not (0). "
+          "There is one series per pinned key.",
           {{"key", key}});
     for (const std::uint32_t segment : claims.segments) {
       add("routing_claim",
-          "One series per ring segment that is explicitly assigned to a member. The value is 1 if "
-          "that member can currently own keys, and 0 otherwise.",
+          "Whether the member that claimed a hash ring segment is available to own keys (1) or not "
+          "(0). There is one series per claim.",
           {{"segment", std::to_string(segment)}});
     }
     if (claims.dedicated || claims.claims_only)
       add("routing_dedicated",
-          "One series per member that serves only explicitly assigned keys. The value is 1 if that "
-          "member can currently own keys, and 0 otherwise.",
+          "Whether a dedicated member is available to own keys (1) or not (0). A dedicated member "
+          "serves only the keys that are explicitly assigned to it.",
           {});
   }
 }
@@ -216,10 +216,12 @@ result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segm
 
 result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const {
   if (ring.empty() || bits > max_named_ring_bits) {
-    throw_if(problem{errc::invalid_claim, "cannot configure ring " + base::quoted(ring) +
-                                              " with 2^" + std::to_string(bits) +
-                                              " segments: expected a service ring with at most 2^" +
-                                              std::to_string(max_named_ring_bits) + " segments"});
+    throw_if(problem{errc::invalid_claim,
+                     ring.empty()
+                         ? std::string("invalid service ring name: the name must not be empty")
+                         : "too many segments for service ring " + base::quoted(ring) + ": 2^" +
+                               std::to_string(bits) + " requested, but the limit is 2^" +
+                               std::to_string(max_named_ring_bits)});
   }
   return change_own_claims(engine::of(*cluster_), ring,
                            [bits](ring_claims& claims) { claims.segment_bits = bits; });

@@ -159,7 +159,7 @@ TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't
   CHECK(value_of(a, "balancer_offers_taken") > 0.0);
   CHECK(offer_until([&] { return value_of(a, "balancer_barred") == 1.0; }));
   CHECK(offer_until(
-      [&] { return log.says("The balancer will accept no tenants for 1 s, because"); }));
+      [&] { return log.says("The balancer will not accept new tenants for 1 s, because"); }));
   CHECK(offer_until([&] { return send_command("status", "a").starts_with("accepts only small"); }));
   CHECK(value_of(a, "balancer_usual_load") == 50.0);
   CHECK(value_of(a, "balancer_move_cost") == 1.0);
@@ -249,7 +249,7 @@ TEST_CASE_METHOD(two_members, "the balancer is paused while the lease store is s
   const balancer loads(a, {.interval = 50ms});
   store->write_time = 200ms;
   CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 1.0; }, 120s));
-  CHECK(send_command("status", "a") == "is paused while the lease store is slow");
+  CHECK(send_command("status", "a") == "is paused because the lease store is slow");
   store->write_time = 0ms;
   CHECK(testing::eventually([&] { return send_command("status", "a").empty(); }, 120s));
 }

@@ -699,7 +699,7 @@ TEST_CASE("a table may list 262144 services and sharers, and each shared segment
     return parse_table(with_right_checksum(bytes + std::string(2 * 2 + 4, 0)), {}).message;
   };
   CHECK(error_for(126, 1) == "");
-  CHECK_THAT(error_for(127, 1), ContainsSubstring("more than 262144 services"));
+  CHECK_THAT(error_for(127, 1), ContainsSubstring("exceed the combined limit of 262144"));
   CHECK_THAT(error_for(0, 2), ContainsSubstring("duplicate shared segment"));
 }
 

@@ -56,6 +56,6 @@ with contextlib.ExitStack() as stack:
     def status_names_the_blocked_member():
         for _ in range(3):
             serve_without("n2")
-        return 'The balancer of "n2" will accept no tenants for' in lifering("status").stdout
+        return 'The balancer of "n2" will not accept new tenants for' in lifering("status").stdout
 
     eventually(status_names_the_blocked_member)

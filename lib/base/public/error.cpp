@@ -55,7 +55,8 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::pin_conflict,
      "pin conflict: another key in the same ring segment is already pinned to a different member"},
     {errc::too_many_rings, "this member has reached the maximum number of service rings"},
-    {errc::keys_lost, "the member left the cluster but could not store the state of some keys"},
+    {errc::keys_lost,
+     "the member left the cluster, but failed to persist the state of some keys before leaving"},
     {errc::idempotency_key_reused, "the idempotency key was used for a different request"},
 };
 

@@ -81,9 +81,8 @@ void forwarder::abort() {
 
 void forwarder::fail(const call& done) {
   if (done.may_have_run || !done.awaited.empty()) return finish(done.request.id, outcome::unknown);
-  finish(
-      done.request.id, outcome::unavailable,
-      "failed to forward the write after leaving the cluster: no remaining member could apply it");
+  finish(done.request.id, outcome::unavailable,
+         "this member has left the cluster and could not forward the write to another member");
 }
 
 void forwarder::finish(call_id id, outcome result, std::string body) {

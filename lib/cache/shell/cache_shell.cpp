@@ -162,7 +162,9 @@ bool cache_shell::try_finish_at_once(local_lookup& keys, std::optional<milliseco
   if (keys.missing.empty() && keys.to_refresh.empty()) return true;
   for (const auto& each : keys.missing)
     keys.values[each.position] = {
-        {errc::timed_out, "the key is not cached on this member, and the timeout is zero"}, {}};
+        {errc::timed_out,
+         "the key is not cached locally; not waiting for it to load because the timeout is 0"},
+        {}};
   fetch_missing({{}, std::move(keys.missing), std::move(keys.to_refresh)}, timeout, nullptr);
   return true;
 }

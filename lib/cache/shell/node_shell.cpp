@@ -586,7 +586,7 @@ void node_shell::report_to_cluster() {
     next_unresponsive_log_ = clock_now() + error_log_interval;
     const std::string names = base::name_list(condition->unresponsive);
     warn("requests are not getting a response from " + names +
-         "; this member is calling the loader directly for the affected keys");
+         "; loading the affected keys locally instead");
   }
   if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
   extension(cluster_).report(
@@ -600,8 +600,8 @@ void node_shell::report_to_cluster() {
 
 void node_shell::rejoin() {
   warn(
-      "other cache nodes continued serving without this node; discarding its local entries and "
-      "rejoining the cache");
+      "the cache continued serving without this node, so local entries may be stale; discarding "
+      "them and rejoining");
   network_.close_connections();
   start_machine(machine_->end());
   if (forwarder_) forwarder_->abort();
@@ -664,7 +664,8 @@ void node_shell::check_waiters(instant now) {
     result<> ended;
     if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
       ended = {errc::unreachable,
-               "this cache node was removed by its peers before it could hand off its entries"};
+               "failed to hand off entries: this cache node was already removed from the cache by "
+               "its peers"};
     } else if (!reached && stopping_) {
       ended = stopped_error();
     } else if (!reached) {

@@ -47,9 +47,9 @@ std::optional<problem> cache_options::validate() const {
 }
 
 std::string to_string(const cache_node_options& settings) {
-  return base::quoted(settings.name) + " with 2^" + std::to_string(settings.shard_bits) +
-         " shards and " + std::to_string(settings.replicas) + " replicas in " +
-         std::to_string(settings.memory) + " bytes";
+  return base::quoted(settings.name) + " (shards: 2^" + std::to_string(settings.shard_bits) +
+         ", replicas: " + std::to_string(settings.replicas) +
+         ", memory limit: " + std::to_string(settings.memory) + " bytes)";
 }
 
 std::string to_string(const cache_node_stats& state) {

@@ -140,8 +140,7 @@ void framing::on_hello(std::string_view hello) {
     met_incompatible_group_ = peer_has_group_;
   } else if (id == 0 || id == identity_.id) {
     fail(
-        "the peer sent an invalid node ID (zero, or this node's own ID); check the advertised "
-        "addresses");
+        "the peer's node ID is zero or the same as this node's ID; check the advertised addresses");
   } else {
     peer_ = id;
     commitment_ = is_dialer_ ? proof : commitment_to(proof);

@@ -46,7 +46,8 @@ void add_gauges(const measurements& now, metric_table& out) {
   out.gauge("members_failed", "Number of failed members that are retained as tombstones.",
             now.failed);
   out.gauge("members_unreplaced",
-            "Number of failed members that owned keys and have not been replaced by a new member.",
+            "Number of failed members that have not been replaced by a new member. Only members "
+            "that owned keys are counted.",
             now.unreplaced);
   out.gauge("members_left",
             "Number of members that left the cluster and are retained as tombstones.", now.left);
@@ -98,8 +99,8 @@ void add_ring(const ring_table& ring, const ring_agreement& agreement, metric_ta
   out.gauge("peers_differing", "Number of peers whose ring differs from this member's ring.",
             agreement.differing);
   out.gauge("peers_unheard",
-            "Number of peers that have not yet reported their ring checksum since the last local "
-            "ring change.",
+            "Number of peers that have not reported their hash ring checksum since this member's "
+            "ring last changed.",
             agreement.unheard);
 }
 
@@ -119,7 +120,7 @@ void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
   out.gauge("suspicions", "Number of active suspicion timers.", now.suspicions);
   out.gauge(
       "exchanges_awaited",
-      "Number of outgoing state syncs that are connected and waiting for the peer's member list.",
+      "Number of outgoing member list syncs that are waiting for a response from a connected peer.",
       now.exchanges_awaited);
   out.gauge("round_trip_microseconds", "Smoothed ping round-trip time across all peers.",
             now.round_trip);
@@ -151,10 +152,10 @@ void add_application_counters(const measurements& now, metric_table& out) {
             now.events.merged);
   out.count("messages_delivered", "Total number of messages delivered to the application.",
             now.events.messages_delivered);
-  out.count(
-      "messages_dropped",
-      "Total number of messages dropped because the queue was full or no listener was registered.",
-      now.events.messages_dropped);
+  out.count("messages_dropped",
+            "Total number of incoming messages dropped because the queue was full or no listener "
+            "was registered. The sender is not notified.",
+            now.events.messages_dropped);
   out.count("messages_refused",
             "Total number of reliable messages rejected because the queue was full or no listener "
             "was registered.",

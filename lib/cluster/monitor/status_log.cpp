@@ -100,8 +100,10 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
   std::string line = "This member is still alone (no live peers)";
   if (current == connectivity::isolated) line = "This member is isolated: no peers are responding";
   if (current == connectivity::refused) {
-    line = "This member is rejected by its peers and owns no keys. Its advertised address is " +
-           self.to_string();
+    line =
+        "This member is rejected by its peers and owns no keys. Check that peers can reach its "
+        "advertised address, " +
+        self.to_string();
   }
   for (const auto& each : seeds)
     line += ". Failed to join through seed " + each.seed + ": " + each.why;
@@ -127,14 +129,13 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
     std::string symptom = is_udp ? "over TCP but not over UDP" : "over UDP but not over TCP";
     if (!transport.empty()) {
       blocked = transport;
-      symptom = is_udp ? "on new connections but not on existing ones"
-                       : "on existing connections but not on new ones";
+      symptom = is_udp ? "only on new connections" : "only on established connections";
     }
     log_(log_level::warning, "Member " + name_and_address(peer->name(), peer->address) +
                                  " responds " + symptom + "; check that firewalls allow " +
                                  blocked + " port " + std::to_string(peer->address.port) +
-                                 " on that host and port " + std::to_string(self.port) +
-                                 " on this host.");
+                                 " on the remote host and port " + std::to_string(self.port) +
+                                 " on the local host.");
   }
 }
 

@@ -285,8 +285,7 @@ TEST_CASE("each fault in a handshake or a frame has its error, and each limit is
       {framed(greeting) + framed(hello.substr(0, hello.size() - 1)),
        R"(cluster or cache name mismatch: the peer has "shop/shard", but this node has "shop/shards")"},
       {framed(greeting) + framed(length(0) + hello.substr(8)),
-       "the peer sent an invalid node ID (zero, or this node's own ID); check the advertised "
-       "addresses"},
+       "the peer's node ID is zero or the same as this node's ID; check the advertised addresses"},
       {handshake + framed("junk"), "received a malformed frame"},
       {handshake + ping_after(65'535), ""},
       {handshake + ping_after(65'536), "received a malformed frame"}};
@@ -295,8 +294,7 @@ TEST_CASE("each fault in a handshake or a frame has its error, and each limit is
     CHECK(error_after(bytes) == error);
   }
   CHECK(error_after(handshake, 7) ==
-        "the peer sent an invalid node ID (zero, or this node's own ID); check the advertised "
-        "addresses");
+        "the peer's node ID is zero or the same as this node's ID; check the advertised addresses");
 }
 
 TEST_CASE("a frame ends at 64 KB, and an empty frame is a receipt") {

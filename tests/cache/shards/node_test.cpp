@@ -347,7 +347,7 @@ TEST_CASE("the options and the state of a node can be printed") {
        << lifering::cache_node_stats{
               .serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4};
   CHECK(text.str() ==
-        "\"cache\" with 2^10 shards and 2 replicas in 65536 bytes\n"
+        "\"cache\" (shards: 2^10, replicas: 2, memory limit: 65536 bytes)\n"
         "serving (cache nodes: 3, shards owned: 9, shards moving: 4)");
 }
 

@@ -48,7 +48,8 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
   CHECK(lines_after(connectivity::alone, 120s) == 2);
   CHECK(lines_after(connectivity::joined, 200s) == 2);
   CHECK(lines_after(connectivity::refused, 201s) == 3);
-  CHECK(test.log.says("owns no keys. Its advertised address is 10.0.0.1:7946"));
+  CHECK(test.log.says(
+      "owns no keys. Check that peers can reach its advertised address, 10.0.0.1:7946"));
 }
 
 TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts", "[status_log]") {
@@ -67,7 +68,7 @@ TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts"
   path.is_certain = true;
   CHECK(lines_after(1s, 1s) == 1);
   CHECK(test.log.says("\"b\" at 10.0.0.2:7000 responds over TCP but not over UDP"));
-  CHECK(test.log.says("UDP port 7000 on that host and port 7946 on this host"));
+  CHECK(test.log.says("UDP port 7000 on the remote host and port 7946 on the local host"));
   CHECK(lines_after(60s, 60s) == 1);
   CHECK(lines_after(60s, 61s) == 2);
   CHECK(lines_after(70s, 121s) == 2);
