@@ -50,8 +50,8 @@ SECTIONS = [
      "time series for each pin, claim or dedicated member in the cluster:\n"
      "\n"
      "- A _pin_ is a key that an operator has assigned to a specific member.\n"
-     "- A _claim_ is a range of key hashes, called a segment, that the [balancer](balancer.md) has\n"
-     "  assigned to a specific member.\n"
+     "- A _claim_ is a range of key hashes that the [balancer](balancer.md) has assigned to a specific\n"
+     "  member.\n"
      "- A _dedicated member_ is reserved for the keys that are pinned to it."),
     ("Ownership", "lifering_ownership_",
      "A member exports the following metrics if it uses the [ownership component](ownership.md). Each\n"
