@@ -61,13 +61,13 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
     return problem{code, base::quoted(node.name) + ' ' + reason};
   };
   if (placement.kind != placement_kind::slots) {
-    return invalid("uses pins, claims or dedicated mode, but the placement is " + placement.text() +
-                       "; these features require the slots placement",
+    return invalid("cannot use pinned keys, claimed segments or dedicated mode with the " +
+                       placement.text() + " placement; switch to the slots placement",
                    errc::invalid_placement);
   }
   for (const auto& [key, generation] : claims.pins) {
     if (generation > max_pin_generation) {
-      return invalid("has a pin with invalid generation " + to_string(generation) +
+      return invalid("has a pinned key with invalid generation number " + to_string(generation) +
                      ": expected at most " + to_string(max_pin_generation));
     }
     if (key.empty() || key.size() > max_pinned_key_size) {

@@ -53,12 +53,13 @@ class foreign_adapter final : public placement_rule {
   std::optional<problem> validate(const placement_options& options) const override {
     if (!options.foreign) {
       return invalid_placement(
-          "placement kind is foreign, but no foreign placement is set; create one with "
+          "placement_options::foreign must be set when kind is placement_kind::foreign; see "
           "<lifering/compat.hpp>");
     }
     if (options != placement_options{.kind = options.kind, .foreign = options.foreign}) {
-      return invalid_placement("vnodes, label, segments and hash are not supported by placement " +
-                               options.text() + "; leave them at their defaults");
+      return invalid_placement(
+          "the vnodes, label, segments and hash options are not supported by placement " +
+          options.text() + "; leave them at their defaults");
     }
     return options.foreign.rule()->validate();
   }

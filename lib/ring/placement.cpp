@@ -86,8 +86,8 @@ std::optional<problem> placement_options::validate() const {
                              ": expected classic, mixed or slots");
   }
   if (foreign && kind != placement_kind::foreign) {
-    return invalid_placement("a foreign placement is set, but the placement kind is " +
-                             std::string{to_string(kind)} + "; set the kind to foreign");
+    return invalid_placement("placement_options::foreign is set, but kind is " +
+                             std::string{to_string(kind)} + "; expected placement_kind::foreign");
   }
   if (auto found = ring_detail::rule_of(*this).validate(*this)) return found;
   if (hash != nullptr && hash_id == 0) {

@@ -304,8 +304,9 @@ class slots_placement final : public placement_rule {
     }
     if (keyless.empty()) return {};
     return {base::name_list(keyless) + " will receive no keys because the ring has only " +
-            std::to_string(table->size()) + " segments; increase the segments option (currently " +
-            std::to_string(options.segments) + "), or make the weights more even"};
+            std::to_string(table->size()) + " segments (2^" +
+            std::to_string(std::bit_width(table->size()) - 1) +
+            "); increase the segments option, or make the node weights more even"};
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {

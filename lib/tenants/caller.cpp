@@ -136,13 +136,11 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
 
   if (is_final(got.type)) return end(number, result_of(std::move(got)));
   if (got.type == reply_type::needs_ticket && must_spare(pending, got.new_ticket.member)) {
-    return end(
-        number,
-        {{errc::unreachable,
-          "two members in a row became unresponsive while handling this request for tenant " +
-              base::quoted(pending.asked.key) +
-              ". The request may have crashed them, so it will not be retried"},
-         {}});
+    return end(number, {{errc::unreachable, "not retrying the request for tenant " +
+                                                base::quoted(pending.asked.key) +
+                                                " because it may be causing crashes: two members "
+                                                "became unresponsive while handling it"},
+                        {}});
   }
   const bool had_ticket = std::erase(pending.silent_holders, got.new_ticket.member) != 0;
   pending.may_be_executed |= got.type == reply_type::retry || pending.asked.is_repeat;

@@ -98,8 +98,7 @@ std::string encode(const response& value) {
 response decode_response(std::string_view bytes) {
   if (bytes.empty())
     return {reply_type::forgotten,
-            "this request was already processed, but its response is no longer available because "
-            "the tenant has since been erased"};
+            "duplicate request: the original response was deleted when the tenant was erased"};
   pb::Response in;
   if (!parse(bytes, in) || in.outcome() < pb::SUCCEEDED || in.outcome() > pb::KEY_REUSED)
     return {reply_type::forgotten,

@@ -99,7 +99,7 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
   } else if (!was_made.value) {
     was_refused_ = true;
     fail_and_unload(notice::kind::conflict,
-                    "the record is locked or was modified by another writer");
+                    "write conflict: another writer has locked or modified the tenant's record");
   } else {
     if (unsaved_) stored_ = *std::move(unsaved_);
     known_.version = new_version_;
@@ -163,8 +163,7 @@ reply holder::serve(const request& asked, pass& current) {
   }
   if (asked.expires <= time_)
     return {reply_type::forgotten,
-            "cannot determine whether the write was applied, because the record of its result may "
-            "have expired"};
+            "the write request has expired; an earlier attempt may or may not have been applied"};
 
   if (const auto first = has_key ? find_response(response_name(asked)) : std::nullopt) {
     response earlier = decode_response(first->bytes);

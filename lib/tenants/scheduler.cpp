@@ -101,8 +101,7 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
     if (std::ranges::count(first->second, from) == 0) first->second.push_back(from);
   } else if (tenant.queued_bytes >= options_.max_queue_size) {
-    reject(reply_type::retry,
-           "the request queue is full on the member that holds the tenant (max_queue_size)");
+    reject(reply_type::retry, "the tenant's request queue is full (max_queue_size reached)");
   } else {
     tenant.origins[{asked.caller, asked.number}] = {from};
     tenant.queued_bytes += queued_size_of(asked);
@@ -258,7 +257,8 @@ std::optional<scheduler::store_call> scheduler::next_call(time_point now) {
     store_call call{store_queue_.begin_call(now)};
     if (call.group.is_late) {
       const result<> late{errc::unreachable,
-                          "timed out waiting for earlier requests to complete (store_timeout)"};
+                          "the request was queued for longer than store_timeout because the state "
+                          "store is slow or unresponsive"};
       call.group.lane.is_save ? saved(call, {late, {}}, {}, now) : loaded(call, {late, {}}, now);
       continue;
     }

@@ -68,14 +68,14 @@ class store_standing {
     } else if (group_id && !*group_id) {
       if (found.id != accepted_.id)
         objection_ =
-            "failed to verify the state store against the lease store: " + group_id->message;
+            "failed to get the expected state store id from the lease store: " + group_id->message;
     } else if (group_id && group_id->value.empty()) {
       objection_.clear();  // No store was accepted yet, so this member still waits.
     } else if (group_id && group_id->value != std::to_string(found.id)) {
       objection_ = "state store id mismatch (found " + std::to_string(found.id) + ", expected " +
                    base::escaped(group_id->value, "") +
-                   "). Check the state store address. To switch to this store deliberately, set "
-                   "the id column in its groups table to the expected id";
+                   "). This member may be connected to the wrong database. If the database is "
+                   "correct, set the id column in its groups table to the expected id";
     } else {
       objection_.clear();
       is_in_doubt_ = false;
@@ -113,8 +113,8 @@ class store_standing {
   std::string trouble() const {
     if (!objection_.empty()) return "this member is not accepting tenants: " + objection_;
     if (error_.empty())
-      return has_stepped_aside_ ? "the state store recovered; this member will accept tenants "
-                                  "again after the store has been available for " +
+      return has_stepped_aside_ ? "the state store is available again; this member will resume "
+                                  "accepting tenants if the store stays available for " +
                                       std::to_string(probation.count()) + " ms"
                                 : "";
     return (has_stepped_aside_ ? "handing off tenants to other members because a " : "") +

@@ -133,10 +133,11 @@ void store_watch::advertise(const std::string& id) {
   // The next check tries again, but only the first failure is logged.
   const bool has_failed_before = std::exchange(has_failed_to_advertise_, !updated);
   if (updated || has_failed_before || updated.error == errc::stopped || id.empty()) return;
-  extension(cluster_).log(
-      log_level::warning,
-      options_.name + ": failed to advertise the state store's id: " + updated.message +
-          ". If the lease store is wiped, peers cannot recover the id from this member.");
+  extension(cluster_).log(log_level::warning,
+                          options_.name +
+                              ": failed to advertise the state store's id: " + updated.message +
+                              ". Peers use the advertised id to verify their state store if the "
+                              "lease store loses its data.");
 }
 
 std::set<std::string> store_watch::ids_from_peers() const {

@@ -28,11 +28,11 @@ struct arguments {
                      {}};
     };
     if (shell::is_in_tenant_function()) {
-      return outcome{{errc::would_deadlock,
-                      "calling lifering::tenants from inside a tenant's function could deadlock. "
-                      "Call tenant " +
-                          base::quoted(key) + " beforehand, and include the result in the request"},
-                     {}};
+      return outcome{
+          {errc::would_deadlock, "cannot send a request to tenant " + base::quoted(key) +
+                                     " from inside a tenant's method, because nested requests can "
+                                     "deadlock; send the request from outside the method"},
+          {}};
     }
     if (key.empty()) return outcome{{errc::empty_key, "a tenant's key must not be empty"}, {}};
     if (key.size() > key_max) return too_large("the tenant's key", key.size(), key_max);

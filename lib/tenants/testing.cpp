@@ -231,31 +231,34 @@ void check_records(const auto& check) {
 void check_responses(const auto& check) {
   using namespace std::chrono_literals;
   using responses = std::vector<stored_response>;
-  check("responses must be stored if and only if their write succeeds", [](client a, client b) {
-    const responses first{{"a", "1", a.in(10min)},
-                          {std::string("a\0\xff", 3), {"\0", 1}, a.in(11min)}};
-    const responses second{{"b", "2", a.in(10min)}};
-    const checked_client other{b.store, b.group + 'k'};
-    return a.save({"k", 0, 1, "s", first}) && !a.save({"k", 0, 2, "s", second}) &&
-           b.load("k", {"a", "b", first[1].name}).responses == first &&
-           b.load("k", {"a"}).responses.size() == 1 && b.load("l", {"a"}).responses.empty() &&
-           other.load("k", {"a"}).responses.empty();
-  });
-  check("a write must be rejected if one of its responses already exists", [](client a, client b) {
-    const responses first{{"a", "1", a.in(10min)}},
-        both{{"b", "2", a.in(10min)}, {"a", "3", a.in(10min)}};
-    return a.save({"k", 0, 1, "s", first}) && !b.save({"k", 1, 2, "t", both}) &&
-           a.has("k", 1, "s") && a.load("k", {"a", "b"}).responses == first &&
-           b.save({"l", 0, 1, "t", both});
-  });
+  check("a successful write must store its responses, and a rejected write must not",
+        [](client a, client b) {
+          const responses first{{"a", "1", a.in(10min)},
+                                {std::string("a\0\xff", 3), {"\0", 1}, a.in(11min)}};
+          const responses second{{"b", "2", a.in(10min)}};
+          const checked_client other{b.store, b.group + 'k'};
+          return a.save({"k", 0, 1, "s", first}) && !a.save({"k", 0, 2, "s", second}) &&
+                 b.load("k", {"a", "b", first[1].name}).responses == first &&
+                 b.load("k", {"a"}).responses.size() == 1 && b.load("l", {"a"}).responses.empty() &&
+                 other.load("k", {"a"}).responses.empty();
+        });
+  check(
+      "a write must be rejected if it adds a response whose name is already in use for that tenant",
+      [](client a, client b) {
+        const responses first{{"a", "1", a.in(10min)}},
+            both{{"b", "2", a.in(10min)}, {"a", "3", a.in(10min)}};
+        return a.save({"k", 0, 1, "s", first}) && !b.save({"k", 1, 2, "t", both}) &&
+               a.has("k", 1, "s") && a.load("k", {"a", "b"}).responses == first &&
+               b.save({"l", 0, 1, "t", both});
+      });
   check("a write must be rejected at or after its deadline", [](client a, client b) {
     return !b.save({"k", 0, 1, "s", {}, false, a.in(0s)}) &&
            b.save({"k", 0, 1, "s", {}, false, a.in(10min)}) &&
            !b.save({"k", 1, 2, "t", {}, false, a.in(0s)}) && a.has("k", 1, "s");
   });
   check(
-      "blanks_responses must clear only the tenant's earlier responses, and only if the write "
-      "succeeds",
+      "a write with blanks_responses=true must clear that tenant's existing responses and no "
+      "others; a rejected write must clear nothing",
       [](client a, client b) {
         const responses first{{"a", "1", a.in(10min)}}, second{{"b", "2", a.in(10min)}};
         const responses blanked{{"a", "", first[0].expires}, second[0]};
@@ -264,22 +267,24 @@ void check_responses(const auto& check) {
                b.load("k", {"a", "b"}).responses == blanked &&
                b.load("l", {"a"}).responses == first;
       });
-  check("blanks_responses must clear thousands of responses without affecting later ones",
-        [](client a, client b) {
-          responses many(4500, {"", "1", a.in(10min)});
-          for (std::size_t i = 0; i < many.size(); ++i)
-            many[i].name = std::to_string(1000 + i);
-          const responses later{{"later", "2", a.in(10min)}};
-          const responses expected{{many.back().name, "", many.back().expires}, later[0]};
-          const auto is_blanked = [&] {
-            return b.load("k", {expected[0].name, "later"}).responses == expected;
-          };
-          if (!a.save({"k", 0, 1, "s", many}) || !a.save({"k", 1, 2, "", {}, true}) ||
-              !a.save({"k", 2, 3, "t", later}) || !is_blanked())
-            return false;
-          b.remove_expired();
-          return is_blanked();
-        });
+  check(
+      "a write with blanks_responses=true must clear thousands of existing responses, and must not "
+      "affect responses stored later",
+      [](client a, client b) {
+        responses many(4500, {"", "1", a.in(10min)});
+        for (std::size_t i = 0; i < many.size(); ++i)
+          many[i].name = std::to_string(1000 + i);
+        const responses later{{"later", "2", a.in(10min)}};
+        const responses expected{{many.back().name, "", many.back().expires}, later[0]};
+        const auto is_blanked = [&] {
+          return b.load("k", {expected[0].name, "later"}).responses == expected;
+        };
+        if (!a.save({"k", 0, 1, "s", many}) || !a.save({"k", 1, 2, "", {}, true}) ||
+            !a.save({"k", 2, 3, "t", later}) || !is_blanked())
+          return false;
+        b.remove_expired();
+        return is_blanked();
+      });
   check("remove_expired() must remove all expired data and nothing else", [](client a, client b) {
     const responses both{{"a", "1", a.in(0s)}, {"b", "2", a.in(10min)}};
     const store_time kept_until = a.in(state_store::empty_record_time);
@@ -288,7 +293,7 @@ void check_responses(const auto& check) {
     return a.load("k", {"a", "b"}).responses == responses{both[1]} && a.has("k", 1, "s") &&
            (a.has("empty", 1, "") || a.in(0s) >= kept_until);
   });
-  check("open_group() must return the values that were stored first, and the current time",
+  check("open_group() must return an existing group unchanged, along with the store's current time",
         [](client a, client b) {
           const store_time before = a.in(0s);
           const state_group first =

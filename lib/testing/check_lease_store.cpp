@@ -190,8 +190,8 @@ void check_erasing(const store_client& client) {
       const bool is_done = erases ? racer.erase(record) : racer.write(record).has_value();
       const std::lock_guard lock(mutex);
       expect(!is_done || seen.empty() || ended.insert(record.version).second,
-             "two calls with the same version both succeeded; an erase must compare and "
-             "delete atomically");
+             "two concurrent write() or erase() calls succeeded on the same record version; "
+             "erase() must compare and delete atomically");
     }
   });
 }
@@ -254,7 +254,8 @@ void check_timeouts(const store_client& client, const freezer& freeze) {
     late = late_calls(client, stale, freeze);
     if (late.empty()) return;
   }
-  throw std::runtime_error("these calls had a 1 s timeout but did not return within 1.5 s:" + late);
+  throw std::runtime_error("the following calls exceeded their 1 s timeout by more than 0.5 s:" +
+                           late);
 }
 
 }  // namespace

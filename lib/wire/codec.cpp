@@ -251,8 +251,9 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
     case decode_error::wrong_transport:
       return std::string(
                  streams_only_
-                     ? "the peer uses the default transport, and this member uses only TCP"
-                     : "the peer uses only TCP, and this member uses the default transport") +
+                     ? "the peer uses the default transport, but this member uses the TCP transport"
+                     : "the peer uses the TCP transport, but this member uses the default "
+                       "transport") +
              "; set the same --transport (LIFERING_TRANSPORT) on all members";
     case decode_error::not_encrypted:
       return "the peer's packets are not encrypted; " + describe_keys();

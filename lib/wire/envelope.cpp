@@ -67,10 +67,10 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept {
 std::string describe_versions(bytes_view bytes) {
   LIFERING_CHECK(bytes.size() >= envelope_prefix_size);
   return "incompatible protocol version: the peer uses version " +
-         std::to_string(bytes[version_offset]) + " and requires at least version " +
-         std::to_string(bytes[oldest_reader_offset]) + ". This member uses version " +
-         std::to_string(protocol_version) + " and requires at least version " +
-         std::to_string(oldest_version);
+         std::to_string(bytes[version_offset]) +
+         " (minimum supported: " + std::to_string(bytes[oldest_reader_offset]) +
+         "), but this member uses version " + std::to_string(protocol_version) +
+         " (minimum supported: " + std::to_string(oldest_version) + ")";
 }
 
 void append_header(std::string_view cluster_id, bool encrypted, std::size_t payload_size,

@@ -74,16 +74,13 @@ TEST_CASE("what is wrong with a text is said with what would be right", "[compat
   CHECK(refusal("nginx:methods=modulo") ==
         "nginx: unknown option \"methods\"; valid options are method, points, unit, order, ids");
   CHECK(refusal("nginx:unit=1,unit=2") == "nginx: unit is specified more than once");
-  CHECK(refusal("nginx:unit=x") ==
-        "nginx: invalid unit \"x\": expected a non-negative integer in the valid range");
-  CHECK(refusal("nginx:unit=") ==
-        "nginx: invalid unit \"\": expected a non-negative integer in the valid range");
+  CHECK(refusal("nginx:unit=x") == "nginx: invalid unit \"x\": expected an integer from 1 to 1000");
+  CHECK(refusal("nginx:unit=") == "nginx: invalid unit \"\": expected an integer from 1 to 1000");
   CHECK(refusal("nginx:unit=-1") ==
-        "nginx: invalid unit \"-1\": expected a non-negative integer in the valid range");
+        "nginx: invalid unit \"-1\": expected an integer from 1 to 1000");
   CHECK(refusal("nginx:unit=1001") == "nginx: invalid unit 1001: expected 1 to 1000");
-  CHECK(
-      refusal("nginx:points=99999999999") ==
-      "nginx: invalid points \"99999999999\": expected a non-negative integer in the valid range");
+  CHECK(refusal("nginx:points=99999999999") ==
+        "nginx: invalid points \"99999999999\": expected an integer from 1 to 65536");
   CHECK(refusal("haproxy:avalanche=yes") ==
         "haproxy: invalid avalanche \"yes\": expected on or off");
   CHECK(refusal("haproxy:hash=md5") ==
@@ -133,19 +130,19 @@ TEST_CASE("a foreign placement can't be half given", "[compat]") {
   placement_options options;
   options.kind = placement_kind::foreign;
   CHECK(options.validate()->text ==
-        "placement kind is foreign, but no foreign placement is set; create one with "
+        "placement_options::foreign must be set when kind is placement_kind::foreign; see "
         "<lifering/compat.hpp>");
   options = compat::nginx{}.placement();
   CHECK_FALSE(options.validate());
   options.kind = placement_kind::slots;
   CHECK(options.validate()->text ==
-        "a foreign placement is set, but the placement kind is slots; set the kind to foreign");
+        "placement_options::foreign is set, but kind is slots; expected placement_kind::foreign");
   options.kind = placement_kind::foreign;
   options.hash = [](std::string_view) { return std::uint32_t{0}; };
   options.hash_id = 1;
   CHECK(options.validate()->text ==
-        "vnodes, label, segments and hash are not supported by placement nginx; leave them at "
-        "their defaults");
+        "the vnodes, label, segments and hash options are not supported by placement nginx; leave "
+        "them at their defaults");
   // An enumerator that is out of range is refused.
   compat::haproxy proxy;
   proxy.hash = static_cast<compat::haproxy::hashes>(9);
@@ -178,7 +175,8 @@ TEST_CASE("every placement takes a list of servers, and is as valid with it as w
   CHECK(compat::with_servers(compat::parse("ketama:client=twemproxy"), {"b", "a"}, {}) ==
         compat::parse("ketama:client=twemproxy"));
   CHECK(refusal("ketama:client=twemproxy,order=b;a") ==
-        "ketama: weighted=off, spy and order are not supported with client=twemproxy");
+        "ketama: client=twemproxy cannot be combined with weighted=off, the spy option or the "
+        "order option");
 }
 
 TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[compat]") {

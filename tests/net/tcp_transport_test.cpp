@@ -99,8 +99,9 @@ TEST_CASE("Members with different transports reject each other, and both log the
   CHECK(newcomer.driver().protocol().rejection() == errc::wrong_transport);
   CHECK(seed.present() == 1);
   CHECK((seed_uses_tcp ? seed_log : newcomer_log)
-            .says("the peer uses the default transport, and this"));
-  CHECK((seed_uses_tcp ? newcomer_log : seed_log).says("the peer uses only TCP, and this"));
+            .says("the peer uses the default transport, but this"));
+  CHECK(
+      (seed_uses_tcp ? newcomer_log : seed_log).says("the peer uses the TCP transport, but this"));
   CHECK(seed_log.says("set the same --transport"));
 }
 

@@ -194,7 +194,8 @@ TEST_CASE("claims are accepted up to each limit, and refused with a message beyo
       {{.pins = {{"", 0}}}, "has a pinned key of 0 bytes: expected 1 to 255"},
       {{.pins = {{std::string(256, 'k'), 0}}}, "has a pinned key of 256 bytes: expected 1 to 255"},
       {{.pins = {{"k", max_pin_generation + 1}}},
-       "has a pin with invalid generation 281474976710656: expected at most 281474976710655"},
+       "has a pinned key with invalid generation number 281474976710656: expected at most "
+       "281474976710655"},
       {{.segments = {1024}}, "claims segment 1024, but the highest segment number is 1023"},
       {{.segments = {5, 5}},
        "has an invalid list of claimed segments: expected unique segments in ascending order"},

@@ -233,7 +233,7 @@ refuses 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or 
 refuses 'no keys specified; pass keys as arguments or use --keys-file FILE' slot
 refuses '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
 refuses '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
-refuses 'vnodes, label, segments and hash are not supported by placement nginx; leave them at their defaults' \
+refuses 'the vnodes, label, segments and hash options are not supported by placement nginx; leave them at their defaults' \
   owner --nodes a --placement nginx --vnodes 5 k
 refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k

@@ -208,8 +208,8 @@ TEST_CASE("nodes for which no segment is left are named", "[ring][placement]") {
   std::sort(idle.begin(), idle.end());
   CHECK(warnings.front() ==
         lifering::base::name_list(idle) +
-            " will receive no keys because the ring has only 1024 segments; increase the segments "
-            "option (currently 10), or make the weights more even");
+            " will receive no keys because the ring has only 1024 segments (2^10); increase the "
+            "segments option, or make the node weights more even");
   // A node of weight 0 wants no segment.
   CHECK(few.warnings(std::vector<ring_node>{{"a"}, {"b", weight_of(10)}, {"c", weight_of(0)}})
             .empty());

@@ -396,7 +396,7 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
   const result<std::string> five{{}, "5"}, silence{{errc::timed_out, "silence"}, {}};
   CHECK(standing.abstains());
   open({"shop", 5}, silence);
-  CHECK(standing.trouble().ends_with("against the lease store: silence"));
+  CHECK(standing.trouble().ends_with("store id from the lease store: silence"));
   open({"other", 5}, five);
   CHECK(standing.trouble().find("cluster \"other\", but this member is in cluster \"shop\"") !=
         std::string::npos);

@@ -112,7 +112,7 @@ TEST_CASE("A request is admitted only with a ticket, a known operation, and room
       strings{"1:ticket",
               "1:the member that holds the tenant runs an older version of lifering that does not "
               "support this operation",
-              "1:the request queue is full on the member that holds the tenant (max_queue_size)"});
+              "1:the tenant's request queue is full (max_queue_size reached)"});
   CHECK(at.machine.out().ended_permits.size() == 3);
   at.run();
   at.ask("a");
@@ -258,7 +258,7 @@ TEST_CASE("Loads that have waited for store_timeout fail without a call") {
   at.finish(call.value());
   CHECK(at.machine.next_call(at.now).has_value() != is_late);
   at.run_tasks();
-  CHECK(at.replies().back().ends_with("to complete (store_timeout)") == is_late);
+  CHECK(at.replies().back().ends_with("the state store is slow or unresponsive") == is_late);
 }
 
 TEST_CASE("A store that returns too few results fails the call") {

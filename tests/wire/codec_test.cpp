@@ -133,8 +133,8 @@ TEST_CASE("Bytes that aren't ours are told from foreign clusters and versions", 
   bytes[2] = wire::protocol_version + 1;
   CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
   CHECK(ours.explain(decode_error::wrong_version, bytes) ==
-        "incompatible protocol version: the peer uses version 2 and requires at least version 2. "
-        "This member uses version 1 and requires at least version 1");
+        "incompatible protocol version: the peer uses version 2 (minimum supported: 2), but this "
+        "member uses version 1 (minimum supported: 1)");
   bytes[0] = 'x';
   CHECK(ours.decode(bytes, received) == decode_error::not_ours);
   CHECK(ours.explain(decode_error::not_ours, bytes).empty());

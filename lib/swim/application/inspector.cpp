@@ -42,8 +42,8 @@ void inspector::open_stream(std::uint64_t sequence, attempt& pending) {
             outcome.reply ? std::get_if<inspect_reply>(&outcome.reply->body) : nullptr) {
       record_reply(ended, outcome.reply->from, *reply);
       if (!ended.found.same_placement)
-        ended.found.detail = "the peer uses " + reply->placement + "; this member uses " +
-                             shared_.settings.placement_name;
+        ended.found.detail = "the peer uses placement " + reply->placement +
+                             "; this member uses placement " + shared_.settings.placement_name;
       ended.found.join_problem = reply->join_problem;
     }
     // A process that cannot read our frames cannot read our datagrams either.

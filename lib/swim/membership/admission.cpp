@@ -273,9 +273,9 @@ std::optional<refusal> admission::check_request(const sender& from,
   // tries again later. If both processes answered `name_in_use`, both would stop.
   if (wants_our_name && !shared_.epoch_confirmed &&
       shared_.now - shared_.started < shared_.probe_interval()) {
-    return refusal{
-        refusal_reason::busy,
-        "the target member has just started and has the same name as the joining member"};
+    return refusal{refusal_reason::busy,
+                   "possible name conflict: the target member is still starting and uses the same "
+                   "name as the joining member"};
   }
   if (wants_our_name || (!request.fresh && known.present() && known.subject->epoch > from.epoch)) {
     return refusal{refusal_reason::name_in_use, name_in_use_message(*known.subject)};

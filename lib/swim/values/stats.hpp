@@ -31,8 +31,8 @@ struct stats {
                             "Total number of times a peer responded over UDP but not over TCP."};
   /// A peer that answers with another encryption key is still running, so we don't suspect it.
   base::counter presumed_acks{"presumed_acks",
-                              "Total number of packets from a probed peer that could not be "
-                              "decrypted but were treated as acks."};
+                              "Total number of times a probed peer was presumed alive because an "
+                              "undecryptable packet arrived from its address."};
   base::counter nacks_missed{
       "nacks_missed", "Total number of indirect probes that received neither an ack nor a nack."};
   base::counter round_trips{"round_trips", "Total number of ping round-trip time samples."};
@@ -41,8 +41,8 @@ struct stats {
   /// How often our process woke up late, so that we postponed the deadlines of probes and
   /// suspicions rather than blame a peer for the silence.
   base::counter late_wakes{"late_wakes",
-                           "Total number of times probe deadlines were extended because this "
-                           "process was scheduled late."};
+                           "Total number of times probe deadlines were extended because of a CPU "
+                           "scheduling delay on this member."};
   base::counter stalls{"stalls", "Total number of process pauses detected on this member."};
 
   // Membership.
@@ -60,7 +60,8 @@ struct stats {
   base::counter isolations{"isolations",
                            "Total number of times this member lost contact with all peers."};
   base::counter hold_downs{"flap_dampings",
-                           "Total number of times flap damping kept this member out of the ring."};
+                           "Total number of times this member was temporarily excluded from the "
+                           "ring because it failed repeatedly (flap damping)."};
 
   // Views.
   base::counter syncs_started{"syncs_started",
@@ -122,9 +123,9 @@ struct stats {
   // Broadcasts of applications.
   base::counter broadcasts_delivered{"broadcasts_delivered",
                                      "Total number of application broadcasts received."};
-  base::counter broadcasts_early{
-      "broadcasts_early",
-      "Total number of broadcasts received from a sender that was not yet in the member list."};
+  base::counter broadcasts_early{"broadcasts_early",
+                                 "Total number of broadcasts dropped because the sender's member "
+                                 "list entry was missing or out of date."};
   base::counter broadcasts_missed{
       "broadcasts_missed",
       "Total number of missed broadcasts that could not be recovered from peers."};

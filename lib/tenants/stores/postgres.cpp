@@ -275,8 +275,9 @@ class postgres_states final : public state_store {
         got = run(read_group_, {group}, timeout, deadline);
       }
       if (got.rows() == 0)
-        throw stores::store_error{errc::unreachable,
-                                  "the row just inserted into " + table_ + "_groups was not found"};
+        throw stores::store_error{
+            errc::unreachable,
+            "failed to read back a newly inserted row from table " + table_ + "_groups"};
       return state_group{std::string(got.at(0, 0)), int8_of(got.at(0, 1)), int8_of(got.at(0, 2)),
                          time_of(got.at(0, 3))};
     });

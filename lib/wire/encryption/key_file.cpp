@@ -62,8 +62,8 @@ result<> store_keys(const key_set& from, base::replacement mode) {
   const auto& path = from.files.back();
   if (from.files.size() > 1)
     return file_error(path,
-                      "cannot be updated while multiple key files are configured. The other files "
-                      "would keep their old keys. Configure a single key file");
+                      "cannot be updated because more than one key file is configured; configure a "
+                      "single key file");
   if (from.keys.empty()) return file_error(path, "cannot be updated because the keyring is empty");
   base::secret_text text(key_file_max);
   char* end = text.data();
