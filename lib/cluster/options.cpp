@@ -31,8 +31,8 @@ void check_identity(const options& config, option_checks& check) {
   check.length("zone", config.zone, swim::zone_max, errc::zone_too_long);
   check.length("service address", config.service, swim::service_max, errc::service_too_long);
   check.require(to_string(config.phase) != "unknown", errc::invalid_option, [&] {
-    return "the phase is " + std::to_string(static_cast<unsigned>(config.phase)) +
-           "; it must be serving, joining or draining";
+    return "invalid phase " + std::to_string(static_cast<unsigned>(config.phase)) +
+           ": expected serving, joining or draining";
   });
   check.length("metadata", config.metadata, swim::metadata_max, errc::metadata_too_large);
 }
@@ -129,7 +129,8 @@ void check_bearer_tokens(const options& config, option_checks& check) {
     // The bearer token is a secret, so this message must not show the value.
     check.require(is_valid, errc::invalid_option, [&] {
       return "invalid " + what + " (" + std::to_string(token.size()) +
-             " bytes): expected 16 to 255 random printable ASCII characters without spaces";
+             " bytes): expected a random string of 16 to 255 printable ASCII characters, with no "
+             "spaces";
     });
   };
   check_bearer_token("control token", config.control_token);
@@ -183,8 +184,8 @@ options options::local() {
 std::optional<problem> validate_seed(std::string_view text) {
   if (net::seed::parse(text)) return std::nullopt;
   return problem{errc::invalid_seed, "invalid seed " + base::quoted(text) + port_range_hint(text) +
-                                         ": expected an address such as 10.0.0.1:7946 (HOST:PORT, "
-                                         "HOST, [IPV6]:PORT, an IP address or srv:SERVICE)"};
+                                         ": expected HOST:PORT, HOST, [IPV6]:PORT, an IP address "
+                                         "or srv:SERVICE; for example, 10.0.0.1:7946"};
 }
 
 std::optional<problem> options::validate() const {

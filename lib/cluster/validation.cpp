@@ -82,11 +82,11 @@ std::optional<problem> check_record(const options& config, const swim::record_fi
   for (const auto& [name, address] : record.services)
     services_size += name.size() + address.size() + 2;
   if (!swim::within_limits(record.services)) {
-    return problem{
-        errc::service_too_long,
-        "the named services total " + std::to_string(services_size) + " bytes; at most " +
-            std::to_string(swim::services_max) +
-            " are allowed. Each name must be 1 to 255 bytes, and each address at most 255 bytes"};
+    return problem{errc::service_too_long,
+                   "invalid named services (total size " + std::to_string(services_size) +
+                       " bytes): the total size must be at most " +
+                       std::to_string(swim::services_max) +
+                       " bytes, each name 1 to 255 bytes, and each address at most 255 bytes"};
   }
   if (auto found = check_own_claims(config, record)) return found;
   const auto needed = datagram_needed(config, record);

@@ -132,9 +132,10 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (uses_addresses() && !endpoint::parse(each.id)) {
-        return invalid_placement("haproxy: " + base::quoted(each.id) +
-                                 " is not a valid address; with key=addr or key=addr-port, use "
-                                 "IP:PORT as the node name or set it in the ids option");
+        return invalid_placement(
+            "haproxy: " + base::quoted(each.id) +
+            " is not a valid address; key=addr and key=addr-port require an IP:PORT address for "
+            "each node, either as its name or in the ids option");
       }
       if (uses_numbers() && each.has_id && !parse_id(each.id)) {
         return invalid_placement("haproxy: invalid server ID " + base::quoted(each.id) + " for " +

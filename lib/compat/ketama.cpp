@@ -184,12 +184,13 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     }
     if (is_twemproxy() && (!given.weighted || given.spy || !given.order.empty())) {
       return invalid_placement(
-          "ketama: weighted=off, spy and order are not supported with client=twemproxy");
+          "ketama: client=twemproxy cannot be combined with weighted=off, the spy option or the "
+          "order option");
     }
     if (given.hash == hashes::crc && given.weighted && !is_modula() && !given.allow_crc) {
       return invalid_placement(
           "ketama: hash=crc keeps only 15 bits of the CRC-32, so all keys would map to one server; "
-          "use hash=crc32a, or set allow_crc=on to accept this");
+          "use hash=crc32a, or set allow_crc=on to disable this check");
     }
     return std::nullopt;
   }

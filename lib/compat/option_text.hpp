@@ -58,10 +58,11 @@ class option_reader {
     }
   }
   template <class Number>
-  void number(std::string_view name, Number& to, Number /*min*/, Number /*max*/) {
+  void number(std::string_view name, Number& to, Number min, Number max) {
     const auto value = take(name);
     if (value && !base::parse_number(*value, to))
-      reject(name, *value, "expected a non-negative integer in the valid range");
+      reject(name, *value,
+             "expected an integer from " + std::to_string(min) + " to " + std::to_string(max));
   }
   void flag(std::string_view name, bool& to);
   void text(std::string_view name, std::string& to);

@@ -47,9 +47,9 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
     auto keyless = with_positive_weight(servers_of(nodes, options().order, {}, 1));
     std::erase_if(keyless, [owning = std::set<std::uint32_t>(owners.begin(), owners.end())](
                                const server& each) { return owning.contains(each.owner); });
-    warn_of_keyless_servers(name, keyless, "slots",
-                            "assign slots with the ranges option, and use at most 16384 servers",
-                            warnings);
+    warn_of_keyless_servers(
+        name, keyless, "slots",
+        "assign slots with the ranges option (at most 16384 servers can have slots)", warnings);
   }
 
   std::uint64_t count_points(node_span /*nodes*/) const override { return redis_slots::count; }

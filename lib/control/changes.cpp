@@ -23,10 +23,10 @@ response post_drain_or_uncordon(context& shared, const request& asked) {
   json answer{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) answer["lagging"] = lagging;
   if (phase == member_phase::serving && local.self().phase != phase)
-    return error_reply(
-        503,
-        "this member cannot serve keys: it has not joined the cluster, is unhealthy, or is leaving",
-        answer);
+    return error_reply(503,
+                       "failed to uncordon this member: it is unhealthy, is leaving, or has not "
+                       "joined the cluster",
+                       answer);
   const std::string made_but = "the change was applied, but ";
   if (!lagging.empty()) {
     const auto within = " did not confirm the new ring within " + std::to_string(timeout.count());

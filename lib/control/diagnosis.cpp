@@ -1,6 +1,7 @@
 #include "control/diagnosis.hpp"
 
 #include <algorithm>
+#include <cctype>
 
 #include "base/text.hpp"
 
@@ -23,12 +24,13 @@ constexpr misconfiguration misconfigurations[] = {
     {errc::wrong_key, "wrong_key", "uses a different encryption key or mode",
      "Restart the process with the key file and encryption mode of an existing member"},
     {errc::wrong_cluster, "wrong_cluster", "has a different cluster ID",
-     "Restart the process with this cluster's ID. If it belongs to another cluster, correct its "
-     "seed addresses instead"},
+     "Correct the cluster ID of the process if it should join this cluster, or its seed addresses "
+     "if it should not"},
     {errc::wrong_version, "wrong_version", "uses an incompatible protocol version",
-     "Install a release whose protocol version differs from this member's by at most one"},
+     "Install a compatible release. The protocol versions of two members can differ by at most "
+     "one"},
     {errc::wrong_transport, "wrong_transport",
-     "uses a different transport, or was rejected by the transport",
+     "uses a different transport or has incompatible transport settings",
      "Restart the process with the same transport settings as the existing members"},
     {errc::wrong_placement, "wrong_placement", "uses different placement options",
      "Restart the process with the same placement options as the existing members"},
@@ -41,16 +43,21 @@ constexpr misconfiguration misconfigurations[] = {
      "cannot join because the cluster has reached its member limit",
      "Increase limits.members on all members"},
     {errc::not_a_member, "other_program", "does not use the lifering protocol",
-     "Check that the address is correct, and which program is listening on that port"},
+     "Verify the address, and check which program is listening on that port"},
 };
 
 /// Makes the finding for a process that can't join because of a wrong setting. `code` says which
-/// setting, and `target` is the process's name and address.
-finding misconfigured(std::error_code code, const std::string& target, const std::string& detail) {
+/// setting, and `target` is the process's name and address. `doubt` comes from doubt_about().
+finding misconfigured(std::error_code code, const std::string& target, const std::string& detail,
+                      const std::string& doubt = {}) {
   const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
-  for (const auto& each : misconfigurations)
-    if (code == each.code)
-      return {each.cause, "there", target + ' ' + each.symptom + remark + ". " + each.remedy + '.'};
+  for (const auto& each : misconfigurations) {
+    if (code != each.code) continue;
+    std::string remedy = each.remedy;
+    if (!doubt.empty()) remedy[0] = static_cast<char>(std::tolower(remedy[0]));
+    return {each.cause, doubt.empty() ? "there" : "unknown",
+            target + ' ' + each.symptom + remark + ". " + doubt + remedy + '.'};
+  }
   return {"refused", "there",
           target + " was rejected" + remark + ". Check the log of that process for the reason."};
 }
@@ -81,22 +88,35 @@ member_names names_without_answer(const reachability_by_member& peers, protocol_
   return names;
 }
 
+/// If the wrong setting may be ours, returns the text that leads up to the remedy. Otherwise
+/// returns an empty string.
+std::string doubt_about(errc code, const process_evidence& evidence) {
+  if (!evidence.is_joined)
+    return "This member has no peers, so check its own settings first. If they are correct, ";
+  // Open connections outlive a certificate, so the one that has expired may be ours.
+  if (code == errc::wrong_transport && evidence.listed_member &&
+      evidence.listed_member->state == member_state::alive)
+    return "The process is already a member, so either side may be at fault. Check this member's "
+           "transport settings and certificates first. If they are correct, ";
+  return {};
+}
+
 /// Returns a finding if a setting of the examined process keeps it out of our cluster.
 std::optional<finding> compare_settings(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
-  const auto target = describe_target(evidence);
+  const auto wrong = [&evidence](errc code, const std::string& detail) {
+    return misconfigured(code, describe_target(evidence), detail, doubt_about(code, evidence));
+  };
   for (const auto code : {errc::wrong_key, errc::wrong_cluster, errc::wrong_version,
                           errc::wrong_transport, errc::not_a_member})
-    if (inspected.tcp == code) return misconfigured(code, target, inspected.detail);
+    if (inspected.tcp == code) return wrong(code, inspected.detail);
   if (!evidence.has_answered()) return std::nullopt;
-  if (!inspected.same_placement)
-    return misconfigured(errc::wrong_placement, target, inspected.detail);
+  if (!inspected.same_placement) return wrong(errc::wrong_placement, inspected.detail);
   if (!evidence.answers_as_advertised)
-    return misconfigured(errc::invalid_address, target, inspected.advertised.to_string());
+    return wrong(errc::invalid_address, inspected.advertised.to_string());
   const auto& namesake = evidence.member_with_name;
   if (namesake && namesake->epoch != inspected.epoch && namesake->address != inspected.advertised)
-    return misconfigured(errc::name_in_use, target,
-                         "by the member at " + namesake->address.to_string());
+    return wrong(errc::name_in_use, "by the member at " + namesake->address.to_string());
   return std::nullopt;
 }
 
@@ -121,7 +141,7 @@ finding explain_silence(const process_evidence& evidence) {
       evidence.listed_member && evidence.listed_member->state == member_state::left;
   if (has_left && (may_have_sidecar || !inspected.tcp_connected))
     return {"left", "there",
-            " has left the cluster or was forced to leave. Its address does not respond. If the "
+            " has left the cluster or was removed with force-leave, and no longer responds. If the "
             "member is still needed, start it again."};
   if (inspected.tcp_connected) {
     finding found =
@@ -142,8 +162,8 @@ finding explain_silence(const process_evidence& evidence) {
   }
   if (inspected.udp == errc::unreachable)
     return {"process_gone", "there",
-            " is not running: its host is reachable, but the port is closed. Start the process. If "
-            "it is already running, check its bind address and any firewall reject rules."};
+            " is not listening: its host is reachable, but the port is closed. If the process has "
+            "stopped, start it. Otherwise, check its bind address and the firewall rules."};
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
   std::string text = " does not respond over " + protocol_name(evidence, "UDP or TCP");
   if (!peers.empty()) text += ", and is also unreachable from " + base::name_list(peers);
@@ -153,8 +173,8 @@ finding explain_silence(const process_evidence& evidence) {
   if (!evidence.is_joined)
     return {"host_gone", "unknown",
             text +
-                ". This member cannot reach any peer, so check the network of this host first. "
-                "Then check the remote host."};
+                ". This member cannot reach any peer either, so check the local network first, and "
+                "then the remote host."};
   text += ". Its host is down or partitioned from the cluster. ";
   if (evidence.other_failures < 2)
     return {"host_gone", "there",
@@ -212,8 +232,10 @@ std::optional<finding> check_protocol(const process_evidence& evidence, protocol
     return blocked("here", "Every peer that tested the connection failed to reach this member. ",
                    evidence.self.address, "this member's host");
   if (!evidence.listed_member && !evidence.peers_to_us.empty())
-    return blocked("there", "Traffic between existing members is not blocked. ", evidence.address,
-                   "the host of that process");
+    return blocked("there",
+                   "At least one peer can reach this member, so the likely cause is a firewall on "
+                   "the remote host. ",
+                   evidence.address, "the host of that process");
   return blocked("between", "", evidence.address, "both hosts and on any firewall between them");
 }
 
@@ -228,8 +250,8 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
     return finding{"flap_damped", side,
                    target + " is running, but is " +
                        describe_flap_damping(*evidence.flap_damping_left) +
-                       ". The member will rejoin automatically after that delay. To skip the "
-                       "delay, restart the member or run lifering uncordon NAME. Check its host "
+                       ". It will then rejoin automatically. To make it rejoin now, restart it or "
+                       "run lifering uncordon NAME. To prevent further failures, check its host "
                        "for process pauses or packet loss."};
   }
   // An isolated member has joined, and the verdict reports its isolation.
@@ -244,7 +266,7 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const std::string symptom =
       problem.empty()
           ? " is running, but is not in the cluster. Either it has not joined, or it is suppressed "
-            "by flap damping. To find out which, run lifering status on its host. "
+            "by flap damping. For details, run lifering status on its host. "
           : " is running, but cannot join (" + problem + "). Check its seed addresses. ";
   std::string remedy = "To connect this member to that process, run lifering join " + seed + '.';
   if (is_self) {
@@ -267,22 +289,7 @@ std::string reason_for_no_keys(const member& serving, const std::string& ring) {
 }  // namespace
 
 std::vector<finding> diagnose(const process_evidence& evidence) {
-  if (auto wrong = compare_settings(evidence)) {
-    if (!evidence.is_joined) {
-      wrong->side = "unknown";
-      wrong->explanation +=
-          " However, this member has no peers, so the misconfiguration may be on this member "
-          "instead.";
-    } else if (wrong->cause == "wrong_transport" && evidence.listed_member &&
-               evidence.listed_member->state == member_state::alive) {
-      // Open connections outlive a certificate, so the one that has expired may be ours.
-      wrong->side = "unknown";
-      wrong->explanation +=
-          " However, the process is still a member, so first check the transport settings of both "
-          "members, such as their certificates.";
-    }
-    return {*wrong};
-  }
+  if (const auto wrong = compare_settings(evidence)) return {*wrong};
   const auto target = describe_target(evidence);
   if (!evidence.has_answered()) {
     const finding silence = explain_silence(evidence);
@@ -339,8 +346,8 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
 finding unknown_name_finding(const std::string& name) {
   return {"unknown", "unknown",
           "No member has a record of " + base::quoted(name) +
-              ". The process is not running, cannot reach any member, or has only just started. "
-              "Run the command again with the gossip address (IP:PORT) of the process."};
+              ". The process may be stopped, unable to reach the cluster, or still starting. To "
+              "test it directly, run lifering why with its gossip address (IP:PORT)."};
 }
 
 finding address_taken_finding(const member& known, const std::string& answering_name) {

@@ -114,7 +114,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
   } else if (step == "discard") {
     keys.remove(argument);
   } else if (argument != new_key_id) {
-    throw std::runtime_error(new_key_id.empty() ? "member started during the key rotation"
+    throw std::runtime_error(new_key_id.empty() ? "the member started after the key rotation began"
                                                 : "another key rotation is in progress");
   } else if (step == "verify") {
     if (std::ranges::count(keys.ids(), argument) > 0) return;
@@ -291,8 +291,8 @@ void require_whole_cluster(cluster& local, bool is_forced) {
   if (absent.empty()) return;
   throw http_error(
       503, "cannot rotate the encryption key while members are absent: " + absent +
-               ". Nothing was changed. An absent member would miss the new key and be unable to "
-               "rejoin. If none of the absent members is still running, retry with --force");
+               ". Nothing was changed. A member that misses the rotation cannot rejoin with its "
+               "old key. If you are sure that all absent members have stopped, retry with --force");
 }
 
 }  // namespace
@@ -353,7 +353,7 @@ response post_rotate(context& shared, const request& asked) {
   const auto require_step = [&](std::string step, const std::string& consequence) {
     auto reports = send_step_to_all(shared.cluster, std::move(step), timeout);
     for (const auto& [name, report] : initial_reports)
-      reports.try_emplace(name, key_report{.problem = "member left during the key rotation"});
+      reports.try_emplace(name, key_report{.problem = "the member left during the key rotation"});
     require_no_problem(reports, 503,
                        consequence + ". Retry the rotation when the cluster is healthy");
   };
@@ -372,10 +372,9 @@ response post_rotate(context& shared, const request& asked) {
     send_step_to_all(shared.cluster, "revert " + id, timeout);
     throw;
   }
-  require_step(
-      "retire " + id,
-      "All other members now have only the new encryption key " + id +
-          ". Copy the key file from one of them to each member on which the rotation failed");
+  require_step("retire " + id,
+               "The remaining members completed the rotation and now use encryption key " + id +
+                   ". Copy their key file to each member on which the rotation failed");
   std::vector<std::string> left;
   for (const auto& each : monitor(shared.cluster).tombstones())
     left.push_back(each.name);

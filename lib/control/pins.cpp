@@ -151,10 +151,11 @@ response post_balancer_command(context& shared, const request& asked) {
     throw http_error(409, "no member is running a lifering::balancer");
   json answer{{"members", replies.responses.size()}, {"unresponsive", replies.unresponsive}};
   if (replies.unresponsive.empty()) return reply(answer);
-  answer["error"] =
-      base::name_list(replies.unresponsive) + " did not respond to the balancer " + command +
-      " command, but may still receive it from a peer. Members that applied the command: " +
-      std::to_string(replies.responses.size());
+  answer["error"] = base::name_list(replies.unresponsive) + " did not respond to the balancer " +
+                    command +
+                    " command. The command may still be relayed by a peer. Number of members that "
+                    "confirmed it: " +
+                    std::to_string(replies.responses.size());
   return reply(answer, 503);
 }
 

@@ -163,12 +163,12 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
       ring.size() > table_members_max) {
     return error_table(409,
                        "the ring table requires the slots placement, the default hash function and "
-                       "at most 65535 members. This member has a " +
+                       "at most 65535 members. Current ring: " +
                            to_string(ring) +
                            (has_custom_hash ? ", with a custom hash function" : ""));
   }
   if (alone && ring.empty())
-    return error_table(503, "this member is alone and its ring is empty; try another member");
+    return error_table(503, "this member has no peers and its ring is empty; try another member");
 
   cached_table& latest = exists ? cache_[name] : unknown_service_table_;
   latest.requested_at = std::chrono::steady_clock::now();

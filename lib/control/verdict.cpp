@@ -108,8 +108,8 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
   if (!is_by_key) {
     return add_fault(health, "split", names, "the cluster is split by a transport mismatch",
                      "a different transport or transport configuration is in use at " + places +
-                         "; set the same --transport on all members, and check the certificates of "
-                         "a custom transport");
+                         "; set the same --transport on all members, and if the transport uses "
+                         "certificates, check that they are valid");
   }
   const auto& keys = monitor(local).settings().keys;
   const auto ids = keys ? keys->ids() : std::vector<std::string>();
@@ -159,8 +159,9 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
       " are blocked in a listener or callback");
   add(&member_condition::is_degraded, "degraded", " has a degraded component",
       " have degraded components");
-  add(&member_condition::is_rebalancing, "rebalancing", " is migrating data or cannot serve it",
-      " are migrating data or cannot serve it");
+  add(&member_condition::is_rebalancing, "rebalancing",
+      " is migrating data or cannot serve requests",
+      " are migrating data or cannot serve requests");
 }
 
 /// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
@@ -291,9 +292,9 @@ std::string advice_when_isolated(const std::string& own_name, const member_list&
   member_names peers;
   for (const member& each : members)
     if (each.name != own_name) peers.push_back(each.name);
-  return "No peer responds. Check the network of this host first. If all peers are permanently "
-         "gone, run lifering force-leave NAME against this member for each peer (" +
-         base::name_list(peers) + ')';
+  return "No peer responds. Check the local network first. If all peers are permanently "
+         "gone, connect to this member and run lifering force-leave NAME for each of them: " +
+         base::name_list(peers);
 }
 
 std::string describe_flap_damping(std::chrono::milliseconds remaining) {

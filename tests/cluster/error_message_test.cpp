@@ -196,7 +196,7 @@ TEST_CASE("of two queued updates that exceed a limit together, the second fails"
   CHECK(first.get());
   CHECK(second.get().error == errc::service_too_long);
   CHECK(eventually([&] {
-    return log.says("Failed to update the local member record: the named services total");
+    return log.says("Failed to update the local member record: invalid named services");
   }));
 }
 

@@ -242,8 +242,8 @@ TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[
         "haproxy: \"10.0.0.1:80\" and \"10.0.0.1:81\" both map to server identity \"10.0.0.1:0\", "
         "so their ring points would collide; use distinct names or ids");
   CHECK(refusal(options, {{"cache-1"}}) ==
-        "haproxy: \"cache-1\" is not a valid address; with key=addr or key=addr-port, use IP:PORT "
-        "as the node name or set it in the ids option");
+        "haproxy: \"cache-1\" is not a valid address; key=addr and key=addr-port require an "
+        "IP:PORT address for each node, either as its name or in the ids option");
   options.key = compat::haproxy::keys::addr_port;
   CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) == "");
 

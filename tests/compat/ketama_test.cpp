@@ -148,7 +148,7 @@ TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one ser
   REQUIRE(options.placement().validate());
   CHECK(options.placement().validate()->text ==
         "ketama: hash=crc keeps only 15 bits of the CRC-32, so all keys would map to one server; "
-        "use hash=crc32a, or set allow_crc=on to accept this");
+        "use hash=crc32a, or set allow_crc=on to disable this check");
   options.allow_crc = true;
   CHECK_FALSE(options.placement().validate());
   options.allow_crc = false;
@@ -186,7 +186,8 @@ TEST_CASE("what only one of the clients has is refused with the other", "[compat
   options.weighted = false;
   REQUIRE(options.placement().validate());
   CHECK(options.placement().validate()->text ==
-        "ketama: weighted=off, spy and order are not supported with client=twemproxy");
+        "ketama: client=twemproxy cannot be combined with weighted=off, the spy option or the "
+        "order option");
   options.weighted = true;
   options.hash_tag = "{";
   CHECK(options.placement().validate()->text ==

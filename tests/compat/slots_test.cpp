@@ -75,7 +75,7 @@ TEST_CASE("slots are spread as redis-cli spreads them over new masters", "[compa
     if (count > 16384) {
       expected.push_back("redis_slots: \"" + ring.nodes()[16384].name +
                          "\" and 3615 other servers have no slots and will receive no keys; assign "
-                         "slots with the ranges option, and use at most 16384 servers");
+                         "slots with the ranges option (at most 16384 servers can have slots)");
     }
     CHECK(placement.warnings(ring.nodes()) == expected);
   }
@@ -92,11 +92,11 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
         std::vector<std::string>{
             "redis_slots: 8475 of 16384 slots are unassigned, so their keys have no owner",
             "redis_slots: \"idle\" has no slots and will receive no keys; assign slots with the "
-            "ranges option, and use at most 16384 servers"});
+            "ranges option (at most 16384 servers can have slots)"});
   const std::vector<ring_node> idlers{{"a"}, {"b"}, {"idle"}, {"lazy"}, {"slow"}};
   CHECK(placement.warnings(idlers).back() ==
         "redis_slots: \"idle\" and 2 other servers have no slots and will receive no keys; assign "
-        "slots with the ranges option, and use at most 16384 servers");
+        "slots with the ranges option (at most 16384 servers can have slots)");
   CHECK(ring.view().share("b") == std::uint64_t{16000 - 8192 + 1} << 18);
 
   // A key in an unassigned slot has no owner and no replicas. Other keys' lists skip such slots.

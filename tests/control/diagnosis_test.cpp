@@ -136,7 +136,7 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
       ". Allow UDP port 2, inbound and outbound, on both hosts and on any firewall between them.";
   const std::string not_joined =
       " is running, but is not in the cluster. Either it has not joined, or it is suppressed by "
-      "flap damping. To find out which, run lifering status on its host. ";
+      "flap damping. For details, run lifering status on its host. ";
   const std::string healthy =
       b + " is a healthy, serving member. UDP and TCP work in both directions.";
   // clang-format off
@@ -144,14 +144,14 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
       {[](evidence& c) { c.inspected.same_placement = false, c.inspected.detail = "x", c.inspected.name = ""; },
        "The process at 10.0.0.2:2 uses different placement options (x). Restart the process with the same placement options as the existing members."},
       {[](evidence& c) { c.inspected.tcp = errc::not_a_member, c.is_joined = false; },
-       b + " does not use the lifering protocol. Check that the address is correct, and which program is listening on that port."
-           " However, this member has no peers, so the misconfiguration may be on this member instead."},
+       b + " does not use the lifering protocol. This member has no peers, so check its own settings first."
+           " If they are correct, verify the address, and check which program is listening on that port."},
       {[](evidence& c) { silent(c).inspected.name = "", c.other_failures = 1; },
        no_answer + ". Its host is down or partitioned from the cluster. Restore the host, or remove the member with lifering force-leave."},
       {[](evidence& c) { silent(c).other_failures = 2; },
        no_answer + ". Its host is down or partitioned from the cluster. Because 2 other members have also failed, check for a network partition first."},
       {[](evidence& c) { silent(c).is_joined = false, c.peers_to_target = {}; },
-       b + " does not respond over UDP or TCP. This member cannot reach any peer, so check the network of this host first. Then check the remote host."},
+       b + " does not respond over UDP or TCP. This member cannot reach any peer either, so check the local network first, and then the remote host."},
       {[](evidence& c) { c.inspected.udp_arrived = c.target_to_us->udp = false; }, "UDP is blocked from this member to " + b + anywhere},
       {[](evidence& c) { c.inspected.udp = errc::timed_out; }, "UDP is blocked from " + b + " to this member" + anywhere},
       {[](evidence& c) { c.peers_to_target["c"].udp = false; }, R"(UDP is blocked from "c" to )" + b + anywhere},
@@ -159,8 +159,8 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
        "TCP is blocked in both directions between this member and " + b +
            ". Every peer that tested the connection failed to reach this member. Allow TCP port 1, inbound and outbound, on this member's host."},
       {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
-       b + " is running, but is suppressed by flap damping for another 2 s because it failed repeatedly. The member will rejoin automatically after that delay."
-           " To skip the delay, restart the member or run lifering uncordon NAME. Check its host for process pauses or packet loss."},
+       b + " is running, but is suppressed by flap damping for another 2 s because it failed repeatedly. It will then rejoin automatically."
+           " To make it rejoin now, restart it or run lifering uncordon NAME. To prevent further failures, check its host for process pauses or packet loss."},
       {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "To connect this member to that process, run lifering join 10.0.0.2:2."},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "To join a cluster, run lifering join with a member's address."},
       {[](evidence& c) { c.member_with_name.reset(), c.inspected.join_problem = "x", c.address = *endpoint::parse("[::2]:2"); },

@@ -472,8 +472,9 @@ TEST_CASE("an isolated member advises a force-leave, and can't be forced to rota
   const lifering::monitor monitor(a.member);
   REQUIRE(eventually([&] { return monitor.connectivity() == lifering::connectivity::isolated; }));
   for (const std::string& text : {a.status(), a.why("a"), a.why("b")}) {
-    CHECK_THAT(
-        text, ContainsSubstring("run lifering force-leave NAME against this member for each peer"));
+    CHECK_THAT(text,
+               ContainsSubstring(
+                   "connect to this member and run lifering force-leave NAME for each of them"));
     CHECK_THAT(text, !ContainsSubstring("lifering join"));
   }
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 503);

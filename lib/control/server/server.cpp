@@ -46,7 +46,7 @@ constexpr std::size_t streams_max = 128;
 /// and so are some of the 128 queries that a member may have under way.
 constexpr std::size_t readers_max = 96;
 static_assert(workers_max + streams_max + closing_max < ordinary_connections_max,
-              "a readiness probe must always find a connection that can be closed");
+              "the connection limits must leave room for a readiness probe");
 
 /// Returns how many clients may wait for or download /ring/table at the same time. Each needs a
 /// file descriptor, so the limit is chosen to leave half of the process's descriptors to the

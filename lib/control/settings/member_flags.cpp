@@ -183,8 +183,8 @@ constexpr std::array bearer_token_variables{
 std::vector<flag> placement_flags(placement_options& placement, foreign_placement_reader foreign) {
   return {
       {"placement", "P",
-       "placement algorithm: slots (default), mixed, classic, or one compatible with another "
-       "system: nginx, haproxy:key=addr-port, kafka:partitions=12, ... (see lifering ring --help)",
+       "placement algorithm: slots (default), mixed or classic. For placements that match other "
+       "systems, such as nginx or kafka:partitions=12, see lifering ring --help",
        [&, foreign](const flag_value& given) { read_placement(given, placement, foreign); }},
       {"vnodes", "N",
        "virtual nodes per unit of weight (classic and mixed placements), 1 to 65536 (default 150)",
@@ -251,20 +251,21 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "/run/lifering/NAME.sock",
        with(read_control)},
       {"control-token-file", "F",
-       "file containing the bearer token for the control API (at least 16 characters). All TCP "
-       "clients must send the token, even on loopback; only /ready and /metrics are exempt. The "
-       "file requires the same permissions as --key-file",
+       "file containing the bearer token for the control API (at least 16 characters). Every TCP "
+       "request requires the token, except for /ready and /metrics. This also applies to loopback "
+       "clients. The file mode must be 0600 (or 0440 if root owns the file)",
        with(read_token_file<&options::control_token>)},
       {"control-read-token-file", "F",
        "file containing a second bearer token that grants read-only access",
        with(read_token_file<&options::control_read_token>)},
       {"key-file", "F",
-       "file containing encryption keys, one per line; must have mode 0600, or be owned by root "
-       "with mode 0440",
+       "file containing encryption keys, one per line. The file mode must be 0600 (or 0440 if root "
+       "owns the file)",
        with(read_key_file), is_list},
       {"encryption", "MODE",
-       "encryption mode: off, accept (encrypt outgoing traffic, but also accept plaintext) or "
-       "require (default if a key is set)",
+       "encryption mode: off, accept or require. The default is require if an encryption key is "
+       "set. In accept mode, the member encrypts outgoing traffic but still accepts unencrypted "
+       "traffic",
        with(read_encryption)},
       {"weight", "W", "relative share of the ring: 0, or 0.01 to 1000000 (default 1)",
        with(read_weight)},
@@ -278,14 +279,14 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
       {"not-ready", "", "own no keys until the uncordon command is received",
        [&options](const flag_value&) { options.phase = member_phase::joining; }},
       {"no-serve-alone", "",
-       "wait for contact with another member before owning keys; has no effect if this member is "
-       "the only seed",
+       "own no keys until this member has joined another member. If the seed list contains only "
+       "this member, it starts a new cluster instead of waiting",
        [&options](const flag_value&) { options.serve_alone = false; }},
       {"bootstrap-expect", "N", "in a new cluster, own no keys until N members are present",
        [&options](const flag_value& given) { options.bootstrap_expect = given.number(); }},
       {"missing-time", "MS",
-       "how long lifering status reports a failed member as a fault, in milliseconds (default "
-       "60000); the fault clears sooner if the member is replaced",
+       "how long the cluster is reported as unhealthy after a member fails, unless the member is "
+       "replaced, in milliseconds (default 60000)",
        store_milliseconds(options.protocol.missing_time)},
       {"tolerated-outage", "MS",
        "how long a host can be unresponsive without being declared failed, in milliseconds "

@@ -99,7 +99,7 @@ TEST_CASE("a member's name, cluster, zone, service address, metadata and phase a
       {"large metadata", [](options& o) { o.metadata = std::string(513, 'm'); },
        errc::metadata_too_large, "513 bytes"},
       {"no such phase", [](options& o) { o.phase = static_cast<lifering::member_phase>(9); },
-       errc::invalid_option, "the phase is 9"},
+       errc::invalid_option, "invalid phase 9"},
   });
 }
 
@@ -244,7 +244,7 @@ TEST_CASE("named services and pins are checked against their limits", "[options]
        [&](options& o) {
          o.services = {{"a", longest}, {"b", longest}, {"c", longest}};
        },
-       errc::service_too_long, "total 774 bytes; at most 750"},
+       errc::service_too_long, "774 bytes): the total size must be at most 750"},
       {"ring's name",
        [&](options& o) {
          o.pins = {{"key", longest + 'x'}};
