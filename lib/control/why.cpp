@@ -222,8 +222,10 @@ class investigation {
     for (const auto& each : rejections_) {
       const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
       if (!each.rejected.name.empty() || std::ranges::any_of(explained_, is_sender)) continue;
-      add_rejection(each, " This process may be " + base::quoted(target_) +
-                              ", but its name could not be decoded.");
+      add_rejection(each,
+                    " The name of this process could not be decoded. The process is listed because "
+                    "it may be " +
+                        base::quoted(target_) + '.');
       explained_.push_back(each.rejected.address);
       if (++added == unknown_senders_max) break;
     }

@@ -55,7 +55,7 @@ struct counters {
 
   base::counter challenges_sent{"challenges_sent", "Total number of handshake challenges sent."};
   base::counter replies_withheld{"replies_withheld",
-                                 "Total number of responses to non-members suppressed to prevent "
+                                 "Total number of responses withheld from non-members to prevent "
                                  "traffic amplification or overload."};
 
   base::counter send_errors{

@@ -575,10 +575,11 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       // On a stream that we have accepted, this may be only the replay of a recording.
       if (!swim::is_accepted(from.id()))
         rejections_.add_over_tcp(errc::wrong_key, from.peer(), true);
-      apply(swim::stream_ended{from.id(), errc::wrong_key,
-                               "encryption mismatch: either the peer lacks this member's "
-                               "encryption key, or only the peer has encryption enabled; " +
-                                   codec_.describe_keys()});
+      apply(swim::stream_ended{
+          from.id(), errc::wrong_key,
+          "encryption mismatch: either the peer does not have this member's encryption key, or "
+          "encryption is enabled on the peer but disabled on this member; " +
+              codec_.describe_keys()});
       break;
   }
   ++count_.dropped_unverified;

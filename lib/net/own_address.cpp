@@ -61,7 +61,7 @@ own_address::own_address(const endpoint& bound, const std::optional<endpoint>& g
   // hosts can't reach. (Debian resolves a host's own name to 127.0.1.1.)
   if (!given || given->is_loopback()) {
     adopt(endpoint::v4({127, 0, 0, 1}, 0), chosen_by::guess,
-          "loopback; no other interface is available yet");
+          "using loopback until another network interface is available");
     guess();
   } else if (is_on_this_host()) {
     chosen_by_ = chosen_by::host_name;

@@ -51,8 +51,8 @@ class stream_port {
       if (allow_.allows(from)) return handlers_.accepted(std::move(made), from);
       const std::string address = from.to_string();
       handlers_.turned_away("connections from " + address.substr(0, address.rfind(':')) +
-                            " are rejected by the allow list (--allow). If this address is a "
-                            "sidecar proxy, exclude lifering's ports from the service mesh");
+                            " are rejected by the allow list (--allow). If this is the address of "
+                            "a sidecar proxy, exclude lifering's ports from the service mesh");
     };
     const carrier::settings with{
         strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};
@@ -60,8 +60,8 @@ class stream_port {
     if (!custom && member.transport && member.transport->traits().authenticates_peers) {
       throw_if(problem{errc::invalid_option,
                        std::string("cannot open the port for ") + option +
-                           ". The custom transport must implement another_port(), because plain "
-                           "sockets would bypass its authentication"});
+                           ": the custom transport must implement another_port(). Falling back to "
+                           "plain sockets would bypass the transport's authentication"});
     }
     throw_if(custom ? open_transport(custom, bind, with, carrier_)
                     : open_sockets(bind, option, with, carrier_));

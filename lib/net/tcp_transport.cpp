@@ -12,8 +12,8 @@ class tcp_selector final : public transport {
 
   result<endpoint> open(const endpoint&, std::shared_ptr<listener>) override {
     return {{errc::invalid_option,
-             "tcp_transport() cannot be opened directly or wrapped; assign it to "
-             "options::transport"}};
+             "the result of tcp_transport() can only be assigned to options::transport; do not "
+             "call open() on it or wrap it in a custom transport"}};
   }
   void async_connect(const endpoint&, connected done) override { done(errc::not_started, nullptr); }
   void close() override {}

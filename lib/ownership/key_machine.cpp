@@ -570,8 +570,8 @@ void key_machine::invalidate_guards(key_state& key) {
   if (!data.is_live || leases_.conflict_since()) return;
   log(notice::kind::guards_overdue,
       "A request for key " + base::quoted(*key.name) +
-          " exceeded release_timeout and is no longer allowed to use the key. Long-running "
-          "requests should check tenure::stop_token() and stop early.");
+          " exceeded release_timeout while the key was being released. The request must stop using "
+          "the key. Long-running requests should check tenure::stop_token() and stop early.");
 }
 
 void key_machine::mark_stuck(key_state& key, time_point now) {
@@ -582,8 +582,8 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
   if (const std::size_t count = calls.running.size() + calls.hung_count;
       count >= std::max<std::size_t>(2, settings_.calls_max / 4)) {
     text += ' ' + std::to_string(count) +
-            " calls to this handler are running concurrently. If they overload your database, "
-            "reduce ownership_options::max_threads (currently " +
+            " calls to this handler are running concurrently. If the handler is slow because your "
+            "database is overloaded, reduce ownership_options::max_threads (currently " +
             std::to_string(settings_.calls_max) + ").";
   }
   log(notice::kind::handler_is_stuck, std::move(text));
@@ -684,7 +684,7 @@ void key_machine::note_start_failure(key_state& key, const result<>& error, time
   const char* const prefix =
       counters_.acquired > 0
           ? "start handler failed for key "
-          : "acquire handler has never succeeded on this member; it failed for key ";
+          : "this member has not yet acquired any keys: acquire handler failed for key ";
   trouble_ = {prefix + base::quoted(*key.name) + ": " + error.message, now + trouble_shown_for};
 }
 

@@ -134,8 +134,8 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
   }
   if (!has_found_store_copy_) return {};
   return "this member and the older member " + base::quoted(absent_oldest_holder->contact->name) +
-         " use different copies of the lease store. The older member holds keys but has no lease "
-         "in this member's copy. Configure all members to use the same store";
+         " use different copies of the lease store, such as a primary database and its promoted "
+         "standby. Configure all members to use the same store";
 }
 
 void reachability::count_reached_sessions(const session_table& sessions, time_point now) {

@@ -246,8 +246,8 @@ TEST_CASE("a node names the source that its allow list turns away, in its report
 
   const auto began = clock_now();
   const std::string warning =
-      "connections from 127.0.0.2 are rejected by the allow list (--allow). If this address is a "
-      "sidecar proxy, exclude lifering's ports from the service mesh";
+      "connections from 127.0.0.2 are rejected by the allow list (--allow). If this is the address "
+      "of a sidecar proxy, exclude lifering's ports from the service mesh";
   int attempts = 0;
   CHECK(eventually([&] {
     asio::io_context io;

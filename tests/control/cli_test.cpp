@@ -348,9 +348,9 @@ TEST_CASE("drains, pins and a rolling restart go on while other rings keep chang
     return (command.lines().empty() ? "" : command.lines().back()) + command.errors();
   };
   const std::pair<agent::words, const char*> steps[] = {
-      {{"drain", "b", "--wait"}, "every member has the new ring"},
-      {{"uncordon", "b", "--wait"}, "every member has the new ring"},
-      {{"uncordon", "--wait"}, "every member has the new ring"},
+      {{"drain", "b", "--wait"}, "All members have updated their hash ring"},
+      {{"uncordon", "b", "--wait"}, "All members have updated their hash ring"},
+      {{"uncordon", "--wait"}, "All members have updated their hash ring"},
       {{"dedicate", "b"}, "owns only the keys"},
       {{"pin", "acme", "b"}, "The pin survives"},
       {{"unpin", "acme"}, "The key is now owned by"},

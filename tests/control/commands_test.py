@@ -91,33 +91,33 @@ class Changes(Case):
         for line, answer, request, *lines in [
             ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
             ("uncordon --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/uncordon?timeout_ms=600000&wait=1",
-             "a is serving, and every member has the new ring."),
+             "a is serving. All members have updated their hash ring."),
             ("drain b", {}, "/phase?name=b&phase=draining", "Sent the drain request to b."),
             ("uncordon b", {}, "/phase?name=b&phase=serving", "Sent the uncordon request to b."),
             ("pin k b --ring db", {"owner": "b"}, f"/pin?key=k&member=b&ring=db&{default}",
              "k is pinned to b. The key is now owned by b.", pins_file),
             ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b. The key currently has no owner.",
-             "A pin takes effect only while its member is serving and has a nonzero weight.", pins_file),
+             "The pin is in effect only when b is serving and has a nonzero weight.", pins_file),
             ("unpin k", {"owner": "a", "was_pinned": True}, f"/unpin?key=k&ring=&{default}",
              "k is no longer pinned. The key is now owned by a."),
             ("unpin k --ring db", {"owner": "a", "was_pinned": False}, f"/unpin?key=k&ring=db&{default}",
              "k was not pinned on this ring. The key is now owned by a."),
             ("dedicate b", {}, f"/dedicate?member=b&off=0&{default}", "b now owns only the keys that are pinned to it."),
             ("dedicate b --off", {}, f"/dedicate?member=b&off=1&{default}", "b now owns its normal share of keys."),
-            ("balancer pause", {"members": 2}, "/balancer/pause", "The balancer is paused on every member that runs one (2 in total)."),
-            ("balancer resume", {"members": 2}, "/balancer/resume", "The balancer has resumed on every member that runs one (2 in total)."),
+            ("balancer pause", {"members": 2}, "/balancer/pause", "Paused load balancing on all 2 members that have it enabled."),
+            ("balancer resume", {"members": 2}, "/balancer/resume", "Resumed load balancing on all 2 members that have it enabled."),
             ("leave", {"name": "a", "lagging": []}, "/leave?timeout_ms=25000", "a has left."),
             ("leave --timeout 0.0005", {"name": "a", "lagging": ["b", "c"]}, "/leave?timeout_ms=1",
-             "a has left, but b, c did not confirm the new ring."),
+             "a has left. The following members did not confirm its removal from the hash ring: b, c."),
             ("join x y:1", {"responded": 1, "members": 3}, f"/join?seed=x,y:1&{default}", "Joined a cluster of 3 members."),
-            ("join x", {"responded": 0}, f"/join?seed=x&{default}", "No cluster was joined: the seed is the target member's own address."),
+            ("join x", {"responded": 0}, f"/join?seed=x&{default}", "The member did not join a cluster because the specified seed is its own address."),
             ("force-leave -- '-b &%41'", {}, "/force-leave?name=-b &%41", "-b &%41 is now marked as left."),
             ("log debug", {}, "/log?level=debug", "Log level set to debug."),
             ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate",
              "Rotated the encryption key on all 3 members. Their key files now contain only the new key (ID k2)."),
             ("keys rotate --force", {"members": 2, "key": "k2", "left": ["c"]}, "/keys/rotate?force=true",
              "Rotated the encryption key on all 2 members. Their key files now contain only the new key (ID k2). "
-             "These absent members need a copy of the new key file to rejoin: c."),
+             "Copy the new key file to the following absent members before they rejoin: c."),
         ]:
             self.check_output(line, [answer], ["POST " + request], lines)
             self.check_output("--json " + line, [answer], ["POST " + request], [json.dumps(answer, separators=",:")])
@@ -127,7 +127,7 @@ class Changes(Case):
         others_are_sick = status(drained, problems=["c is sick"], unresponsive=["c"], rebalancing=["c"])
         self.check_output("drain b --wait --timeout 600", [{}, status(member("b")), others_are_sick, {"phase": "draining"}],
                           ["POST /phase?name=b&phase=draining", "GET /status", "GET /status", "GET /confirmed?name=b&timeout_ms=10000"],
-                          ["b is draining, and every member has the new ring."])
+                          ["b is draining. All members have updated their hash ring."])
         for reason, *answers in [("b is gone", status(member("a"), member("c"))),
                                  ("b is serving", status(member("b"))),
                                  ("x; y", status(drained, problems=["x", "y"], unresponsive=["b"])),
@@ -168,7 +168,7 @@ class Views(Case):
         self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No keys are pinned.", "Dedicated members: a, b"])
         self.check_output("pins --ring db", [{"pins": [pin], "dedicated": []}], ["GET /pins?ring=db"], table)
         self.check_output("pins", [{"pins": [pin, {**pin, "owner": None}], "dedicated": []}], ["GET /pins"], [
-            *table, "k    a       db    7        -", "A pin is not in effect if its OWNER differs from its MEMBER. Either MEMBER cannot currently own keys, or another pin takes precedence."])
+            *table, "k    a       db    7        -", "Pins with different values in the MEMBER and OWNER columns are not in effect. This happens when the pinned member cannot currently own keys, or when another pin takes precedence."])
 
     def test_questions_about_health_have_the_answer_in_their_exit_code(self):
         healthy = {"summary": "Healthy.", "suspect": None, "well": True, "services": []}
@@ -235,12 +235,12 @@ class Errors(Case):
         ours = self.run_lifering("--version")[1].split()[1]
         members = {"self": "b", "members": [{"name": "a", "version": "0.1.0"}, {"name": "b", "version": "0.9.0"}]}
         for line in ("status", "why a", "keys list", "owner k", "held", "pins", "members", "rolling a -- true"):
-            for answers, theirs in (([{}], "an unknown version"), ([members], "0.9.0")):
+            for answers, theirs in (([{}], "unknown"), ([members], "0.9.0")):
                 with self.subTest(line, theirs=theirs):
                     code, _, message = self.run_lifering(line, *answers)
                     self.assertEqual(code, 1)
                     self.assertNotIn("json.exception", message)
-                    self.assertIn(f"This command has version {ours}, but the member has {theirs}; use the lifering command", message)
+                    self.assertIn(f"The client version is {ours}, but the member's version is {theirs}; use the lifering command", message)
 
     def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
         code, text, _ = self.run_lifering("--help")
@@ -369,10 +369,10 @@ class Rolling(Case):
             self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "uncordoned" in ending else "GET /status")
 
     def test_an_answer_of_another_version_stops_the_restart_and_says_what_is_left(self):
-        for last, ending in ((status(A, DRAINED_B), "The member was uncordoned"), ({}, "The member may still be drained")):
+        for last, ending in ((status(A, DRAINED_B), "The member was uncordoned"), ({}, "The member may not have been uncordoned; check with lifering status")):
             code, _, message = self.run_lifering("rolling -- true", status(A, B), {}, {}, {}, last)
             self.assertEqual(code, 1)
-            self.assertRegex(message, f"^rolling restart stopped at b: failed to parse the member's response .* the member has an unknown version; .*[.] {ending}. Remaining members: b, a$")
+            self.assertRegex(message, f"^rolling restart stopped at b: failed to parse the member's response .* the member's version is unknown; .*[.] {ending}. Remaining members: b, a$")
 
     def test_a_command_that_fails_stops_the_restart(self):
         for command, reason in {"-- ./none": "failed to run ./none: No such file or directory",

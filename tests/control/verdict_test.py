@@ -251,7 +251,7 @@ class Why(Case):
     def test_a_process_whose_packets_cannot_be_read_may_have_any_name(self):
         a, b, c = self.trio()
         Agent(self, "foreign", "--cluster", "other", "--bind", self.on_other_host(a.address), seed=b)
-        self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('may be "foreign", but its name could not be decoded.'))
+        self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('could not be decoded. The process is listed because it may be "foreign".'))
         c.post("/leave")
         c.end()
         self.check_causes(a, "c", "left", "wrong_cluster")

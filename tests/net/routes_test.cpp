@@ -56,7 +56,8 @@ std::string refreshed(own_address& own, base::duration now,
 }
 
 TEST_CASE("Without peers the default route decides, or else the first interface", "[.routes]") {
-  const std::string loopback = "127.0.0.1:7946, loopback; no other interface is available yet";
+  const std::string loopback =
+      "127.0.0.1:7946, using loopback until another network interface is available";
   enter_new_host();
   ip("link add off type veth peer name off2");
   ip("address add 10.9.0.1/24 dev off");  // This interface is down.

@@ -102,7 +102,7 @@ class Commands(Case):
             "await-agreement 1s": 'await-agreement: expected a timeout in milliseconds, got "1s"',
             "owners 2": owners + '"2"',
             "owners k 2x": owners + '"k 2x"',
-            "set-weight x": 'set-weight: expected 0, or 0.01 to 1000000 with at most three decimals, got "x"',
+            "set-weight x": 'set-weight: expected 0 or a number from 0.01 to 1000000 with at most three decimal places, got "x"',
             "health x": 'health: expected good or bad, got "x"',
             "key": "key: expected add, use or remove",
             "key " + "x" * 16: f'key: expected add, use or remove, got "{"x" * 16}"',

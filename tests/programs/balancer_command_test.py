@@ -44,10 +44,10 @@ with contextlib.ExitStack() as stack:
     start(0)
     start(1)
     assert lifering("balancer", "stop").returncode == 2
-    eventually(lambda: "is paused on all 2 members" in lifering("balancer", "pause").stdout, status)
+    eventually(lambda: "Paused load balancing on all 2 members" in lifering("balancer", "pause").stdout, status)
     start(2)
     eventually(lambda: 'The balancer of "n0", "n1" and "n2" is paused' in lifering("status").stdout, status)
-    eventually(lambda: "has resumed on all 3 members" in lifering("balancer", "resume").stdout, status)
+    eventually(lambda: "Resumed load balancing on all 3 members" in lifering("balancer", "resume").stdout, status)
     eventually(lambda: "balancer" not in lifering("status").stdout, status)
 
     client = RingClient([f"{HOST}:7100"])

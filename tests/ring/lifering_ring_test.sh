@@ -100,7 +100,7 @@ refuses "unknown option \"--node\"; run 'lifering ring --help' for usage" owner 
 refuses 'invalid value "x" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes x key
 refuses 'invalid value "-1" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes -1 key
 refuses 'invalid value "4294967296" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes 4294967296 key
-refuses '--vnodes requires a value, but "--label" is an option; to use it as the value, write --vnodes=--label' owner --nodes a --vnodes --label x key
+refuses '--vnodes requires a value, but "--label" was parsed as another option; to pass it as the value, use --vnodes=--label' owner --nodes a --vnodes --label x key
 refuses '--vnodes requires a value' owner --nodes a key --vnodes
 refuses 'invalid vnodes value 70000: expected 1 to 65536, or 0 for the default of 150' owner --placement classic --nodes a --vnodes 70000 key
 refuses 'invalid value "rendezvous" for --placement: expected slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka' \

@@ -148,8 +148,10 @@ json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
 
 lifering::weight read_weight(std::string_view text) {
   if (const auto weight = lifering::weight::parse(text)) return *weight;
-  throw bad_command("set-weight: expected 0, or 0.01 to 1000000 with at most three decimals, got " +
-                    quote_unless_long(text));
+  throw bad_command(
+      "set-weight: expected 0 or a number from 0.01 to 1000000 with at most three decimal places, "
+      "got " +
+      quote_unless_long(text));
 }
 
 /// Parses the argument of the command `health`: true for "good", and false for "bad".

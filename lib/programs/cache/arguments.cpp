@@ -60,8 +60,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        "keep serving when all other members are unreachable, at the risk of split brain",
        programs::store(to.member.options.take_all_when_isolated)},
       {"memory", "MIB",
-       "memory limit for entries, including backups; the process can use up to twice this amount "
-       "(default: 256)",
+       "memory limit for cache entries, including replicas (default: 256). Total process memory "
+       "can reach twice this limit",
        [&to](const flag_value& given) {
          to.node.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
        }},
@@ -70,14 +70,14 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        "applies (default: 1)",
        [&to](const flag_value& given) { to.node.replicas = given.number(1, 8); }},
       {"peer-timeout", "MS",
-       "how long requests wait for an unresponsive member (default: 500, or 120 if --replicas is "
-       "greater than 1)",
+       "time in milliseconds that a request waits for an unresponsive member. The default is 500 "
+       "with --replicas 1, and 120 with more replicas",
        [&to](const flag_value& given) {
          to.node.peer_timeout = std::chrono::milliseconds{given.number(1, 3'600'000)};
        }},
       {"threads", "N",
-       "number of threads that serve clients (default: half the number of CPU cores); at most one "
-       "thread is started per 32 MiB of --memory",
+       "number of threads that serve clients (default: half the number of CPU cores). The number "
+       "is limited to one thread per 32 MiB of --memory",
        [&to](const flag_value& given) { to.threads = given.number(1, 256); }},
   };
 }

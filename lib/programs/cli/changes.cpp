@@ -46,7 +46,8 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     const auto reason = reason_to_wait(call, name, phase);
     if (reason.empty())
-      return print(call, answer, name + " is " + phase + ", and every member has the new ring.");
+      return print(call, answer,
+                   name + " is " + phase + ". All members have updated their hash ring.");
     if (std::chrono::steady_clock::now() >= deadline)
       throw failure(exit_try_again,
                     "timed out waiting for " + name + " to complete the request: " + reason);
@@ -59,7 +60,7 @@ int change_phase(const invocation& call, const std::string& path, const std::str
   if (!call.words.empty()) return change_phase_of_named(call, phase);
   const bool wait = call.switches.contains("--wait");
   const auto answer = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
-  const char* ending = wait ? ", and every member has the new ring." : ".";
+  const char* ending = wait ? ". All members have updated their hash ring." : ".";
   return print(call, answer,
                answer.value("name", "") + " is " + answer.value("phase", "") + ending);
 }
@@ -92,7 +93,7 @@ int run_pin(const invocation& call) {
   if (call.as_json) return 0;
   if (answer.at("owner") != name)
     print(call, answer,
-          "A pin takes effect only while its member is serving and has a nonzero weight.");
+          "The pin is in effect only when " + name + " is serving and has a nonzero weight.");
   return print(call, answer,
                "The pin survives a restart of " + name + " only if that member uses --pins-file.");
 }
@@ -124,24 +125,28 @@ int run_balancer(const invocation& call) {
                   "invalid balancer action \"" + action + "\": expected pause or resume");
   const auto answer = call.member.post("/balancer/" + action);
   return print(call, answer,
-               "The balancer " + std::string(action == "pause" ? "is paused" : "has resumed") +
-                   " on every member that runs one (" + answer.at("members").dump() +
-                   " in total).");
+               std::string(action == "pause" ? "Paused" : "Resumed") + " load balancing on all " +
+                   answer.at("members").dump() + " members that have it enabled.");
 }
 
 int run_leave(const invocation& call) {
   const auto answer = post_with_timeout(call, "/leave");
   const auto lagging = joined(answer.at("lagging"));
-  return print(call, answer,
-               answer.value("name", "") + " has left" +
-                   (lagging.empty() ? "." : ", but " + lagging + " did not confirm the new ring."));
+  return print(
+      call, answer,
+      answer.value("name", "") + " has left" +
+          (lagging.empty()
+               ? "."
+               : ". The following members did not confirm its removal from the hash ring: " +
+                     lagging + '.'));
 }
 
 int run_join(const invocation& call) {
   const auto answer = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
   if (answer.at("responded") == 0)
-    return print(call, answer,
-                 "No cluster was joined: the seed is the target member's own address.");
+    return print(
+        call, answer,
+        "The member did not join a cluster because the specified seed is its own address.");
   return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
 }
 

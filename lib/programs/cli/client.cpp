@@ -159,8 +159,8 @@ failure client::unknown_answer(const json::exception& error) const {
   std::string text = "failed to parse the member's response (" +
                      std::string(detail.substr(detail.find(' ') + 1)) + ')';
   if (theirs != ours) {
-    text += ". This command has version " + ours + ", but the member has " +
-            (theirs.empty() ? "an unknown version" : theirs) +
+    text += ". The client version is " + ours + ", but the member's version is " +
+            (theirs.empty() ? "unknown" : theirs) +
             "; use the lifering command from the same build as the member";
   }
   return {exit_failed, text};

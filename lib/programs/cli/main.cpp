@@ -122,10 +122,11 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
       {"json", "", "print JSON, one object per line", programs::store(call.as_json)},
       {"at", "ADDRESS",
        "control address of the target member: a Unix socket path or HOST:PORT. The default is "
-       "$LIFERING_CONTROL, or the only socket in /run/lifering and $XDG_RUNTIME_DIR/lifering",
+       "$LIFERING_CONTROL. If that variable is not set, lifering looks for a single socket in "
+       "/run/lifering and $XDG_RUNTIME_DIR/lifering",
        [&extra](const flag_value& given) { extra.address = given.text; }},
       {"control-token-file", "F",
-       "file containing the control token, or the read token for read-only commands",
+       "file containing the control token. Read-only commands also accept the read token",
        [&extra](const flag_value& given) {
          if (!(std::ifstream(given.text) >> std::setw(4096) >> extra.bearer_token))
            given.reject("a readable file with a bearer token");
@@ -136,7 +137,8 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
          if (given.source == "--ring") extra.typed_switches.emplace_back("--ring NAME");
        }},
       {"timeout", "S",
-       "timeout in seconds (default 10; 25 for leave; 60 for why, keys and each step of rolling)",
+       "timeout in seconds. The default is 10 for most commands, 25 for 'leave', and 60 for 'why', "
+       "'keys' and each step of 'rolling'",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
   for (const std::string_view name : {"all", "force", "off", "wait"}) {

@@ -247,7 +247,7 @@ class rolling_restart {
   } catch (const failure&) {
     return ". Run lifering status for details";
   } catch (const json::exception&) {
-    return ". The member may still be drained";
+    return ". The member may not have been uncordoned; check with lifering status";
   }
 
   void report(const std::string& name, const std::string& step) const {

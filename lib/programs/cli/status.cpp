@@ -34,7 +34,8 @@ int rotate_keys(const invocation& call) {
                      " members. Their key files now contain only the new key (ID " +
                      answer.value("key", "") + ").";
   if (const auto left = joined(answer.at("left")); !left.empty())
-    explanation += " These absent members need a copy of the new key file to rejoin: " + left + '.';
+    explanation +=
+        " Copy the new key file to the following absent members before they rejoin: " + left + '.';
   return print(call, answer, explanation);
 }
 

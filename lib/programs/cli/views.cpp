@@ -119,8 +119,9 @@ int run_pins(const invocation& call) {
   if (rows.size() == 1) print(call, answer, "No keys are pinned.");
   if (!all_pins_apply) {
     print(call, answer,
-          "A pin is not in effect if its OWNER differs from its MEMBER. Either MEMBER cannot "
-          "currently own keys, or another pin takes precedence.");
+          "Pins with different values in the MEMBER and OWNER columns are not in effect. This "
+          "happens when the pinned member cannot currently own keys, or when another pin takes "
+          "precedence.");
   }
   const auto dedicated = joined(answer.at("dedicated"));
   return dedicated.empty() ? 0 : print(call, answer, "Dedicated members: " + dedicated);

@@ -62,7 +62,8 @@ word_list checked_words(std::span<const flag> flags, const word_list& words) {
       throw usage_error(name + " requires a value");
     } else if (*word == name && flag_in_word(flags, word[1]) != nullptr) {
       throw usage_error(name + " requires a value, but " + in_quotes(word[1]) +
-                        " is an option; to use it as the value, write " + name + '=' + word[1]);
+                        " was parsed as another option; to pass it as the value, use " + name +
+                        '=' + word[1]);
     }
   }
   return result;
