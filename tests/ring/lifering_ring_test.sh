@@ -100,7 +100,7 @@ refuses "unknown option \"--node\"; run 'lifering ring --help' for usage" owner 
 refuses 'invalid value "x" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes x key
 refuses 'invalid value "-1" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes -1 key
 refuses 'invalid value "4294967296" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes 4294967296 key
-refuses '--vnodes requires a value, but "--label" is an option; to use it as the value, write --vnodes=--label' owner --nodes a --vnodes --label x key
+refuses '--vnodes requires a value, but "--label" was parsed as another option; to pass it as the value, use --vnodes=--label' owner --nodes a --vnodes --label x key
 refuses '--vnodes requires a value' owner --nodes a key --vnodes
 refuses 'invalid vnodes value 70000: expected 1 to 65536, or 0 for the default of 150' owner --placement classic --nodes a --vnodes 70000 key
 refuses 'invalid value "rendezvous" for --placement: expected slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka' \
@@ -233,7 +233,7 @@ refuses 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or 
 refuses 'no keys specified; pass keys as arguments or use --keys-file FILE' slot
 refuses '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
 refuses '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
-refuses 'vnodes, label, segments and hash are not supported by placement nginx; leave them at their defaults' \
+refuses 'the vnodes, label, segments and hash options are not supported by placement nginx; leave them at their defaults' \
   owner --nodes a --placement nginx --vnodes 5 k
 refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k
