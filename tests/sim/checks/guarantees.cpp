@@ -267,6 +267,8 @@ bool guarantees::is_settled() const {
 void guarantees::check_no_request_lost(member_id at) {
   const simulated_member& member = cluster_.at(at);
   if (!members_[at].has_been_ready || member.stopping() || !is_undisturbed()) return;
+  // Its peers list it as failed, so none of them can wait for it before leaving.
+  if (member.machine().is_damped()) return;
   applies(guarantee::graceful_changes);
   for (const swim::record_ptr& each : *member.published().members) {
     if (!owns_keys(each) || runs(*each)) continue;
