@@ -242,7 +242,7 @@ TEST_CASE("a warning names two nodes whose labels can be equal", "[ring][placeme
     const placement_options options{.kind = placement_kind::classic, .label = each.label};
     std::vector<std::string> expected;
     if (each.collide) {
-      expected.push_back("nodes \"" + each.longer + "\" and \"" + each.shorter +
+      expected.push_back(std::string("nodes \"") + each.longer + "\" and \"" + each.shorter +
                          "\" can have identical virtual node labels because the label template \"" +
                          options.label + "\" is ambiguous; add a separator between {node} and {i}");
     }
