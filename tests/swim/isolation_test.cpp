@@ -88,6 +88,28 @@ TEST_CASE("a silent member fails only when somebody bears that out", "[swim][iso
   CHECK(tested.state(9) == member_state::failed);
 }
 
+TEST_CASE("a late witness leaves the suspect time to refute", "[swim][isolation]") {
+  fixture tested(9);
+  tested.silent.insert(9);
+  tested.run_for(10min);
+  tested.receive(1, tested.suspect(9, 1));
+  tested.receive(2, tested.suspect(9, 2));
+  tested.run_for(20ms);
+  CHECK(tested.state(9) == member_state::suspect);
+}
+
+TEST_CASE("an old accusation is no witness, since its refutation may have been lost",
+          "[swim][isolation]") {
+  fixture tested(9);
+  tested.silent.insert(9);
+  tested.receive(1, tested.suspect(9, 1));
+  tested.run_for(10min);
+  CHECK(tested.state(9) == member_state::suspect);
+  tested.receive(1, tested.suspect(9, 1));
+  tested.run_for(10s);
+  CHECK(tested.state(9) == member_state::failed);
+}
+
 TEST_CASE("a failure declared by an absent member only has its subject notified and probed",
           "[swim]") {
   const bool is_running = GENERATE(true, false);

@@ -63,6 +63,8 @@ struct suspicion {
   base::time_point last_heard{};  ///< The arrival of the packet that caused the last extension.
   /// How many of our own probes of the suspect an indirect prober has answered with a nack.
   unsigned nacked_probes = 0;
+  /// When we heard the accusation of a peer that serves as the witness; see has_witness().
+  base::time_point witnessed_at = base::time_point::min();
   /// Each accuser is listed once. The first one started the suspicion.
   std::vector<accuser> accusers{};
 
