@@ -203,7 +203,8 @@ if(NOT LIFERING_SANITIZE)
   lifering_add_test(sim.jerky-waking
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-waking.scenario --seeds 1..40 --jobs 1
     LABELS long)
-  foreach(scenario leave-after-two-admissions leave-during-merge leave-while-finding-seed witness-too-early)
+  foreach(scenario leave-after-two-admissions leave-during-merge leave-through-a-leaver leave-while-finding-seed
+      leaver-suspects-its-peer witness-too-early)
     lifering_add_test(sim.${scenario}
       COMMAND lifering-sim sweep ${file_of_${scenario}} --seeds 1..500 --jobs 1
       LABELS long)

@@ -41,7 +41,8 @@ class leaver {
   };
 
   bool is_leaving() const noexcept { return shared_.state == run_state::leaving; }
-  std::uint32_t count_reachable_peers(bool with_suspects) const;
+  /// How many more peers must acknowledge our leave. It changes as peers join, leave or fail.
+  std::uint32_t acks_missing() const;
   /// Sends one round of pings with our `left` update to peers that have not acknowledged it.
   void notify_peers();
   /// Ends the leave, and completes the leave command with `error`.
@@ -55,8 +56,9 @@ class leaver {
   base::time_point deadline_{};    ///< When the leave ends even without enough acks.
   base::time_point next_try_{};    ///< When we next ping peers to announce our leave.
   std::uint32_t acks_received_ = 0;
-  std::uint32_t acks_needed_ = 0;  ///< How many peers must acknowledge our leave.
-  unsigned rounds_ = 0;            ///< How many rounds of pings we have sent.
+  unsigned rounds_ = 0;  ///< How many rounds of pings we have sent.
+
+  static constexpr unsigned tcp_round = 3;  ///< The round of pings that uses TCP too.
 };
 
 }  // namespace lifering::swim

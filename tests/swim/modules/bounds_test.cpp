@@ -76,7 +76,7 @@ TEST_CASE("packets of the longest names keep to their datagram", "[swim][bounds]
   CHECK(largest <= 900);
 }
 
-TEST_CASE("a leave waits only for peers that are alive", "[swim][bounds]") {
+TEST_CASE("a leave waits only briefly for a suspect", "[swim][bounds]") {
   test_cluster cluster(3);
   cluster.form();
   cluster.vanish(1);
