@@ -35,7 +35,9 @@ constexpr base::duration silence_max = 3s;
 /// A dialer closes a connection that has brought nothing for this long, and its peer does so after
 /// twice the time.
 constexpr base::duration idle_max = 60s;
-/// The time limit of a write. It also bounds the backlog of small replies.
+/// A large batch is written in chunks of this size, so that its progress can be seen.
+constexpr std::size_t chunk_size = 256 << 10;
+/// The time limit for writing one chunk.
 constexpr base::duration write_time_max = 20s;
 /// For this long after a connection has failed, requests for its address fail at once.
 constexpr base::duration redial_pause = 50ms;
@@ -160,18 +162,28 @@ class links::driver {
         if (protocol.is_authenticated()) owner.seal_next_batch(*this);
         std::string& output = protocol.output();
         if (output.empty()) return;
-        const std::size_t taken = stream->try_write(as_bytes(output));
-        if (taken == output.size()) {
+        // A full batch is written asynchronously. Otherwise a fast peer could keep us in this loop,
+        // while the messages for all other connections pile up.
+        written = output.size() < own_bytes_max ? stream->try_write(as_bytes(output)) : 0;
+        if (written == output.size()) {
           recycle(output);
           continue;
         }
         std::swap(output, in_flight);
-        writing_since = base::boot_time();
-        stream->write(as_bytes(in_flight).subspan(taken), shared_from_this());
+        write_chunk();
       }
     }
 
+    void write_chunk() {
+      const auto chunk =
+          as_bytes(in_flight).subspan(written, std::min(in_flight.size() - written, chunk_size));
+      written += chunk.size();
+      writing_since = base::boot_time();
+      stream->write(chunk, shared_from_this());
+    }
+
     void write_completed(std::error_code error, std::size_t) override {
+      if (!error && !is_closed && written < in_flight.size()) return write_chunk();
       recycle(in_flight);
       writing_since = base::never;
       error ? owner.close(*this, "the connection was closed") : write();
@@ -193,11 +205,12 @@ class links::driver {
     const base::time_point began = base::boot_time();
     base::time_point heard_at = began;
     base::time_point awaited_since = base::never;  ///< When we sent the unconfirmed heartbeat.
-    base::time_point writing_since = base::never;
+    base::time_point writing_since = base::never;  ///< When the current chunk's write began.
     std::unordered_set<std::uint64_t> unanswered;  ///< The numbers of our requests.
 
     std::string input = std::string(256, '\0');  ///< The read buffer, which grows when it fills.
-    std::string in_flight;  ///< The bytes of the asynchronous write in progress.
+    std::string in_flight;    ///< The bytes of the asynchronous write in progress.
+    std::size_t written = 0;  ///< How many of them have been passed to the stream.
   };
   using link_ptr = std::shared_ptr<link>;
 
@@ -365,9 +378,9 @@ class links::driver {
         time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
     if (is_unresponsive)
       return "the peer is unresponsive; it may be suspended, partitioned or blocked by a firewall";
-    const bool is_too_slow =
-        time - write_time_max >= checked.writing_since || unsent_.is_blocking_others(checked.id);
-    return is_too_slow ? "the connection is too slow" : nullptr;
+    // A write that makes progress may finish, or two large ones would keep evicting each other.
+    const auto limit = unsent_.is_blocking_others(checked.id) ? silence_max : write_time_max;
+    return time - limit >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
 
   /// Sends heartbeats, and closes the connections that have expired. That is judged by the time of

@@ -57,8 +57,9 @@ class send_buffer {
   /// Discards the connection's messages, without reporting failures.
   void close(connection_id closed);
 
-  /// Whether the driver must close the connection. A write in progress can't be dropped, so a large
-  /// one may leave another connection without any space for only `blocking_time_max`.
+  /// Whether the connection's write has left another connection without any space for
+  /// `blocking_time_max`. A write in progress can't be dropped, so the driver then closes the
+  /// connection if the write has stalled.
   bool is_blocking_others(connection_id checked) const;
   /// The driver reports these, and then clears them.
   std::vector<failure>& failures() { return failures_; }

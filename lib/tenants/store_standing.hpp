@@ -27,6 +27,9 @@ class store_standing {
   static constexpr std::chrono::milliseconds success_counts_for{2500};
   /// For how long the store must work before we take back the tenants that we have given away.
   static constexpr std::chrono::milliseconds probation{5000};
+  /// For how long we keep comparing ids after the lease store has lost writes. A further loss
+  /// within two leases is not reported.
+  static constexpr std::chrono::minutes doubt_time{1};
 
   explicit store_standing(std::string cluster) : cluster_(std::move(cluster)) {}
 
@@ -52,7 +55,10 @@ class store_standing {
   /// The id to advertise to peers: the one that the lease store last had, or empty.
   const std::string& group_id() const { return group_id_; }
   /// The lease store has lost writes, and so perhaps the id.
-  void doubt() { is_in_doubt_ = true; }
+  void doubt() {
+    is_in_doubt_ = true;
+    doubt_until_ = checked_at_ + doubt_time;
+  }
 
   /// Takes what the state store has for the group, and the id from the lease store if
   /// must_compare(). That id is empty if none is registered yet. Returns whether the tenants in
@@ -78,7 +84,7 @@ class store_standing {
                    "correct, set the id column in its groups table to the expected id";
     } else {
       objection_.clear();
-      is_in_doubt_ = false;
+      is_in_doubt_ = checked_at_ < doubt_until_;
       const state_group before = std::exchange(accepted_, found);
       return before.id != 0 && (before.id != found.id || before.edition != found.edition);
     }
@@ -133,6 +139,7 @@ class store_standing {
   std::string objection_;  ///< Why the store is the wrong one.
   std::string group_id_;   ///< The id that the lease store last had, or empty.
   bool is_in_doubt_ = false;
+  base::time_point doubt_until_ = base::time_point::min();
   std::string error_;              ///< Of the last check.
   base::time_point checked_at_{};  ///< When the last check began.
   base::time_point changed_at_{};  ///< When the checks began to fail, or to succeed again.

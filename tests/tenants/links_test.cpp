@@ -221,6 +221,31 @@ TEST_CASE("A caller that stops reading doesn't prevent large replies to another"
   CHECK(healthy.seen().replies.at(0).type == reply_type::succeeded);
 }
 
+TEST_CASE("A large reply that makes progress is completed, although it displaces others",
+          "[long]") {
+  asio::io_context io;
+  peer other, holder;
+  raw_end slow(io, holder.port.address());
+  slow.send(encode(numbered(1)));
+  const links::link_id to_slow = holder.await_requests(1);
+  other.port.send(holder.port.address(), numbered(1));
+  const links::link_id to_other = holder.await_requests(2);
+
+  constexpr std::size_t mebibytes = 60;
+  holder.port.respond(to_slow,
+                      {reply_type::succeeded, std::string(mebibytes << 20, 'x'), {}, 1, 1});
+  std::string piece(1 << 20, '\0');
+  for (std::size_t i = 0; i < mebibytes; ++i) {  // This takes at least 9 s.
+    if (i % 5 == 0)
+      holder.port.respond(to_other, {reply_type::succeeded, std::string(8 << 20, 'x'), {}, 1, 1});
+    std::error_code error;
+    asio::read(slow.socket, asio::buffer(piece), error);
+    REQUIRE_FALSE(error);
+    std::this_thread::sleep_for(std::chrono::milliseconds(150));
+  }
+  CHECK(other.seen().replies.at(0).type == reply_type::retry);
+}
+
 TEST_CASE("A request fails unsent if its deadline passes while it waits for the connection") {
   asio::io_context io;
   tcp::acceptor door(io, {asio::ip::make_address("127.0.0.1"), 0});

@@ -414,6 +414,21 @@ TEST_CASE("A member serves only from the store of its cluster and group") {
   CHECK(standing.abstains());
 }
 
+TEST_CASE("After the lease store has lost writes, a member keeps checking the id for a while") {
+  store_standing standing("shop");
+  const auto check_at = [&](base::duration time) {
+    standing.opened({"shop", 5}, result<std::string>{{}, "5"});
+    standing.checked(base::time_point(time), "");
+  };
+  check_at(1s);
+  standing.doubt();
+  check_at(50s);  // A second loss may have gone unreported.
+  check_at(70s);
+  CHECK(standing.must_compare({"shop", 5}));
+  check_at(72s);
+  CHECK_FALSE(standing.must_compare({"shop", 5}));
+}
+
 TEST_CASE("A member registers its own store only if neither it nor any peer knows an id") {
   store_standing standing("shop");
   CHECK(standing.id_to_register({"shop", 6}, {}, true) == "6");
