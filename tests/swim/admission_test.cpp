@@ -86,7 +86,7 @@ TEST_CASE("a candidate whose port is closed is refused after a quarter of the ti
   tested.run_to(start + 1294ms);
   REQUIRE((refused(tested) != nullptr) == enough);
   if (!enough) return;
-  CHECK(refused(tested)->detail.find("10.0.0.77:7946: connection refused") != std::string::npos);
+  CHECK(refused(tested)->detail.find("10.0.0.77:7946 refused the connection") != std::string::npos);
 }
 
 TEST_CASE("a candidate that binds late is admitted although its host refused at first", "[swim]") {

@@ -162,6 +162,7 @@ TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta ti
     tested.receive(by, tested.suspect(9, by));
   const base::duration expected = confirmed ? 10'535ms : 63'210ms;
   run_suspicion_to(tested, 9, start + expected - 1ms);
+  tested.receive(2, tested.suspect(9, 2));  // Unlike in the paper, two accusers must persist.
   CHECK(tested.state(9) == member_state::suspect);
   tested.run_to(start + expected);
   CHECK(tested.state(9) == member_state::failed);

@@ -214,6 +214,7 @@ TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, w
   tested.receive(2, tested.suspect(9, 2));  // Unlike in the paper, one accuser is not enough.
   const auto start = tested.now();
   run_suspicion_to(tested, 9, start + 4999ms);
+  tested.receive(2, tested.suspect(9, 2));  // And two accusers must persist.
   CHECK(tested.state(9) == member_state::suspect);
   tested.run_to(start + 5s);
   CHECK(tested.state(9) == member_state::failed);

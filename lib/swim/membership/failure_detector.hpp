@@ -137,8 +137,6 @@ class failure_detector {
   /// Whether somebody else bears out that the suspect's silence is its own fault, and not ours. A
   /// peer must have answered us late enough to pass on a refutation.
   bool has_witness(const suspicion& running) const noexcept;
-  /// Whether a peer's accusation is recent. An old one may have been refuted without our knowledge.
-  bool is_witness_current(const suspicion& running) const noexcept;
   /// Whether we have found the suspect's port closed ourselves, and believe it.
   bool has_closed_port(const suspicion& running) const noexcept;
   /// Whether we had only one peer when we were last answered. Its failure and our isolation then

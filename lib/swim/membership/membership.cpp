@@ -263,7 +263,7 @@ void membership::advance() {
 
 base::time_point membership::next_deadline() const noexcept {
   return unverified_.empty() ? base::never
-                             : unverified_.front().notified_at + shared_.probe_interval();
+                             : unverified_.front().notified_at + 2 * shared_.probe_interval();
 }
 
 void membership::postpone() noexcept {

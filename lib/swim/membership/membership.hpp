@@ -75,8 +75,9 @@ class membership {
 
   /// A peer's report that a newer process with the name of one of our members has failed or left.
   /// Our member may still be running, for example if the newer process was started by mistake. So
-  /// we tell our member of the report, and apply it only if the member stays silent for a probe
-  /// interval. A running member answers by raising its epoch above the reported one.
+  /// we tell our member of the report, and apply it only if the member stays silent for two probe
+  /// intervals. A running member answers by raising its epoch above the reported one, which takes
+  /// several round trips if the new epoch requires an encryption handshake.
   struct pending_tombstone {
     row_id id;
     view_row newer;  ///< The peer's row for the later process, which has failed or left.

@@ -63,8 +63,9 @@ struct suspicion {
   base::time_point last_heard{};  ///< The arrival of the packet that caused the last extension.
   /// How many of our own probes of the suspect an indirect prober has answered with a nack.
   unsigned nacked_probes = 0;
-  /// When we heard the accusation of a peer that serves as the witness; see has_witness().
-  base::time_point witnessed_at = base::time_point::min();
+  /// When we first and last heard a peer's accusation, or `never`.
+  base::time_point first_witnessed = base::never;
+  base::time_point last_witnessed = base::never;
   /// Each accuser is listed once. The first one started the suspicion.
   std::vector<accuser> accusers{};
 
@@ -76,6 +77,11 @@ struct suspicion {
   /// The number of members known to accuse the suspect, directly or from a peer's report.
   std::size_t accuser_count() const noexcept {
     return std::max<std::size_t>(reported_accusers, accusers.size());
+  }
+
+  void note_witness(base::time_point now) noexcept {
+    first_witnessed = std::min(first_witnessed, now);
+    last_witnessed = now;
   }
 
   /// Adds an accuser. Returns false if it is already listed or the list is full. There is always
