@@ -116,9 +116,11 @@ TEST_CASE("after a leave, operations say that the member has left") {
   REQUIRE(eventually([&] { return stat(both.first, "members_left") == 1; }));
   CHECK(stat(both.first, "members_unreplaced") == 0);
   CHECK(monitor(member).tombstones().empty());
-  CHECK(monitor(both.first)
-            .force_leave("b")
-            .message.ends_with("\"b\"; use tombstones() to list failed members"));
+  CHECK(
+      monitor(both.first)
+          .force_leave("b")
+          .message.ends_with(
+              "\"b\" is not listed as failed or suspect; use tombstones() to list failed members"));
 }
 
 TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready") {

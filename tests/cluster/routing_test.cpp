@@ -526,7 +526,7 @@ TEST_CASE("without a key a pin needs a stream, and its sender is logged", "[rout
   REQUIRE(routing(a).pin("key", "b", long_enough));
   CHECK(eventually([&] { return streams() > before; }));
   b.stop();
-  CHECK(log.says("at the request of \"a\" from " + a.self().address.to_string()));
+  CHECK(log.says("at the request of member \"a\" at " + a.self().address.to_string()));
 }
 
 }  // namespace

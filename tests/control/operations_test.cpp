@@ -270,7 +270,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
   SECTION("no control library") {
     c.routes.reset();
   }
-  CHECK_THAT(a.rotate().body, Catch::StartsWith(R"({"error":"\"c\": )"));
+  CHECK_THAT(a.rotate().body, Catch::StartsWith(R"({"error":"key rotation failed on \"c\": )"));
   check_keys(first_key);
 }
 

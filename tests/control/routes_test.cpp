@@ -809,6 +809,7 @@ TEST_CASE(
       "b:no-port",
       R"(The process at 224.0.0.1 uses a different encryption key or mode ("c" rejected it 1 s )"
       R"(ago). Restart the process with the key file and encryption mode of an existing member. )"
+      R"(The name of this process could not be decoded. )"
       R"(The process is listed because it may be "b:no-port".)"));
 }
 

@@ -121,7 +121,7 @@ class forger {
     packet.from.view_digest = 77;
     packet.from.ring_fingerprint = 78;
     packet.body = swim::ping{1, target.name(), target.driver().protocol().self()->epoch};
-    // An update whose effect can be observed: the member appears and is probed.
+    // An update whose effect can be observed: the member is pinged.
     swim::record_fields invented;
     invented.name = invented_name;
     invented.epoch = 7;

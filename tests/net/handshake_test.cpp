@@ -29,7 +29,8 @@ TEST_CASE("A sender that is not known changes nothing before it has echoed a fre
   REQUIRE(challenge != 0);
   CHECK(got->size <= asked.size());  // and with no more bytes than it sent.
   CHECK(ours.driver().count().dropped_unverified == 1);
-  CHECK(ours.present() == 1);
+  const auto updates_received = [&] { return ours.driver().protocol().stats().updates_received; };
+  CHECK(updates_received() == 0);
 
   SECTION("the echo verifies it") {
     outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
@@ -38,18 +39,28 @@ TEST_CASE("A sender that is not known changes nothing before it has echoed a fre
     REQUIRE(got);
     CHECK(has_ack(*got));
     CHECK(ours.driver().count().dropped_unverified == 1);
-    CHECK(ours.present() == 2);  // Now its updates count.
+    CHECK(updates_received() == 1);
 
     // Packets from before the handshake now count as replays.
     outsider.send(ours, asked);
     CHECK(run_until(all.context, [&] { return ours.driver().count().dropped_repeated == 1; }));
   }
   SECTION("what it says beside the echo counts, but our echo tells it to no other non-member") {
-    outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
+    forger invented(all.context, all.rings[0]);
+    outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}, invented.address()));
     got = outsider.await();
     REQUIRE(got);
     CHECK(has_ack(*got));
-    CHECK(ours.present() == 2);
+    CHECK(updates_received() == 1);
+
+    // The member that it has told of responds, and so becomes news for our gossip.
+    got = invented.await(
+        [](const auto& each) { return std::holds_alternative<swim::ping>(each.packet.body); });
+    REQUIRE(got);
+    invented.send(ours, invented.echo_of("invented", 7, got->receipt.handshake.challenge));
+    invented.send(ours,
+                  invented.ack_of("invented", 7, std::get<swim::ping>(got->packet.body).sequence));
+    REQUIRE(run_until(all.context, [&] { return ours.present() == 2; }));
 
     for (const std::size_t room : {std::size_t{130}, std::size_t{1000}}) {
       const auto request = outsider.challenge_of("another", 9, 4710, room);

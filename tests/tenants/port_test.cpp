@@ -68,8 +68,9 @@ TEST_CASE("The port is the gossip port plus 2000, and an error names the option"
   cluster& member = all.members.front();
   CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.name = "second"}),
                     Catch::Matchers::ContainsSubstring("tenants_options::bind"));
-  CHECK_THROWS_WITH(tenants(member, all.leases, all.states, all.make, {.bind = own_host() + ":0"}),
-                    Catch::Matchers::ContainsSubstring("each ownership or tenants object"));
+  CHECK_THROWS_WITH(
+      tenants(member, all.leases, all.states, all.make, {.bind = own_host() + ":0"}),
+      Catch::Matchers::ContainsSubstring("each lifering::ownership and lifering::tenants"));
   const tenants second(member, all.leases, all.states, all.make,
                        {.bind = own_host() + ":0", .name = "second"});
   all.books.clear();

@@ -207,7 +207,7 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   };
   CHECK(books.change("first", "1", patient));
   CHECK(is_logged(
-      "warning tenants: state store request failed for tenant \"first\": the record is locked"));
+      "warning tenants: state store request failed for tenant \"first\": write conflict"));
   CHECK(books.status().error_message == "");
 
   all.states->memory.stop();
@@ -269,7 +269,7 @@ TEST_CASE("A member whose requests are timing out is unhealthy, and the error ha
   CHECK(eventually([&] { return is_saving.load(); }));
   CHECK_FALSE(is_degraded(b.member));
   CHECK(eventually([&] {
-    return comes_to_fail(*b.books, "the member that holds the tenant (max_queue_size)") &&
+    return comes_to_fail(*b.books, "queue is full (max_queue_size reached)") &&
            is_degraded(b.member);
   }));
   CHECK(b.books->status().error_message.starts_with(
@@ -325,7 +325,7 @@ TEST_CASE("A call from a tenant's function fails immediately") {
 
   const auto outer = target->read("acme", "throw", patient);
   CHECK(outer.error == std::errc::invalid_argument);
-  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("from inside a tenant's function"));
+  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("from inside a tenant's method"));
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
@@ -551,7 +551,7 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
   }
   CHECK(comes_to_fail(*b.books, is_of_other_cluster
                                     ? "the cluster column in the store's groups table"
-                                    : "the id column in its groups table"));
+                                    : "the id column in its groups table to the expected id"));
   CHECK(b.books->status().ownership.shards == 0);
   CHECK(wrong->backup().tenants.empty());
 
@@ -580,7 +580,7 @@ TEST_CASE("A member that starts with the wrong state store after a wipe register
     });
   }));
   leases_of_b->start();
-  REQUIRE(comes_to_fail(*b.books, "the id column in its groups table"));
+  REQUIRE(comes_to_fail(*b.books, "the id column in its groups table to the expected id"));
   leases_of_a->start();
   CHECK(b.books->read("acme", "", patient).or_throw() == "1");
   a.books.reset();
@@ -593,8 +593,9 @@ TEST_CASE("Three groups and the application's own service fit into a member's re
   a.member.update({.services = {{"http", "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:8080"}}});
   std::list<tenants> more;
   for (const char* name : {"accounts", "sessions"}) {
-    tenants& added = more.emplace_back(a.member, all.leases, all.states, all.make,
-                                       tenants_options{.name = name, .shard_bits = 4});
+    tenants& added =
+        more.emplace_back(a.member, all.leases, all.states, all.make,
+                          tenants_options{.bind = "10.0.0.1:0", .name = name, .shard_bits = 4});
     CHECK(added.change("acme", "1", patient));
   }
   CHECK(a.books->change("acme", "1", patient));

@@ -105,8 +105,10 @@ TEST_CASE("Named services are whole pairs, sorted by name, and limited in sum", 
   CHECK(outcome_of_services({"", "host:1"}) == decode_error::bad_field);
   CHECK(outcome_of_services({"b", "", "a", ""}) == decode_error::bad_field);
   CHECK(outcome_of_services({"a", "", "a", ""}) == decode_error::bad_field);
-  CHECK(outcome_of_services({"a", of_size(255), "b", of_size(251)}) == decode_error::none);
-  CHECK(outcome_of_services({"a", of_size(255), "b", of_size(252)}) == decode_error::over_limit);
+  const std::string longest = of_size(255);
+  CHECK(outcome_of_services({"a", longest, "b", longest, "c", of_size(231)}) == decode_error::none);
+  CHECK(outcome_of_services({"a", longest, "b", longest, "c", of_size(232)}) ==
+        decode_error::over_limit);
 }
 
 TEST_CASE("A record's unknown fields are limited in sum", "[wire]") {
