@@ -48,7 +48,7 @@ spec:
   template:
     metadata:
       labels: {app: lifering-cache, app.kubernetes.io/part-of: lifering}
-      # Traffic between members must bypass the sidecar, which may exit before the handoff is complete.
+      # These annotations let traffic between members bypass the sidecar, which may exit before the handoff is complete.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "7946,8946"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7946,8946"

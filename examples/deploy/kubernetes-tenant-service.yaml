@@ -52,8 +52,8 @@ spec:
   template:
     metadata:
       labels: {app: tenant-service, app.kubernetes.io/part-of: lifering}
-      # Traffic between members must bypass the sidecar, which may exit before the handoff is complete.
-      # With lifering::tenants, add its port 9946 here and in the NetworkPolicy.
+      # These annotations let traffic between members bypass the sidecar, which may exit before the handoff is complete.
+      # With lifering::tenants, add its port 9946 here, in the headless Service and in the NetworkPolicy.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "7946"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7946"

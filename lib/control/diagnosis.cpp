@@ -135,35 +135,31 @@ finding explain_silence(const process_evidence& evidence) {
                 ", but not to this member. Check the routes and firewalls between this host and "
                 "that address."};
   }
-  // The default transport can't run behind a sidecar, which accepts every connection.
-  const bool may_have_sidecar = !evidence.transport.empty();
-  const bool has_left =
-      evidence.listed_member && evidence.listed_member->state == member_state::left;
-  if (has_left && (may_have_sidecar || !inspected.tcp_connected))
+  // An accepted connection proves little, because a sidecar proxy accepts every connection.
+  if (evidence.listed_member && evidence.listed_member->state == member_state::left)
     return {"left", "there",
             " has left the cluster or was removed with force-leave, and no longer responds. If the "
-            "member is still needed, start it again."};
-  if (inspected.tcp_connected) {
-    finding found =
-        inspected.tcp == errc::timed_out
-            ? finding{"process_hangs", "there",
-                      " accepts TCP connections but does not respond. The process may be suspended "
-                      "or overloaded, or another program may be using the port. Resume or restart "
-                      "the process."}
-            : finding{"connection_closed", "there",
-                      " closes connections without responding. Check that the port is a gossip "
-                      "port, and that the process allows traffic from this member's network "
-                      "(--allow)."};
-    if (may_have_sidecar)
-      found.explanation +=
-          " In a service mesh, the sidecar accepts connections even if the process or its host is "
-          "down, so check first that the process is running.";
-    return found;
+            "member is still needed, start it again. If it is already running, check its --allow "
+            "list."};
+  if (inspected.tcp_connected && inspected.tcp == errc::timed_out)
+    return {"process_hangs", "there",
+            " accepts TCP connections but does not respond. Check whether the process is suspended "
+            "or overloaded, and whether another program is using the port. In a service mesh, "
+            "check that the process and its sidecar are running."};
+  if (inspected.tcp_connected)
+    return {"connection_closed", "there",
+            " closes connections without responding. In a service mesh, check that the process and "
+            "its sidecar are running. Also check that the port is a gossip port, and that the "
+            "process allows traffic from this member's network (--allow)."};
+  if (inspected.udp == errc::unreachable) {
+    std::string text =
+        " is not listening: its host is reachable, but the port is closed. If the process has "
+        "stopped, start it. Otherwise, check its bind address and the firewall rules.";
+    // Without UDP, the refusal may come from this member's own host.
+    if (!evidence.transport.empty())
+      text += " In a service mesh, also check that this member's own sidecar is running.";
+    return {"process_gone", "there", text};
   }
-  if (inspected.udp == errc::unreachable)
-    return {"process_gone", "there",
-            " is not listening: its host is reachable, but the port is closed. If the process has "
-            "stopped, start it. Otherwise, check its bind address and the firewall rules."};
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
   std::string text = " does not respond over " + protocol_name(evidence, "UDP or TCP");
   if (!peers.empty()) text += ", and is also unreachable from " + base::name_list(peers);

@@ -69,13 +69,21 @@ TEST_CASE("the findings of a member with another transport never mention UDP") {
 
 TEST_CASE("an accepted connection proves nothing if it may be a sidecar's") {
   auto evidence = evidence_after([](process_evidence& c) { silent(c); });
-  evidence.transport = "TCP";
+  evidence.transport = GENERATE("", "TCP");
   evidence.inspected.tcp_connected = true;
   evidence.inspected.tcp = GENERATE(errc::timed_out, errc::busy);
   evidence.listed_member->state = member_state::failed;
   CHECK_THAT(diagnose(evidence).at(0).explanation, Catch::Matchers::ContainsSubstring("sidecar"));
   evidence.listed_member->state = member_state::left;
   CHECK(diagnose(evidence).at(0).cause == "left");
+}
+
+TEST_CASE("a refused connection may mean that this member's own sidecar is down") {
+  auto evidence =
+      evidence_after([](process_evidence& c) { silent(c).inspected.udp = errc::unreachable; });
+  evidence.transport = "TCP";
+  CHECK_THAT(diagnose(evidence).at(0).explanation,
+             Catch::Matchers::ContainsSubstring("own sidecar"));
 }
 
 TEST_CASE("a rejected connection between two members may be the fault of either") {
