@@ -83,8 +83,10 @@ TEST_CASE("a silent member fails only when somebody bears that out", "[swim][iso
   CHECK(tested.state(9) == member_state::suspect);
   CHECK(tested.machine.connectivity() == connectivity::joined);
   tested.sends_nacks = GENERATE(true, false);
-  if (!tested.sends_nacks) tested.receive(1, tested.suspect(9, 1));
-  tested.run_for(30s);
+  for (int rounds = 0; rounds < 2; ++rounds) {  // A lone witness must persist.
+    if (!tested.sends_nacks) tested.receive(1, tested.suspect(9, 1));
+    tested.run_for(15s);
+  }
   CHECK(tested.state(9) == member_state::failed);
 }
 

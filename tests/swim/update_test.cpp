@@ -39,8 +39,10 @@ TEST_CASE("a peer's view bears our suspicion out only if its own has lasted", "[
   const std::uint32_t age = GENERATE(4u, 5u);  // The shortest suspicion lasts for 5 s.
   packet listed = view(tested, 9, 1, member_state::suspect);
   std::get<view_delta>(listed.body).rows.front().age_seconds = age;
-  tested.receive(1, listed);
-  tested.run_for(1min);
+  for (int exchanges = 0; exchanges < 2; ++exchanges) {  // A lone witness must persist.
+    tested.receive(1, listed);
+    tested.run_for(1min);
+  }
   CHECK(tested.state(9) == (age == 5 ? member_state::failed : member_state::suspect));
 }
 

@@ -218,6 +218,6 @@ TEST_CASE("a draining member waits a moment for a peer that may know a newcomer"
   };
   tested.run_for(1999ms);
   CHECK(confirm() == !differs);
-  tested.run_for(1ms + 5 * 1ms);  // Two probe intervals and five round trips have passed.
+  tested.run_for(200ms);  // The wait is two probe intervals and a few round trips.
   CHECK(confirm());
 }
