@@ -152,10 +152,7 @@ response post_balancer_command(context& shared, const request& asked) {
   json answer{{"members", replies.responses.size()}, {"unresponsive", replies.unresponsive}};
   if (replies.unresponsive.empty()) return reply(answer);
   answer["error"] = base::name_list(replies.unresponsive) + " did not respond to the balancer " +
-                    command +
-                    " command. The command may still be relayed by a peer. Number of members that "
-                    "confirmed it: " +
-                    std::to_string(replies.responses.size());
+                    command + " command. Run the command again when all members are reachable";
   return reply(answer, 503);
 }
 
