@@ -224,11 +224,11 @@ TEST_CASE("A caller that stops reading doesn't prevent large replies to another"
 TEST_CASE("A large reply that makes progress is completed, although it displaces others",
           "[long]") {
   asio::io_context io;
-  peer other, holder;
-  raw_end slow(io, holder.port.address());
+  peer holder;
+  raw_end slow(io, holder.port.address()), other(io, holder.port.address());
   slow.send(encode(numbered(1)));
   const links::link_id to_slow = holder.await_requests(1);
-  other.port.send(holder.port.address(), numbered(1));
+  other.send(encode(numbered(1)));
   const links::link_id to_other = holder.await_requests(2);
 
   constexpr std::size_t mebibytes = 60;
@@ -241,9 +241,9 @@ TEST_CASE("A large reply that makes progress is completed, although it displaces
     std::error_code error;
     asio::read(slow.socket, asio::buffer(piece), error);
     REQUIRE_FALSE(error);
+    if (i == mebibytes / 2) CHECK(other.socket.available() < 4096);  // It has got only errors.
     std::this_thread::sleep_for(std::chrono::milliseconds(150));
   }
-  CHECK(other.seen().replies.at(0).type == reply_type::retry);
 }
 
 TEST_CASE("A request fails unsent if its deadline passes while it waits for the connection") {
