@@ -167,6 +167,25 @@ TEST_CASE("a leave counts each peer once, however often it acknowledges", "[swim
   CHECK(tested.done.front().count == 2);
 }
 
+TEST_CASE("a leave doesn't count the ack of a peer that has gone since", "[swim]") {
+  fixture tested(2);
+  tested.run_for(2s);
+  tested.silent = {2};
+  tested.handle(leave_command{command_id{1}, 20s});
+  tested.run_for(10ms);
+  const std::string departure = GENERATE("left", "failed", "port closed");
+  CAPTURE(departure);
+  if (departure == "left") tested.receive(1, tested.left(1));
+  if (departure == "failed") tested.receive(2, tested.failed(1, 2, 3));
+  if (departure == "port closed") tested.handle(peer_refused{tested.record_of(1)->address});
+  tested.run_for(tested.machine.settings().timing.probe_timeout);
+  CHECK(tested.done.empty());
+
+  tested.silent = {1};
+  REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 2s));
+  CHECK_FALSE(tested.done.front().error);
+}
+
 TEST_CASE("a leave ends at its deadline, not before, when nobody answers", "[swim]") {
   fixture tested(9);
   tested.run_for(2s);

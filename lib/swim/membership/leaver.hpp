@@ -41,6 +41,8 @@ class leaver {
   };
 
   bool is_leaving() const noexcept { return shared_.state == run_state::leaving; }
+  bool has_acknowledged(row_id peer) const;
+  bool has_refused(row_id peer) const;
   /// How many more peers must acknowledge our leave. It changes as peers join, leave or fail.
   std::uint32_t acks_missing() const;
   /// Sends one round of pings with our `left` update to peers that have not acknowledged it.
