@@ -4,6 +4,7 @@
 #include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <map>
+#include <set>
 #include <unordered_set>
 #include <variant>
 #include <vector>
@@ -57,11 +58,6 @@ class links::driver {
     request asked;
     base::time_point deadline;
   };
-  struct outgoing_reply {
-    link_id to;
-    reply made;
-  };
-  using outgoing = std::variant<outgoing_request, outgoing_reply>;
 
   driver(cluster& members, const tenants_options& options, listener& events)
       : events_(events),
@@ -108,12 +104,21 @@ class links::driver {
     thread_.joinable() ? thread_.join() : void(io_.run());
   }
 
-  /// The messages of one moment share a wakeup of the thread, and a write.
-  void add(outgoing added) {
+  void send(outgoing_request added) {
     base::unique_lock lock(mutex_);
     if (is_stopped_) return;
-    outbox_.push_back(std::move(added));
-    if (outbox_.size() == 1) net::io::post(port_.strand(), [this] { empty_outbox(); });
+    wake_thread();
+    new_requests_.push_back(std::move(added));
+  }
+
+  /// Workers can produce replies faster than the thread sends them. So a reply goes straight into
+  /// the send buffer, whose size is limited.
+  void respond(link_id to, reply made) {
+    base::unique_lock lock(mutex_);
+    if (is_stopped_) return;
+    wake_thread();
+    unsent_.push(to, std::move(made), base::boot_time());
+    links_with_new_replies_.insert(to);
   }
 
  private:
@@ -277,13 +282,24 @@ class links::driver {
     return total > shared_bytes_max_;
   }
 
-  void empty_outbox() {
+  /// The messages of one moment share a wakeup of the thread, and a write.
+  void wake_thread() LIFERING_REQUIRES(mutex_) {
+    if (new_requests_.empty() && links_with_new_replies_.empty())
+      net::io::post(port_.strand(), [this] { send_new_messages(); });
+  }
+
+  void send_new_messages() {
     base::unique_lock lock(mutex_);
-    std::vector<outgoing> messages = std::exchange(outbox_, {});
-    lock.unlock();
+    std::vector<outgoing_request> requests = std::exchange(new_requests_, {});
     std::vector<link_ptr> used;
-    for (outgoing& each : messages) {
-      const link_ptr to = std::visit([this](auto& message) { return enqueue(message); }, each);
+    for (const link_id id : std::exchange(links_with_new_replies_, {})) {
+      // If the connection is closed, the caller notices that, and retries.
+      const auto found = accepted_.find(id);
+      found == accepted_.end() ? unsent_.close(id) : used.push_back(found->second);
+    }
+    lock.unlock();
+    for (outgoing_request& each : requests) {
+      const link_ptr to = enqueue(each);
       if (to && std::ranges::count(used, to) == 0) used.push_back(to);
     }
     for (const link_ptr& each : used)
@@ -291,7 +307,7 @@ class links::driver {
     report_dropped_requests();
   }
 
-  /// These two return the connection that has something to write, or null.
+  /// Returns the connection that has the request to write, or null.
   link_ptr enqueue(outgoing_request& message) {
     auto& [address, asked, deadline] = message;
     const link_ptr to = find_or_dial(address);
@@ -300,37 +316,32 @@ class links::driver {
       return nullptr;
     }
     to->unanswered.insert(asked.number);
+    base::unique_lock lock(mutex_);
     unsent_.push(to->id, std::move(asked), deadline, base::boot_time());
-    return to;
-  }
-
-  link_ptr enqueue(outgoing_reply& message) {
-    const link_ptr to = find_accepted(message.to);
-    // If the connection is closed, the caller notices that, and retries.
-    if (to) unsent_.push(to->id, std::move(message.made), base::boot_time());
     return to;
   }
 
   /// A sealed message has a sequence number and can't be dropped, so we seal as late as possible.
   void seal_next_batch(link& to) {
-    for (const send_buffer::message& each : unsent_.take(to.id, base::boot_time()))
+    base::unique_lock lock(mutex_);
+    const std::vector<send_buffer::message> batch = unsent_.take(to.id, base::boot_time());
+    lock.unlock();
+    for (const send_buffer::message& each : batch)
       to.protocol.send(std::visit([](const auto& message) { return encode(message); }, each));
     report_dropped_requests();
   }
 
   void report_dropped_requests() {
-    for (const send_buffer::failure& dropped : std::exchange(unsent_.failures(), {})) {
+    base::unique_lock lock(mutex_);
+    const std::vector<send_buffer::failure> failed = std::exchange(unsent_.failures(), {});
+    lock.unlock();
+    for (const send_buffer::failure& dropped : failed) {
       for (const auto& [address, each] : dialed_) {
         if (each->id != dropped.connection) continue;
         each->unanswered.erase(dropped.number);
         events_.on_failure(address, dropped.number, dropped.reason);
       }
     }
-  }
-
-  link_ptr find_accepted(link_id id) const {
-    const auto found = accepted_.find(id);
-    return found == accepted_.end() ? nullptr : found->second;
   }
 
   link_ptr find_or_dial(const std::string& address) {
@@ -368,7 +379,7 @@ class links::driver {
   }
 
   /// Why the connection must be closed at `time`, or null.
-  const char* expiry_of(const link& checked, base::time_point time) const {
+  const char* expiry_of(const link& checked, base::time_point time) {
     using port = net::stream_port;
     const bool is_unresponsive =
         (checked.is_connected ? time - silence_max >= checked.awaited_since
@@ -379,6 +390,7 @@ class links::driver {
     if (is_unresponsive)
       return "the peer is unresponsive; it may be suspended, partitioned or blocked by a firewall";
     // A write that makes progress may finish, or two large ones would keep evicting each other.
+    base::unique_lock lock(mutex_);
     const auto limit = unsent_.is_blocking_others(checked.id) ? silence_max : write_time_max;
     return time - limit >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
@@ -414,7 +426,9 @@ class links::driver {
     if (std::exchange(ending.is_closed, true)) return;
     const link_ptr kept = ending.shared_from_this();
     ending.stream->close();
+    base::unique_lock lock(mutex_);
     unsent_.close(ending.id);
+    lock.unlock();
     if (!ending.is_dialed()) return void(accepted_.erase(ending.id));
     dialed_.erase(ending.address);
     if (ending.unanswered.empty() || is_closing_) return;
@@ -449,12 +463,14 @@ class links::driver {
   std::map<std::string, link_ptr> dialed_;    ///< By address.
   std::map<link_id, link_ptr> accepted_;      ///< The oldest first.
   std::map<std::string, failures> failures_;  ///< By address.
-  send_buffer unsent_{shared_bytes_max_, own_bytes_max};
   link_id last_id_ = 0;
   bool is_closing_ = false;
 
   base::mutex mutex_;
-  std::vector<outgoing> outbox_ LIFERING_GUARDED_BY(mutex_);
+  send_buffer unsent_ LIFERING_GUARDED_BY(mutex_){shared_bytes_max_, own_bytes_max};
+  /// These wait for the thread, because only it may dial. Their senders limit their number.
+  std::vector<outgoing_request> new_requests_ LIFERING_GUARDED_BY(mutex_);
+  std::set<link_id> links_with_new_replies_ LIFERING_GUARDED_BY(mutex_);
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::jthread thread_;
 };
@@ -483,11 +499,11 @@ void links::stop() {
 }
 
 void links::send(std::string address, request asked, base::time_point deadline) {
-  driver_->add(driver::outgoing_request{std::move(address), std::move(asked), deadline});
+  driver_->send({std::move(address), std::move(asked), deadline});
 }
 
 void links::respond(link_id to, reply made) {
-  driver_->add(driver::outgoing_reply{to, std::move(made)});
+  driver_->respond(to, std::move(made));
 }
 
 }  // namespace lifering::tenants_detail

@@ -2,8 +2,11 @@
 // failure.
 #include "tenants/links.hpp"
 
+#include <malloc.h>
+
 #include <asio.hpp>
 #include <atomic>
+#include <functional>
 #include <lifering/testing.hpp>
 #include <list>
 #include <mutex>
@@ -57,6 +60,9 @@ struct peer final : links::listener {
     return seen().failures.at(number);
   }
 
+  /// Runs `tasks[number]` on the thread of the connections, when that next handles new messages.
+  void post_task(std::uint64_t number) { port.send("nowhere", numbered(number)); }
+
   void on_request(links::link_id from, request asked) override {
     if (asked.body == "slow") {
       is_handling_slow_request = true;
@@ -70,6 +76,7 @@ struct peer final : links::listener {
     recorded.replies.push_back(std::move(got));
   }
   void on_failure(const std::string&, std::uint64_t number, const std::string& reason) override {
+    if (const auto found = tasks.find(number); found != tasks.end()) found->second();
     const std::lock_guard lock(mutex);
     recorded.failures[number] = reason;
   }
@@ -83,6 +90,7 @@ struct peer final : links::listener {
   }
   void on_port_trouble(const std::string&) override {}
 
+  std::map<std::uint64_t, std::function<void()>> tasks;
   std::mutex mutex;
   events recorded;
   std::atomic<bool> is_handling_slow_request = false;
@@ -244,6 +252,62 @@ TEST_CASE("A large reply that makes progress is completed, although it displaces
     if (i == mebibytes / 2) CHECK(other.socket.available() < 4096);  // It has got only errors.
     std::this_thread::sleep_for(std::chrono::milliseconds(150));
   }
+}
+
+TEST_CASE("A reply may take longer than the write timeout if it makes progress", "[long]") {
+  asio::io_context io;
+  peer holder;
+  raw_end slow(io, holder.port.address());
+  slow.socket.set_option(tcp::socket::receive_buffer_size(1 << 20));
+  slow.send(encode(numbered(1)));
+  constexpr std::size_t mebibytes = 60;
+  holder.port.respond(holder.await_requests(1),
+                      {reply_type::succeeded, std::string(mebibytes << 20, 'x'), {}, 1, 1});
+  std::string piece(1 << 20, '\0');
+  for (std::size_t i = 0; i < mebibytes; ++i) {  // This takes 27 s, and the timeout is 20 s.
+    std::error_code error;
+    asio::read(slow.socket, asio::buffer(piece), error);
+    REQUIRE_FALSE(error);
+    std::this_thread::sleep_for(std::chrono::milliseconds(450));
+  }
+}
+
+TEST_CASE("A connection with many replies to send doesn't delay other messages") {
+  asio::io_context io;
+  peer holder;
+  raw_end caller(io, holder.port.address());
+  caller.socket.set_option(tcp::socket::receive_buffer_size(1 << 20));
+  caller.send(encode(numbered(1)));
+  const links::link_id link = holder.await_requests(1);
+  std::size_t bytes_sent_meanwhile = 0;
+  holder.tasks[1] = [&] {
+    for (std::uint64_t number = 1; number <= 200; ++number)
+      holder.port.respond(link, {reply_type::succeeded, std::string(8 << 10, 'x'), {}, 1, number});
+    holder.post_task(2);
+  };
+  holder.tasks[2] = [&] { holder.post_task(3); };  // The replies are written between these two.
+  holder.tasks[3] = [&] { bytes_sent_meanwhile = caller.socket.available(); };
+  holder.post_task(1);
+  holder.await_failure(3);
+  CHECK(bytes_sent_meanwhile < 150'000);  // Two batches of 64 KiB.
+}
+
+TEST_CASE("Replies take a limited amount of memory while the thread of the connections is busy") {
+  // The sanitizers replace the allocator, so this measures nothing in their builds.
+  const auto allocated = [] { return mallinfo2().uordblks + mallinfo2().hblkhd; };
+  peer caller, holder;
+  caller.port.send(holder.port.address(), numbered(1));
+  const links::link_id link = holder.await_requests(1);
+  const std::size_t before = allocated();
+  std::size_t after = 0;
+  holder.tasks[1] = [&] {
+    for (std::uint64_t number = 1; number <= 200; ++number)
+      holder.port.respond(link, {reply_type::succeeded, std::string(1 << 20, 'x'), {}, 1, number});
+    after = allocated();
+  };
+  holder.post_task(1);
+  holder.await_failure(1);
+  CHECK(after < before + too_many_bytes + (8 << 20));
 }
 
 TEST_CASE("A request fails unsent if its deadline passes while it waits for the connection") {
