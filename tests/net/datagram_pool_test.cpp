@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "net/fake_transport.hpp"
+#include "net/sockets/tcp_connection.hpp"
 #include "wire/frame_reader.hpp"
 #include "wire/keys.hpp"
 
@@ -177,6 +178,70 @@ TEST_CASE("Unreachable addresses replace each other, and no established connecti
   CHECK_FALSE(is_closed(established));
 }
 
+/// A carrier that records how each of its connections was told to connect.
+struct recording_carrier final : carrier {
+  struct attempt {
+    std::size_t max_sockets;
+    std::weak_ptr<connection_user> user;
+  };
+
+  struct recorded_connection final : connection {
+    explicit recorded_connection(std::vector<attempt>& record) : attempts(record) {}
+    void connect(std::shared_ptr<connection_user> user) override {
+      attempts.push_back({tcp_connection::attempts_max, user});
+    }
+    void connect_once(std::shared_ptr<connection_user> user) override {
+      attempts.push_back({1, user});
+    }
+    void read_some(std::span<std::uint8_t>, std::shared_ptr<connection_user>) override {}
+    void write(std::span<const std::uint8_t>, std::shared_ptr<connection_user>) override {}
+    void end_sending() override {}
+    void close() override {}
+
+    std::vector<attempt>& attempts;
+  };
+
+  explicit recording_carrier(carrier& wrapped) : inner(wrapped) {}
+  std::unique_ptr<connection> make_connection(const endpoint&, std::error_code&) override {
+    return std::make_unique<recorded_connection>(attempts);
+  }
+  endpoint local() const override { return inner.local(); }
+  datagram_port& datagrams() noexcept override { return inner.datagrams(); }
+  void start() override {}
+  void close() override {}
+  std::string describe() const override { return {}; }
+
+  carrier& inner;
+  std::vector<attempt> attempts;
+};
+
+TEST_CASE("While many connections are connecting, a further one uses only one socket") {
+  scripted_pool test;
+  recording_carrier network(*test.opened);
+  datagram_pool pool(network, {test.strand, test.pending, test.count, &test, {}, {}, 0, true},
+                     scripted_pool::stall_timeout);
+  const auto extra_sockets_of_next = [&] {
+    pool.send(host(network.attempts.size()), bytes(10));
+    return network.attempts.back().max_sockets - 1;
+  };
+  std::size_t extra_sockets = 0;
+  for (std::size_t i = 0; i < datagram_pool::many_connecting; ++i)
+    extra_sockets += extra_sockets_of_next();
+  CHECK(extra_sockets == 192);  // The documentation of tcp_transport() states this number.
+  CHECK(extra_sockets_of_next() == 0);
+
+  // Established connections don't count.
+  network.attempts.at(0).user.lock()->connected({});
+  network.attempts.at(1).user.lock()->connected({});
+  CHECK(extra_sockets_of_next() == tcp_connection::attempts_max - 1);
+
+  // The limit also applies when a full pool replaces its connections.
+  extra_sockets = 0;
+  for (std::size_t i = 0; i < 2 * datagram_pool::max_connections; ++i)
+    extra_sockets += extra_sockets_of_next();
+  CHECK(extra_sockets == 0);
+}
+
 /// A member whose transport has only streams, and the means to play its peers.
 struct receiving_member : faked_member {
   explicit receiving_member(driver_options options = slow_options())
@@ -252,7 +317,12 @@ TEST_CASE("A member doesn't blame a connection for its own pause") {
   while (test.network->connects.empty())
     test.context.run_one();
   std::this_thread::sleep_for(1100ms);
-  run_ready(test.context);
+  const bool input_precedes_timer = GENERATE(false, true);
+  CAPTURE(input_precedes_timer);
+  if (input_precedes_timer) test.member->send(host(1).to_string(), "hello", /*reliable=*/false);
+  // The timer closes stalled connections, so wait until it has advanced the protocol.
+  const auto due = test.driver().protocol().next_deadline();
+  REQUIRE(run_until(test.context, [&] { return test.driver().protocol().next_deadline() != due; }));
   const auto stream = std::make_shared<fake_stream>();
   test.network->connects.front()({}, stream);
   run_ready(test.context);
