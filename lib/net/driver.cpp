@@ -255,10 +255,9 @@ void driver::arm_timer() {
   const auto due =
       deferred_.empty() ? protocol_->next_deadline() : std::min(now(), timer_deadline_);
   if (due >= timer_deadline_ && due - timer_deadline_ < timer_postponement_min) return;
-  // After a pause, an input can get here before timer_expired() has noticed the pause.
-  if (pool_) {
-    if (const auto time = now(); time > timer_deadline_) pool_->postpone(time - timer_deadline_);
-  }
+  // After a pause, an input can get here before the overdue timer fires. Resetting the timer would
+  // hide the pause from timer_expired(), which has to report it to the pool.
+  if (pool_ && now() > timer_deadline_) return;
   timer_deadline_ = due;
   timer_.expires_at(io::timer::time_point(due.time_since_epoch()));
   pending_.wait(timer_, [this] { timer_expired(); });
