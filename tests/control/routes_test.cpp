@@ -9,6 +9,7 @@
 #include "cluster/facade_support.hpp"
 #include "control/event_history.hpp"
 #include "control/json.hpp"
+#include "control/survey.hpp"
 #include "control/survey_answer.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
@@ -523,6 +524,33 @@ TEST_CASE("status names a path that fails twice, and the protocol that is blocke
         problems.push_back(each.text());
       return problems == row.second;
     }));
+    second_try.remove();
+  }
+}
+
+TEST_CASE("a blocked path of a member with the TCP transport is always reported as TCP") {
+  const auto tcp_options = [](const char* name, const texts& seeds) {
+    auto given = never_failing_options(name);
+    given.transport = lifering::tcp_transport();
+    given.placement.segments = 10;
+    given.seeds = seeds;
+    return given;
+  };
+  cluster a(tcp_options("a", {}));
+  a.start();
+  cluster b(tcp_options("b", seeds_of(a)));
+  b.start();
+  REQUIRE(monitor(a).wait_for(2, patience));
+  for (const reachability reach : {reachability{.tcp = true}, {.udp = true}, {}}) {
+    CAPTURE(reach.udp, reach.tcp);
+    const auto second_try = answer_always(b, "lifering.reach", encode(reach));
+    std::optional<lifering::control::blocked_path> blocked;
+    // If the machine stalls, the query times out, and no path is reported.
+    REQUIRE(eventually([&] {
+      blocked = lifering::control::confirm_blocked(a, {"b", "a"});
+      return blocked.has_value();
+    }));
+    CHECK(blocked->protocol == "TCP");
     second_try.remove();
   }
 }

@@ -89,6 +89,24 @@ TEST_CASE("a candidate whose port is closed is refused after a quarter of the ti
   CHECK(refused(tested)->detail.find("10.0.0.77:7946 refused the connection") != std::string::npos);
 }
 
+TEST_CASE("a refusal names the member's transport instead of UDP", "[swim]") {
+  config settings = paper_settings();
+  settings.transport_name = "TLS";
+  quiet_fixture tested(settings);
+  const record_fields process = newcomer();
+  const bool is_port_closed = GENERATE(false, true);
+  request_by_stream(tested, process);
+  for (unsigned i = 0; is_port_closed && i < admission::closed_ports_needed; ++i)
+    tested.handle(peer_refused{process.address});
+  tested.run_for(5s);
+  REQUIRE(refused(tested));
+  const std::string& detail = refused(tested)->detail;
+  CAPTURE(detail);
+  CHECK(detail.find(is_port_closed ? "refused the connection over TLS ("
+                                   : "did not respond over TLS (") != std::string::npos);
+  CHECK(detail.find("UDP") == std::string::npos);
+}
+
 TEST_CASE("a candidate that binds late is admitted although its host refused at first", "[swim]") {
   quiet_fixture tested;
   const record_fields process = newcomer();
