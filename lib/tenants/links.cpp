@@ -112,7 +112,7 @@ class links::driver {
   }
 
   /// Workers can produce replies faster than the thread sends them. So a reply goes straight into
-  /// the send buffer, whose size is limited.
+  /// the send buffer, which drops large replies when it is full.
   void respond(link_id to, reply made) {
     base::unique_lock lock(mutex_);
     if (is_stopped_) return;
@@ -161,15 +161,14 @@ class links::driver {
       read();
     }
 
-    /// Writes until nothing is left, or the socket is full.
+    /// Writes everything that is queued. Only the first batch is written synchronously. Otherwise a
+    /// fast peer could keep us in this loop, while the messages for other connections pile up.
     void write() {
-      while (!is_writing() && is_connected && !is_closed) {
+      for (bool is_first = true; !is_writing() && is_connected && !is_closed; is_first = false) {
         if (protocol.is_authenticated()) owner.seal_next_batch(*this);
         std::string& output = protocol.output();
         if (output.empty()) return;
-        // A full batch is written asynchronously. Otherwise a fast peer could keep us in this loop,
-        // while the messages for all other connections pile up.
-        written = output.size() < own_bytes_max ? stream->try_write(as_bytes(output)) : 0;
+        written = is_first ? stream->try_write(as_bytes(output)) : 0;
         if (written == output.size()) {
           recycle(output);
           continue;
@@ -379,7 +378,7 @@ class links::driver {
   }
 
   /// Why the connection must be closed at `time`, or null.
-  const char* expiry_of(const link& checked, base::time_point time) {
+  const char* expiry_of(const link& checked, base::time_point time) const {
     using port = net::stream_port;
     const bool is_unresponsive =
         (checked.is_connected ? time - silence_max >= checked.awaited_since
@@ -466,7 +465,7 @@ class links::driver {
   link_id last_id_ = 0;
   bool is_closing_ = false;
 
-  base::mutex mutex_;
+  mutable base::mutex mutex_;
   send_buffer unsent_ LIFERING_GUARDED_BY(mutex_){shared_bytes_max_, own_bytes_max};
   /// These wait for the thread, because only it may dial. Their senders limit their number.
   std::vector<outgoing_request> new_requests_ LIFERING_GUARDED_BY(mutex_);

@@ -8,8 +8,8 @@ namespace {
 
 using base::time_point;
 
-/// A message may always wait for this many milliseconds. So an idle link sends even a late reply,
-/// whose caller may still be waiting: deadlines at a holder are a little early.
+/// A message may always wait for this many milliseconds. So an idle link normally sends even a
+/// late reply, whose caller may still be waiting: deadlines at a holder are a little early.
 constexpr std::uint64_t wait_min = 10;
 
 /// A small reply to the same request.

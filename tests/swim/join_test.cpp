@@ -167,10 +167,10 @@ TEST_CASE("a leave counts each peer once, however often it acknowledges", "[swim
   CHECK(tested.done.front().count == 2);
 }
 
-TEST_CASE("a leave doesn't count the ack of a peer that has gone since", "[swim]") {
-  fixture tested(2);
+TEST_CASE("a leave counts only the acks of peers that are still running", "[swim]") {
+  fixture tested(4);
   tested.run_for(2s);
-  tested.silent = {2};
+  tested.silent = {3, 4};
   tested.handle(leave_command{command_id{1}, 20s});
   tested.run_for(10ms);
   const std::string departure = GENERATE("left", "failed", "port closed");
@@ -178,11 +178,12 @@ TEST_CASE("a leave doesn't count the ack of a peer that has gone since", "[swim]
   if (departure == "left") tested.receive(1, tested.left(1));
   if (departure == "failed") tested.receive(2, tested.failed(1, 2, 3));
   if (departure == "port closed") tested.handle(peer_refused{tested.record_of(1)->address});
-  tested.run_for(tested.machine.settings().timing.probe_timeout);
+  tested.silent = {1, 4};
+  tested.run_for(3s);
   CHECK(tested.done.empty());
 
   tested.silent = {1};
-  REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 2s));
+  REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 3s));
   CHECK_FALSE(tested.done.front().error);
 }
 

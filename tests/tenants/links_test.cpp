@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "support/catch.hpp"
+#include "support/sanitized.hpp"
 #include "tenants/channel.hpp"
 
 namespace lifering_test::connections {
@@ -122,6 +123,12 @@ struct raw_end {
     const std::size_t size = socket.read_some(asio::buffer(bytes), error);
     static_cast<void>(protocol.receive({bytes.data(), size}));
     return !error;
+  }
+  /// Reads this many bytes. Returns false if the connection is closed before that.
+  bool discard(std::size_t size) {
+    std::string bytes(size, '\0');
+    std::error_code error;
+    return asio::read(socket, asio::buffer(bytes), error) == size;
   }
   void send(const std::string& message) {
     while (!protocol.is_authenticated()) {
@@ -242,13 +249,11 @@ TEST_CASE("A large reply that makes progress is completed, although it displaces
   constexpr std::size_t mebibytes = 60;
   holder.port.respond(to_slow,
                       {reply_type::succeeded, std::string(mebibytes << 20, 'x'), {}, 1, 1});
-  std::string piece(1 << 20, '\0');
+  holder.port.flush();  // A reply can be displaced until its write has begun.
   for (std::size_t i = 0; i < mebibytes; ++i) {  // This takes at least 9 s.
     if (i % 5 == 0)
       holder.port.respond(to_other, {reply_type::succeeded, std::string(8 << 20, 'x'), {}, 1, 1});
-    std::error_code error;
-    asio::read(slow.socket, asio::buffer(piece), error);
-    REQUIRE_FALSE(error);
+    REQUIRE(slow.discard(1 << 20));
     if (i == mebibytes / 2) CHECK(other.socket.available() < 4096);  // It has got only errors.
     std::this_thread::sleep_for(std::chrono::milliseconds(150));
   }
@@ -263,11 +268,8 @@ TEST_CASE("A reply may take longer than the write timeout if it makes progress",
   constexpr std::size_t mebibytes = 60;
   holder.port.respond(holder.await_requests(1),
                       {reply_type::succeeded, std::string(mebibytes << 20, 'x'), {}, 1, 1});
-  std::string piece(1 << 20, '\0');
   for (std::size_t i = 0; i < mebibytes; ++i) {  // This takes 27 s, and the timeout is 20 s.
-    std::error_code error;
-    asio::read(slow.socket, asio::buffer(piece), error);
-    REQUIRE_FALSE(error);
+    REQUIRE(slow.discard(1 << 20));
     std::this_thread::sleep_for(std::chrono::milliseconds(450));
   }
 }
@@ -289,11 +291,12 @@ TEST_CASE("A connection with many replies to send doesn't delay other messages")
   holder.tasks[3] = [&] { bytes_sent_meanwhile = caller.socket.available(); };
   holder.post_task(1);
   holder.await_failure(3);
-  CHECK(bytes_sent_meanwhile < 150'000);  // Two batches of 64 KiB.
+  CHECK(bytes_sent_meanwhile < 300'000);  // A few batches of 64 KiB.
+  CHECK(caller.discard(200 * (8 << 10)));
 }
 
 TEST_CASE("Replies take a limited amount of memory while the thread of the connections is busy") {
-  // The sanitizers replace the allocator, so this measures nothing in their builds.
+  if (is_sanitized) return;  // The sanitizers replace the allocator that this test measures.
   const auto allocated = [] { return mallinfo2().uordblks + mallinfo2().hblkhd; };
   peer caller, holder;
   caller.port.send(holder.port.address(), numbered(1));
@@ -307,6 +310,7 @@ TEST_CASE("Replies take a limited amount of memory while the thread of the conne
   };
   holder.post_task(1);
   holder.await_failure(1);
+  CHECK(after > before + too_many_bytes / 2);
   CHECK(after < before + too_many_bytes + (8 << 20));
 }
 
