@@ -158,6 +158,7 @@ set(scenarios
   restart-rolling
   restart-seeds-meet-first
   roles
+  seed-moves-during-isolation
   seeds-die
   seeds-move
   seeds-move-again

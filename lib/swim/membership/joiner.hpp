@@ -219,7 +219,7 @@ class joiner {
   std::size_t next_seed_ = 0;  ///< Where in `seeds_` (modulo its size) the next reconnect starts.
   unsigned backoff_doublings_ = 0;  ///< How often the pause between reconnects has doubled.
   /// We are looking for other members, so reconnects are more frequent. It is set while some member
-  /// is failed, and while we are alone, refused or not bootstrapped.
+  /// is failed, and while we are alone, isolated, refused or not bootstrapped.
   bool seeks_members_ = false;
   base::time_point next_reconnect_ = shared_.now + reconnect_pause();
   /// A failed member that seems to have restarted: a new process without peers has answered under
