@@ -159,7 +159,7 @@ void scheduler::make_ready(resident& tenant, time_point now) {
   set_busy(tenant, true);
   tenant.since = now;
   ready_.push_back(&tenant);
-  add_worker_if_needed();
+  add_worker_if_due(now);
 }
 
 void scheduler::resume(resident& tenant, time_point now) {
@@ -171,10 +171,16 @@ void scheduler::begin_running(resident& tenant, time_point now) {
   running_.splice(running_.end(), resting_, tenant.position);
 }
 
-/// A task must not wait behind one that may hang. But most take less time than waking a thread
-/// does, so workers start one at a time: the next only when all others have taken a task.
-void scheduler::add_worker_if_needed() {
-  if (ready_.empty() || running_tasks_ < workers_ || workers_ == options_.max_threads) return;
+/// A task must not wait for long behind one that may hang. But most take less time than waking a
+/// thread does, so a further worker starts only when a task has waited, and all others are running.
+time_point scheduler::next_worker_at() const {
+  if (ready_.empty() || running_tasks_ < workers_ || workers_ == options_.max_threads)
+    return base::never;
+  return workers_ == 0 ? ready_.front()->since : ready_.front()->since + worker_delay;
+}
+
+void scheduler::add_worker_if_due(time_point now) {
+  if (now < next_worker_at()) return;
   ++workers_;
   ++out_.new_workers;
 }
@@ -194,7 +200,7 @@ resident* scheduler::next_task(time_point now) {
     }
     begin_running(tenant, now);
     ++running_tasks_;
-    add_worker_if_needed();
+    add_worker_if_due(now);
     return &tenant;
   }
   --workers_;

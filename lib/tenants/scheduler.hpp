@@ -77,6 +77,8 @@ class scheduler {
  public:
   /// The most requests of one tenant that share one save.
   static constexpr std::size_t batch_max = 256;
+  /// For how long a task waits behind running ones before it gets a worker of its own.
+  static constexpr std::chrono::milliseconds worker_delay{1};
   /// The workers count as exhausted when all are in use, and a task has waited for this long.
   static constexpr std::chrono::seconds exhausted_after{1};
   static constexpr std::chrono::seconds hung_after{30};
@@ -122,6 +124,9 @@ class scheduler {
   /// The tenant that a worker must run next, before it calls finish_task(). Null ends the worker.
   resident* next_task(base::time_point now);
   void finish_task(resident& tenant, base::time_point now);
+  /// Starts a worker if the tasks need another. Call it at next_worker_at().
+  void add_worker_if_due(base::time_point now);
+  base::time_point next_worker_at() const;
 
   /// The store call to make now, if any. Report its result to loaded() or saved().
   std::optional<store_call> next_call(base::time_point now);
@@ -145,7 +150,6 @@ class scheduler {
   void make_ready(resident& tenant, base::time_point now);
   /// Makes the tenant ready if it has queued requests, and otherwise idle.
   void resume(resident& tenant, base::time_point now);
-  void add_worker_if_needed();
   void set_busy(resident& tenant, bool is_busy);
   void begin_running(resident& tenant, base::time_point now);
   void drop_expired(resident& tenant, base::time_point now);

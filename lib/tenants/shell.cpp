@@ -83,7 +83,7 @@ void shell::drive(auto input) {
     result_handlers_.extract(number).mapped()(std::move(outcome));
   }
 
-  const time_point deadline = caller_.next_deadline();
+  const time_point deadline = next_deadline();
   const bool wakes_timer = deadline < timer_deadline_;
   if (wakes_timer) timer_deadline_ = deadline;
   const time_point call_at = scheduler_.next_call_at();
@@ -116,9 +116,16 @@ void shell::perform(scheduler::effects& effects) {
     static_cast<void>(keys_->deactivate(key));
 }
 
+time_point shell::next_deadline() const {
+  return std::min(caller_.next_deadline(), scheduler_.next_worker_at());
+}
+
 void shell::run_timers() {
   for (time_point next_housekeeping{}; !is_stopped_;) {
-    drive([this](time_point now) LIFERING_REQUIRES(mutex_) { caller_.advance(now); });
+    drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
+      caller_.advance(now);
+      scheduler_.add_worker_if_due(now);
+    });
     if (boot_time() >= next_housekeeping) {
       next_housekeeping = boot_time() + housekeeping_interval;
       drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
@@ -128,7 +135,7 @@ void shell::run_timers() {
       report();
     }
     base::unique_lock lock(mutex_);
-    timer_deadline_ = std::min(caller_.next_deadline(), next_housekeeping);
+    timer_deadline_ = std::min(next_deadline(), next_housekeeping);
     if (!is_stopped_) timer_wakeup_.wait_for(lock, timer_deadline_ - boot_time());
     timer_deadline_ = {};
   }

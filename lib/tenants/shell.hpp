@@ -79,6 +79,9 @@ class shell final : public std::enable_shared_from_this<shell>,
   void perform(caller::effects& effects);
   void perform(scheduler::effects& effects);
 
+  /// When the timer thread must next run the state machines.
+  time_point next_deadline() const LIFERING_REQUIRES(mutex_);
+
   // The loops of our threads.
   void run_timers();
   void run_tasks();

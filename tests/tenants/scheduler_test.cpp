@@ -162,6 +162,19 @@ TEST_CASE("A request that arrives during a read on the application's thread wait
   CHECK(at.replies().size() == 1);
 }
 
+TEST_CASE("A task gets a worker of its own only after it has waited behind another for 1 ms") {
+  member_fixture at;
+  at.ask_many(2, "");
+  CHECK(at.starts_worker());
+  at.machine.next_task(at.now);
+  CHECK(at.machine.next_worker_at() == at.now + 1ms);
+  at.machine.add_worker_if_due(at.now + 999us);
+  CHECK_FALSE(at.starts_worker());
+  at.machine.add_worker_if_due(at.now + 1ms);
+  CHECK(at.starts_worker());
+  CHECK(at.machine.next_worker_at() == base::never);
+}
+
 TEST_CASE("Workers start one at a time while tasks wait, up to max_threads") {
   member_fixture at({.max_threads = 3});
   at.ask_many(5, "");

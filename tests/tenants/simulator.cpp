@@ -315,6 +315,7 @@ void simulator::drive(member& at) {
   });
   while (const auto call = at.tenants->next_call(now))
     call_store(at, *call);
+  at.tenants->add_worker_if_due(now);
   scheduler::effects of_scheduler = std::exchange(at.tenants->out(), {});
   for (unsigned i = 0; i < of_scheduler.new_workers; ++i)
     at_member(at, 0, [this, &at] { run_worker(at); });
@@ -330,7 +331,8 @@ void simulator::drive(member& at) {
   for (const caller::attempt& each : of_caller.attempts)
     send_request(at, each);
 
-  const time_point due = std::min(at.calls->next_deadline(), at.tenants->next_call_at());
+  const time_point due = std::min(
+      {at.calls->next_deadline(), at.tenants->next_call_at(), at.tenants->next_worker_at()});
   if (due == base::never || (now < at.wakes_at && at.wakes_at <= due)) return;
   at.wakes_at = due;
   at_member(at, static_cast<std::uint64_t>((due - now) / milliseconds(1)), [] {});
