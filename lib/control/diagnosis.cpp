@@ -143,23 +143,27 @@ finding explain_silence(const process_evidence& evidence) {
             "list."};
   if (inspected.tcp_connected && inspected.tcp == errc::timed_out)
     return {"process_hangs", "there",
-            " accepts TCP connections but does not respond. Check whether the process is suspended "
-            "or overloaded, and whether another program is using the port. In a service mesh, "
-            "check that the process and its sidecar are running."};
+            " does not respond, although a TCP connection can be opened. Check whether the process "
+            "is suspended or overloaded, and whether another program is using the port. In a "
+            "service mesh, the local sidecar accepts every connection, so also check the network, "
+            "the firewall rules and the remote host."};
   if (inspected.tcp_connected)
     return {"connection_closed", "there",
-            " closes connections without responding. In a service mesh, check that the process and "
-            "its sidecar are running. Also check that the port is a gossip port, and that the "
-            "process allows traffic from this member's network (--allow)."};
-  if (inspected.udp == errc::unreachable) {
-    std::string text =
-        " is not listening: its host is reachable, but the port is closed. If the process has "
-        "stopped, start it. Otherwise, check its bind address and the firewall rules.";
+            " does not respond, and TCP connections to it are closed early. Check that the port is "
+            "a gossip port, and that the process allows traffic from this member's network "
+            "(--allow). In a service mesh, also check the network, that the process and its "
+            "sidecar are running, and that --allow includes the sidecar's address."};
+  if (inspected.udp == errc::unreachable && !evidence.transport.empty()) {
     // Without UDP, the refusal may come from this member's own host.
-    if (!evidence.transport.empty())
-      text += " In a service mesh, also check that this member's own sidecar is running.";
-    return {"process_gone", "there", text};
+    return {"process_gone", "there",
+            " cannot be reached, because connections are refused. If the process has stopped, "
+            "start it. Otherwise, check its bind address and the firewall rules. In a service "
+            "mesh, check first that this member's own sidecar is running."};
   }
+  if (inspected.udp == errc::unreachable)
+    return {"process_gone", "there",
+            " is not listening: its host is reachable, but the port is closed. If the process has "
+            "stopped, start it. Otherwise, check its bind address and the firewall rules."};
   const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
   std::string text = " does not respond over " + protocol_name(evidence, "UDP or TCP");
   if (!peers.empty()) text += ", and is also unreachable from " + base::name_list(peers);
