@@ -131,7 +131,11 @@ std::vector<member_id> guarantees::running_members() const {
 void guarantees::before(const scenario_action& action) {
   if (!action.disturbs() || action.what == scenario_action::kind::heal) return;
   const bool has_recovered = is_undisturbed() || converged_since_ <= now() - guaranteed::recovery;
-  if (has_recovered && why_not_converged().empty()) disturbances_ = {.began = now()};
+  if (has_recovered && why_not_converged().empty()) {
+    // A member needs a round trip to learn that it is one of a pair, and not a lone survivor.
+    const bool is_new_pair = from_events_.live() == 2 && now() < last_change_ + deadline(100ms);
+    disturbances_ = {.began = now(), .has_others = is_new_pair};
+  }
   converged_since_ = base::never;
   if (action.what == scenario_action::kind::crash) {
     disturbances_.has_crashes = true;
