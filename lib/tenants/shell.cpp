@@ -70,6 +70,8 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
 void shell::drive(auto input) {
   base::unique_lock lock(mutex_);
   input(boot_time());
+  // The timer thread has ended, so it can't start a worker later.
+  if (is_stopped_) scheduler_.add_worker_if_due(boot_time() + scheduler::worker_delay);
   caller::effects of_caller = std::exchange(caller_.out(), {});
   scheduler::effects of_scheduler = std::exchange(scheduler_.out(), {});
   for (const auto& [found, known] : of_scheduler.notices)

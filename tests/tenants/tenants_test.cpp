@@ -294,6 +294,29 @@ TEST_CASE("A member whose workers are exhausted is unhealthy") {
   gate.count_down();
 }
 
+TEST_CASE("A function that blocks doesn't delay other tenants, not even during the shutdown") {
+  static std::atomic<bool> is_blocked, is_destroyed, has_seen_destruction;
+  struct waiter final : tenant {
+    explicit waiter(std::string_view) {}
+    ~waiter() override { is_destroyed = true; }
+    std::string change(std::string_view) override {
+      is_blocked = true;
+      has_seen_destruction = eventually([] { return is_destroyed.load(); });
+      return "";
+    }
+    std::string read(std::string_view) const override { return ""; }
+    std::string encode() const override { return "x"; }
+  };
+  group all;
+  all.make = make_tenant<waiter>;
+  auto& a = all.add("a");
+  a.books->change("blocked", "", patient, [](const auto&) {});
+  REQUIRE(eventually([] { return is_blocked.load(); }));
+  CHECK(a.books->read("other", "", patient));
+  a.books.reset();
+  CHECK(has_seen_destruction.load());
+}
+
 TEST_CASE("A call from a tenant's function fails immediately") {
   static tenants* target = nullptr;
   static std::atomic<int> rejected, accepted;
