@@ -218,6 +218,21 @@ TEST_CASE("another outage during flap damping restarts the damping time, and dou
   REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
 }
 
+TEST_CASE("flap damping ends during an outage that outlasts it", "[swim][damping]") {
+  test_cluster cluster(8);
+  cluster.form();
+  fail_once(cluster, 3);
+  fail_once(cluster, 3);
+  for (std::size_t i = 0; i < cluster.size(); ++i)
+    if (i != 3) cluster.cut(i, 3);
+  cluster.run_for(110s);
+  CHECK(cluster.machine(3).out_of_ring());
+  cluster.run_for(30s);
+  CHECK_FALSE(cluster.machine(3).out_of_ring());
+  cluster.heal();
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
+}
+
 TEST_CASE("restarts aren't flapping: a new epoch starts with no failures", "[swim][damping]") {
   test_cluster cluster(8);
   cluster.form();

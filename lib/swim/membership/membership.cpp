@@ -121,7 +121,7 @@ void membership::apply_left(row_id id, std::uint64_t incarnation, bool is_forced
   shared_.table.mark_forced(id, is_forced);
   ++shared_.counters.updates_new;
   if (was_present) shared_.notify(event_kind::left, id);
-  // We count as one of a pair only after an ack has shown that we were not isolated by then.
+  // Probe the last peer now, because we count as one of a pair only after its next ack.
   if (was_present && shared_.peer_count() == 1)
     shared_.urgent_probes.push_back(shared_.table.others().front());
   shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
