@@ -306,7 +306,9 @@ TEST_CASE("a member under flap damping is a fault until it is called back or rep
   }));
   if (GENERATE(false, true)) {  // The operator calls it back, through another member.
     const lifering::control::handler held_down(i);
-    CHECK(handle({"POST", "/phase", {{"name", "i"}, {"phase", "serving"}}}).status == 200);
+    CHECK(eventually([&] {  // If the machine stalls, the query times out.
+      return handle({"POST", "/phase", {{"name", "i"}, {"phase", "serving"}}}).status == 200;
+    }));
     CHECK(eventually([&] { return a.ring().size() + i.ring().size() == 18; }));
     return;
   }
@@ -349,6 +351,8 @@ TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second"
       return all[0].routes({"GET", "/metrics"}).body.find('\n' + line) != std::string::npos;
     });
   };
+  // The gauge is also 0 until the first sample has answered, which must not pass for the fault.
+  REQUIRE(scrape_comes_to_say("lifering_cluster_healthy 1"));
   const lifering::extension last(all.back().member);  // It is not in the first sample.
   last.attach(store, "store");
   last.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
@@ -601,7 +605,9 @@ TEST_CASE("an application's fault is the cluster's, with or without routes, but 
 
 TEST_CASE("the cluster is not healthy before a member has answered") {
   trio all;
+  std::optional<freezer> frozen(all.b);  // Otherwise the survey could end before the scrape does.
   CHECK_THAT(all.of_a({"GET", "/metrics"}).body, ContainsSubstring("\nlifering_cluster_healthy 0"));
+  frozen.reset();
   CHECK(all.comes_to_say({"GET", "/metrics"}, "\nlifering_cluster_healthy 1"));
 }
 
