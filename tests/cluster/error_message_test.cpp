@@ -174,7 +174,8 @@ TEST_CASE("a refusal for another placement names its parameters, and the seed lo
                        .hash = lifering::crc32,
                        .hash_id = 5};
   cluster seed(options), member(member_options("a"));
-  CHECK_THAT(member.start().join(seeds_of(seed.start()), patience).message,
+  seed.start();  // A refusal by a seed that is over a second younger leaves a member ready.
+  CHECK_THAT(member.start().join(seeds_of(seed), patience).message,
              Catch::Matchers::ContainsSubstring("mixed, 7 vnodes, label {i}{node}, hash 5"));
   CHECK(eventually([&] { return log.says("Rejected a join request from \"a\""); }));
   CHECK(eventually(

@@ -101,6 +101,8 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   REQUIRE(four.member->leave().or_throw().acknowledged > 0);
   for (auto* each : {&one, &two, &three})
     REQUIRE(each->events.has(event_kind::left, "member-4"));
+  // leave() doesn't wait for the listeners of the member that leaves, whose events we count too.
+  REQUIRE(eventually([&] { return !four.events.all_of<lifering::end_event>().empty(); }));
   const auto agrees = [&] {
     const auto digest = stat(*one.member, "view_digest");
     return std::all_of(all.begin(), all.begin() + 3, [&](replay_target* each) {

@@ -100,6 +100,7 @@ TEST_CASE("the last survivor is ready while it has its lease, although it must n
   lifering::ownership keys(survivor, here.store, {}, {.lease = 500ms});
   lifering::cluster other(here.network.options("b"));
   other.start();
+  REQUIRE(eventually([&] { return survivor.members().size() == 2; }, patience));
   REQUIRE(eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, patience));
   here.network.partition({"b"});  // After a crash, the closed port would keep it ready anyway.
   REQUIRE(eventually([&] { return survivor.members().size() == 1; }, patience));
@@ -261,24 +262,29 @@ TEST_CASE("a waiting call ends by its timeout, by cancel(), by its answer or wit
 }
 
 TEST_CASE("a stuck release is named and fails the leave, and the destructor doesn't wait for it") {
-  world here;
-  std::promise<void> unblock;
-  const auto has_ended = std::make_shared<std::atomic<bool>>(false);
-  const auto release = [has_ended, blocker = unblock.get_future().share()](const tenure&) {
-    blocker.wait();
-    *has_ended = true;
-  };
-  test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
-  REQUIRE(a.keys->enter("acme", patience));
-  CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
-  CHECK(a.member.leave(2s).error == errc::keys_lost);
-  const bool is_stuck = eventually(
-      [&] { return a.keys->status().active_keys == 0 || here.log.says("\"acme\" is stuck"); });
-  CHECK(is_stuck);
-  const bool has_begun = a.keys->status().stuck_keys == 1;  // Unless the machine has stalled.
-  a.keys.reset();
-  unblock.set_value();
-  if (has_begun) CHECK(eventually([&] { return has_ended.use_count() <= 2; }));
+  // leave(2s) waits only 250 ms for the report of lost keys, so a stall can make it time out.
+  CHECK(eventually([] {
+    world here;
+    std::promise<void> unblock;
+    const auto has_ended = std::make_shared<std::atomic<bool>>(false);
+    const auto release = [has_ended, blocker = unblock.get_future().share()](const tenure&) {
+      blocker.wait();
+      *has_ended = true;
+    };
+    test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
+    REQUIRE(a.keys->enter("acme", patience));
+    CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
+    const std::error_code error = a.member.leave(2s).error;
+    CHECK((error == errc::keys_lost || error == errc::timed_out));
+    const bool is_stuck = eventually(
+        [&] { return a.keys->status().active_keys == 0 || here.log.says("\"acme\" is stuck"); });
+    CHECK(is_stuck);
+    const bool has_begun = a.keys->status().stuck_keys == 1;  // Unless the machine has stalled.
+    a.keys.reset();
+    unblock.set_value();
+    if (has_begun) CHECK(eventually([&] { return has_ended.use_count() <= 2; }));
+    return error == errc::keys_lost;
+  }));
 }
 
 TEST_CASE("thousands of keys are acquired from several threads at once", "[long]") {

@@ -538,7 +538,7 @@ class KubernetesServers(KubernetesTest):
         self.await_answer(ask, "ok")
 
         (server.folder / "ca.crt").unlink()
-        self.assertIn("ca.crt", self.connect(f"kubernetes:{server.folder}", **server.environment)("write"))
+        self.assertIn("ca.crt", self.connect(f"kubernetes:{server.folder}", **server.environment)("list"))
         self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="")("write"))
 
 
