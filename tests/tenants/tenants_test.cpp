@@ -78,7 +78,7 @@ struct group {
     settings.keys = std::move(keys);
     test_member& made = members.emplace_back(settings);
     made.member.start();
-    given.lease = 500ms;
+    given.lease = lease;
     given.shard_bits = 4;
     made.books.emplace(made.member, leases, own_states ? own_states : states, make, given);
     return made;
@@ -88,13 +88,15 @@ struct group {
   static tenants& outsider(test_member& each) {
     each.member.drain();
     REQUIRE(eventually([&] {
-      return each.books->status().ownership.members > 0 &&
-             each.books->status().ownership.shards == 0;
+      // A new member also has no shards while it is still about to take some.
+      const ownership_status state = each.books->status().ownership;
+      return state.balanced && state.shards == 0;
     }));
     return *each.books;
   }
 
   tenant_factory make = make_tenant<notebook>;
+  std::chrono::milliseconds lease = 500ms;
   log_memory log;
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
@@ -111,6 +113,7 @@ bool is_degraded(const cluster& member) {
 TEST_CASE("Any member takes any request, in each form, and a successor has every change") {
   std::atomic<int> counted = 0;
   group all;
+  all.lease = 3s;  // If "a" stalls for longer, "b" revokes its lease, which fails the leave.
   auto& a = all.add("a", {.on_request = [&](const std::string&) { ++counted; }});
   CHECK(a.books->change("acme", "1", patient).or_throw() == "1");
   CHECK(counted >= 1);
@@ -257,6 +260,7 @@ TEST_CASE("A member whose requests are timing out is unhealthy, and the error ha
   std::latch gate(1);
   std::atomic<bool> is_saving = false;
   group all;
+  all.lease = 3s;  // If "a" stalls for longer, "b" revokes its lease, which ends the blockage.
   all.states->on_save = [&](const auto&) {
     is_saving = true;
     gate.wait();
@@ -315,6 +319,38 @@ TEST_CASE("A function that blocks doesn't delay other tenants, not even during t
   CHECK(a.books->read("other", "", patient));
   a.books.reset();
   CHECK(has_seen_destruction.load());
+}
+
+TEST_CASE("A request that waits behind a blocked function gets a worker promptly") {
+  static std::atomic<bool> is_blocked;
+  static std::latch gate(1);
+  struct blocker final : tenant {
+    explicit blocker(std::string_view) {}
+    std::string change(std::string_view request) override {
+      if (request != "block") return "";
+      is_blocked = true;
+      gate.wait();
+      return "";
+    }
+    std::string read(std::string_view) const override { return ""; }
+    std::string encode() const override { return "x"; }
+  };
+  group all;
+  all.make = make_tenant<blocker>;
+  tenants& books = *all.add("a").books;
+  books.change("blocked", "block", patient, [](const auto&) {});
+  REQUIRE(eventually([] { return is_blocked.load(); }));
+  // The timer thread starts a further worker for each of these changes. If it woke only for its
+  // housekeeping, four times a second, they would take five seconds.
+  CHECK(eventually([&] {
+    const auto began = std::chrono::steady_clock::now();
+    for (int count = 0; count < 20; ++count) {
+      std::this_thread::sleep_for(5ms);  // Let the previous worker end.
+      CHECK(books.change("other", "", patient));
+    }
+    return std::chrono::steady_clock::now() - began < 2s;
+  }));
+  gate.count_down();
 }
 
 TEST_CASE("A call from a tenant's function fails immediately") {
@@ -539,6 +575,7 @@ TEST_CASE("What has expired is removed without a request, and the tenant can beg
   CHECK(books.erase("erased", patient));
   all.states->memory.advance_clock(23h);
   CHECK(eventually([&] { return all.states->memory.backup().tenants.size() == 1; }));
+  CHECK(books.read("unloaded", "", patient));  // Unlike a removal, a load shows the store's time.
   CHECK(books.change("kept", "1", {"k", 120s}).or_throw() == "1");
   CHECK(books.change("erased", "2", patient).or_throw() == "1");
   all.states->memory.advance_clock(1h);
@@ -681,8 +718,11 @@ TEST_CASE("A member that alone has lost the state store hands its tenants over",
   tenants& b = *all.add("b").books;
   CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
   link->is_cut = true;
-  CHECK(eventually([&] { return b.status().ownership.shards == 0; }));
-  CHECK(b.status().error_message.starts_with("handing off tenants to other members"));
+  CHECK(eventually([&] {  // A stall that outlasts the lease also leaves it without shards.
+    const tenants_status is = b.status();
+    return is.ownership.shards == 0 &&
+           is.error_message.starts_with("handing off tenants to other members");
+  }));
   for (int key = 0; key < 20; ++key)
     CHECK(b.change(std::to_string(key), "1", patient));
   link->is_cut = false;
