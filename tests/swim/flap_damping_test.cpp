@@ -77,7 +77,7 @@ TEST_CASE("a member refutes its first failure, and stays out of the ring after t
   tested.run_to(start + 60s - 1ms);
   CHECK(tested.machine.out_of_ring());
   CHECK(tested.count(event_kind::joined, "m0") == 0);
-  tested.run_to(start + 60s);
+  tested.run_to(start + 61s);  // It returns when a peer has answered its next probe.
   CHECK_FALSE(tested.machine.out_of_ring());
   CHECK(tested.count(event_kind::joined, "m0") == 1);
   CHECK(tested.machine.self()->incarnation == 3);
@@ -218,19 +218,18 @@ TEST_CASE("another outage during flap damping restarts the damping time, and dou
   REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
 }
 
-TEST_CASE("flap damping ends during an outage that outlasts it", "[swim][damping]") {
+TEST_CASE("a member under flap damping stays out of the ring while it is isolated",
+          "[swim][damping]") {
   test_cluster cluster(8);
   cluster.form();
   fail_once(cluster, 3);
   fail_once(cluster, 3);
-  for (std::size_t i = 0; i < cluster.size(); ++i)
-    if (i != 3) cluster.cut(i, 3);
-  cluster.run_for(110s);
-  CHECK(cluster.machine(3).out_of_ring());
-  cluster.run_for(30s);
-  CHECK_FALSE(cluster.machine(3).out_of_ring());
+  // The outage may also begin too late to be noticed before the damping time has elapsed.
+  cluster.run_to(cluster.machine(3).damping_ends().at("m4") - GENERATE(50s, 2s));
+  cluster.cut_off(3);
+  CHECK_FALSE(cluster.run_until([&] { return !cluster.machine(3).out_of_ring(); }, 10min));
   cluster.heal();
-  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 130s));
 }
 
 TEST_CASE("restarts aren't flapping: a new epoch starts with no failures", "[swim][damping]") {

@@ -90,7 +90,8 @@ struct protocol_options {
   /// count as a failure. An outage that affects at least a quarter of the members does not count
   /// either, so flap damping requires at least five members.
   ///
-  /// The time out of the ring also elapses while the member is disconnected.
+  /// When that time has elapsed, the member returns as soon as a peer responds to it. If the member
+  /// is isolated or paused in the meantime, its time out of the ring doubles and starts again.
   ///
   /// The member returns to the ring early if fewer than two other members own keys, if you call
   /// cluster::serve(), or if you run `lifering uncordon`.

@@ -60,11 +60,12 @@ class local_member {
   /// the others to have declared us failed.
   void after_stall(bool may_be_failed);
 
-  /// Pings another process that has our name, if there is one, and extends or ends flap damping.
+  /// Pings another process that has our name, if there is one, and extends flap damping.
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Ends flap damping if the cluster can't spare us any more. Called after each input.
+  /// Ends flap damping if its time has elapsed, or if the cluster can't spare us any more. Called
+  /// after each input.
   void check_damping();
   /// Ends flap damping at once, and forgets our failures.
   void overrule_damping();

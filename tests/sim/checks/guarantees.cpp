@@ -209,6 +209,7 @@ void guarantees::on_event(member_id at, const swim::member_changed& what) {
   if (subject == 0 || subject > cluster_.size()) return;
   const bool is_failure = what.kind == event_kind::failed;
   if (what.kind == event_kind::joined && subject != at) members_[at].has_had_peers = true;
+  if (what.kind == event_kind::joined && subject == at) check_return_to_ring(at);
   if (is_failure && is_undisturbed() &&
       left_gracefully_.contains(swim::salt_of(what.subject->epoch)))
     violated(guarantee::graceful_changes, at, name_of(subject) + " has left, but is failed here");
@@ -438,7 +439,8 @@ void guarantees::check_damping(member_id at) {
   const simulated_member& member = cluster_.at(at);
   const bool is_damped = member.machine().is_damped();
   const time_point limit = now() - time(guaranteed::convergence) - guaranteed::longest_damping;
-  if (is_damped && calm_since() < limit && calm_since() >= limit - look_interval)
+  if (is_damped && calm_since() < limit && calm_since() >= limit - look_interval &&
+      !has_lone_survivor())
     violated(guarantee::convergence, at, "flap damping still excludes it");
   if (!is_damped || member.published().ring != 0 || !owns_keys(member.life().self()) ||
       cluster_.hosts.is_stalled(at)) {
@@ -556,6 +558,16 @@ void guarantees::check_no_takeover(member_id at, member_id failed) {
   if (has_other_peer)
     violated(guarantee::no_takeover, at,
              "it has declared the healthy " + name_of(failed) + " failed");
+}
+
+/// A member that returns to its own ring takes keys from its peers.
+void guarantees::check_return_to_ring(member_id at) {
+  const process& own = members_[at];
+  if (own.isolated_since != base::never) check_isolation(at);
+  if (own.isolated_since > now() - deadline(1s) || !own.had_two_peers) return;
+  // The operator may call it back, and it must return if its peers give up their keys.
+  if (own.has_forced_leaves || last_change_ > own.isolated_since - guaranteed::recovery) return;
+  violated(guarantee::no_takeover, at, "it is isolated, and has returned to the ring");
 }
 
 // Safe joins.

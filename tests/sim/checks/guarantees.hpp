@@ -141,6 +141,7 @@ class guarantees final : public observer {
 
   // No takeover.
   void check_isolation(member_id at);
+  void check_return_to_ring(member_id at);
   void check_no_takeover(member_id at, member_id failed);
   /// Whether `to` or its host can respond to `from` in any way, if only with a closed port.
   bool can_respond(member_id to, member_id from) const;

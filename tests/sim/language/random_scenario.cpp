@@ -355,7 +355,7 @@ class drawer {
     if (random_.chance(1, 4)) draw_mishap(at + draw_gap(length), unlucky);
   }
 
-  /// A member fails again and again, and then the others go away.
+  /// A member fails again and again, and then it is cut off or the others go away.
   void draw_flapping() {
     const member_id sick = draw_member();
     base::duration at = draw_begin();
@@ -363,6 +363,13 @@ class drawer {
       const base::duration length = 4s + draw_gap(4s);
       add("pause", action(kind::pause, at, member_set(sick), length));
       at += length + 2s + draw_gap(2s);
+    }
+    if (random_.chance(1, 4)) {
+      set("flap_damping_time", "10s");  // So that it elapses around the time of the cut.
+      scenario_action cut = action(kind::cut, at + draw_gap(6s), member_set(sick));
+      cut.other = member_set::all();
+      cut.length = draw_fault_length(500);
+      return add("cut", cut);
     }
     const member_set others = all_but(sick, random_.chance(1, 2) ? draw_member() : 0);
     const kind how = one_of({kind::leave, kind::drain, kind::crash});
