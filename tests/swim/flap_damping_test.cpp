@@ -232,6 +232,23 @@ TEST_CASE("a member under flap damping stays out of the ring while it is isolate
   REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 130s));
 }
 
+TEST_CASE("a member under flap damping takes over when all others leave at once",
+          "[swim][damping]") {
+  test_cluster cluster(6);
+  cluster.form();
+  fail_once(cluster, 5);
+  fail_once(cluster, 5);
+  cluster.run_for(GENERATE(0ms, 250ms));
+  REQUIRE(cluster.machine(5).out_of_ring());
+  for (std::size_t i = 0; i < 5; ++i)
+    cluster.leave(i);
+  for (std::size_t i = 0; i < 5; ++i)
+    cluster.vanish(i);
+  cluster.run_for(2s);
+  CHECK_FALSE(cluster.machine(5).out_of_ring());
+  CHECK(cluster.count(5, event_kind::left, "") == 5);
+}
+
 TEST_CASE("restarts aren't flapping: a new epoch starts with no failures", "[swim][damping]") {
   test_cluster cluster(8);
   cluster.form();
