@@ -155,3 +155,14 @@ TEST_CASE("a seed is contacted however late its lookup ends", "[swim]") {
   cluster.command(1, seed_resolved{"slow", {cluster.at(0).address}, {}});
   CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 1s));
 }
+
+TEST_CASE("an isolated member joins a seed that has taken the address of a lost peer", "[swim]") {
+  test_cluster cluster(3);
+  cluster.form();
+  cluster.vanish(0);
+  cluster.vanish(1);
+  cluster.run_for(30s);
+  REQUIRE(cluster.machine(2).connectivity() == connectivity::isolated);
+  cluster.add("new", cluster.at(0).address.to_string());
+  CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 60s));
+}
