@@ -70,6 +70,8 @@ std::string encode(const reply& value) {
   out.set_member(value.new_ticket.member);
   out.set_steady_ms(value.new_ticket.steady);
   out.set_store_ms(to_number(value.new_ticket.store));
+  for (const std::uint64_t number : value.other_numbers)
+    out.add_other_numbers(number);
   return out.SerializeAsString();
 }
 
@@ -84,6 +86,7 @@ bool decode(std::string_view bytes, reply& value) {
            {in.member(), in.steady_ms(), to_time(in.store_ms())},
            in.caller(),
            in.number()};
+  value.other_numbers.assign(in.other_numbers().begin(), in.other_numbers().end());
   return true;
 }
 

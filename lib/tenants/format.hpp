@@ -7,6 +7,8 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 #include "base/time.hpp"
 
@@ -77,9 +79,21 @@ struct reply {
   std::uint64_t number = 0;
   /// The request::deadline, after which the reply is not worth sending. It is not transmitted.
   std::uint64_t deadline = UINT64_MAX;
+  /// Further requests of the same caller that get this reply. See split().
+  std::vector<std::uint64_t> other_numbers{};
 
   friend bool operator==(const reply&, const reply&) = default;
 };
+
+/// Calls `deliver` with a separate reply for each request that `combined` answers.
+void split(reply combined, auto deliver) {
+  for (const std::uint64_t number : std::exchange(combined.other_numbers, {})) {
+    reply copy = combined;
+    copy.number = number;
+    deliver(std::move(copy));
+  }
+  deliver(std::move(combined));
+}
 
 /// The content of a stored_response.
 struct response {

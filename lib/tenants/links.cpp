@@ -256,8 +256,10 @@ class links::driver {
     if (from.is_dialed()) {
       reply got;
       if (!decode(message, got)) return false;
-      from.unanswered.erase(got.number);
-      events_.on_reply(from.address, std::move(got));
+      split(std::move(got), [&](reply each) {
+        from.unanswered.erase(each.number);
+        events_.on_reply(from.address, std::move(each));
+      });
     } else {
       request asked;
       if (!decode(message, asked)) return false;

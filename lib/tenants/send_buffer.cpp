@@ -1,6 +1,7 @@
 #include "tenants/send_buffer.hpp"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 namespace lifering::tenants_detail {
@@ -10,7 +11,19 @@ using base::time_point;
 
 /// A message may always wait for this many milliseconds. So an idle link normally sends even a
 /// late reply, whose caller may still be waiting: deadlines at a holder are a little early.
-constexpr std::uint64_t wait_min = 10;
+constexpr std::uint64_t wait_min = 100;
+
+constexpr const char* too_slow = "the connection is too slow";
+constexpr const char* too_full = "the send buffer is full";
+
+/// When a message that is queued now is dropped. The last eighth of the time is reserved for the
+/// kernel's buffers and the peer. Without that margin, a saturated link would carry only messages
+/// that arrive just too late.
+std::uint64_t expiry_of(std::uint64_t deadline, time_point now) {
+  const std::uint64_t steady = steady_of(now);
+  const std::uint64_t left = std::max(deadline, steady) - steady;
+  return steady + std::max(left - left / 8, wait_min);
+}
 
 /// A small reply to the same request.
 reply substitute_for(const reply& original, reply_type type, std::string text) {
@@ -31,7 +44,7 @@ void refresh(ticket& given, time_point now) {
 void send_buffer::push(connection_id to, request asked, time_point deadline, time_point now) {
   const std::size_t size =
       sizeof(entry) + asked.key.size() + asked.body.size() + asked.idempotency_key.size();
-  enqueue(to, std::move(asked), size, steady_of(deadline), now);
+  enqueue(to, {std::move(asked), size, expiry_of(steady_of(deadline), now)}, now);
 }
 
 void send_buffer::push(connection_id to, reply made, time_point now) {
@@ -42,23 +55,23 @@ void send_buffer::push(connection_id to, reply made, time_point now) {
                               " bytes, but the responding member's send buffer holds only " +
                               std::to_string(capacity_) + " bytes");
   }
-  if (made.text.size() <= small_reply_max)
-    return connections_[to].small_replies.push_back(std::move(made));
-  const std::uint64_t deadline = made.deadline;
-  enqueue(to, std::move(made), size, deadline, now);
+  const std::uint64_t expires = expiry_of(made.deadline, now);
+  if (made.text.size() > small_reply_max) return enqueue(to, {std::move(made), size, expires}, now);
+  const std::size_t small_size = sizeof(entry) + made.text.size();
+  connections_[to].small_replies.push_back({std::move(made), small_size, expires});
 }
 
-void send_buffer::enqueue(connection_id to, message content, std::size_t size,
-                          std::uint64_t deadline, time_point now) {
-  // The last eighth of the time is reserved for the kernel's buffers and the peer. Without that
-  // margin, a saturated link would carry only messages that arrive just too late.
-  const std::uint64_t steady = steady_of(now);
-  const std::uint64_t left = std::max(deadline, steady) - steady;
+void send_buffer::enqueue(connection_id to, entry added, time_point now) {
   connection& target = connections_[to];
-  target.queue.push_back({std::move(content), size, steady + std::max(left - left / 8, wait_min)});
-  target.bytes += size;
-  bytes_ += size;
+  target.bytes += added.size;
+  bytes_ += added.size;
+  target.queue.push_back(std::move(added));
   make_room(now);
+}
+
+void send_buffer::release(connection& source, std::size_t size) {
+  source.bytes -= size;
+  bytes_ -= size;
 }
 
 void send_buffer::make_room(time_point now) {
@@ -69,42 +82,68 @@ void send_buffer::make_room(time_point now) {
     const auto largest = std::ranges::max_element(connections_, {}, weight);
     if (weight(*largest) <= batch_size_) return;
     connection& victim = largest->second;
-    drop(largest->first, victim.queue.back(), "the send buffer is full");
+    const entry& dropped = victim.queue.back();
+    if (const auto* made = std::get_if<reply>(&dropped.content)) {
+      victim.displaced.push_back(
+          {substitute_for(*made, reply_type::retry, ""), dropped.size, dropped.expires});
+    } else {
+      failures_.push_back({largest->first, std::get<request>(dropped.content).number, too_full});
+    }
+    release(victim, dropped.size);
     victim.queue.pop_back();
     if (victim.bytes == 0) starved_at_ = now;
   }
 }
 
-void send_buffer::drop(connection_id from, const entry& dropped, const char* reason) {
-  connection& source = connections_.at(from);
-  source.bytes -= dropped.size;
-  bytes_ -= dropped.size;
-  if (const auto* asked = std::get_if<request>(&dropped.content))
-    return failures_.push_back({from, asked->number, reason});
-  source.small_replies.push_back(
-      substitute_for(std::get<reply>(dropped.content), reply_type::retry,
-                     "the member that holds the tenant failed to send the response (" +
-                         std::to_string(dropped.size) + " bytes): " + reason));
+void send_buffer::report(connection_id from, const entry& dropped, const char* reason,
+                         std::vector<reply>& notices) {
+  const auto* made = std::get_if<reply>(&dropped.content);
+  if (made == nullptr) {
+    failures_.push_back({from, std::get<request>(dropped.content).number, reason});
+  } else if (!notices.empty() && notices.back().text.ends_with(reason)) {
+    notices.back().other_numbers.push_back(made->number);
+  } else {
+    notices.push_back(substitute_for(
+        *made, reply_type::retry,
+        std::string("the member that holds the tenant failed to send the response: ") + reason));
+  }
 }
 
 std::vector<send_buffer::message> send_buffer::take(connection_id from, time_point now) {
   connection& source = connections_[from];
-  source.bytes -= source.writing_bytes;
-  bytes_ -= std::exchange(source.writing_bytes, 0);
+  const std::size_t freed = std::exchange(source.writing_bytes, 0);
+  release(source, freed);
   source.writing_since = now;
 
-  std::vector<message> taken = std::exchange(source.small_replies, {});
-  for (; !source.queue.empty() && source.writing_bytes < batch_size_; source.queue.pop_front()) {
-    entry& next = source.queue.front();
-    if (steady_of(now) >= next.expires) {
-      drop(from, next, "the connection is too slow");
-    } else {
-      source.writing_bytes += next.size;
-      taken.push_back(std::move(next.content));
+  std::vector<message> taken;
+  std::vector<reply> notices;
+  const auto is_late = [now](const entry& each) { return steady_of(now) >= each.expires; };
+  // Returns the size of the messages that it has taken, and of those that it has dropped.
+  const auto take_batch = [&](std::deque<entry>& queue) {
+    std::size_t sent = 0, dropped = 0;
+    for (; !queue.empty() && sent < batch_size_; queue.pop_front()) {
+      entry& next = queue.front();
+      (is_late(next) ? dropped : sent) += next.size;
+      is_late(next) ? report(from, next, too_slow, notices)
+                    : taken.push_back(std::move(next.content));
     }
+    return std::pair(sent, dropped);
+  };
+  take_batch(source.small_replies);
+  const auto [sent, dropped] = take_batch(source.queue);
+  source.writing_bytes = sent;
+  release(source, dropped);
+
+  // Each notice causes a retry, which computes the reply again. If we invited more retries than
+  // there is room for, their replies would only be dropped again.
+  for (std::size_t invited = 0; !source.displaced.empty(); source.displaced.pop_front()) {
+    const entry& next = source.displaced.front();
+    if (sent > 0 && invited >= freed && !is_late(next)) break;
+    invited += next.size;
+    report(from, next, too_full, notices);
   }
-  for (message& substitute : std::exchange(source.small_replies, {}))
-    taken.push_back(std::move(substitute));
+
+  std::ranges::move(notices, std::back_inserter(taken));
   for (message& each : taken) {
     if (auto* made = std::get_if<reply>(&each)) refresh(made->new_ticket, now);
   }

@@ -6,7 +6,9 @@
 //   - If the buffer is full, the connection that occupies the most loses its newest message, as in
 //     fair queueing (McKenney, 1990). So a slow or suspended peer displaces only its own messages.
 //
-// The caller is always notified of a dropped message, and retries until its deadline.
+// The caller is always notified of a dropped message, and retries until its deadline. So that the
+// notices don't prolong the overload, one notice covers many replies, and the replies that found no
+// room are reported only as fast as the connection frees room for their retries.
 #pragma once
 
 #include <chrono>
@@ -29,15 +31,15 @@ class send_buffer {
   using connection_id = std::uint64_t;
   using message = std::variant<request, reply>;
 
-  /// A request that was dropped. A dropped reply is instead replaced by a small one.
+  /// A request that was dropped. A dropped reply is instead reported to the peer, by take().
   struct failure {
     connection_id connection;
     std::uint64_t number;
     const char* reason;
   };
 
-  /// A reply with a text up to this size is never dropped, and overtakes the queue. Replacing it
-  /// would save nothing.
+  /// A reply with a text up to this size has a queue of its own, so it doesn't wait behind large
+  /// ones. It is dropped only if it is late, and doesn't count against the capacity.
   static constexpr std::size_t small_reply_max = 256;
   /// See is_blocking_others().
   static constexpr std::chrono::seconds blocking_time_max{3};
@@ -50,9 +52,9 @@ class send_buffer {
   void push(connection_id to, request asked, base::time_point deadline, base::time_point now);
   /// A reply that exceeds the whole capacity is replaced by reply_type::too_large.
   void push(connection_id to, reply made, base::time_point now);
-  /// Returns the messages for the connection's next write: the small replies, and about
-  /// `batch_size` bytes of the others. Call it whenever the previous write has completed, because
-  /// its bytes count against the capacity until then.
+  /// Returns the messages for the connection's next write: about `batch_size` bytes from each of
+  /// its two queues, and the notices of dropped replies. Call it whenever the previous write has
+  /// completed, because its bytes count against the capacity until then.
   std::vector<message> take(connection_id from, base::time_point now);
   /// Discards the connection's messages, without reporting failures.
   void close(connection_id closed);
@@ -72,16 +74,21 @@ class send_buffer {
   };
   struct connection {
     std::deque<entry> queue;
-    std::vector<message> small_replies;
+    std::deque<entry> small_replies;
+    /// The replies that were dropped for lack of room, and not reported yet. They have no text.
+    std::deque<entry> displaced;
     std::size_t bytes = 0;          ///< The size of `queue`, plus `writing_bytes`.
     std::size_t writing_bytes = 0;  ///< What the last take() has returned from `queue`.
     base::time_point writing_since{};
   };
 
-  void enqueue(connection_id to, message content, std::size_t size, std::uint64_t deadline,
-               base::time_point now);
+  void enqueue(connection_id to, entry added, base::time_point now);
   void make_room(base::time_point now);
-  void drop(connection_id from, const entry& dropped, const char* reason);
+  /// Stops counting that many of the connection's bytes against the capacity.
+  void release(connection& source, std::size_t size);
+  /// Reports a dropped request in failures(), or adds a dropped reply to `notices`.
+  void report(connection_id from, const entry& dropped, const char* reason,
+              std::vector<reply>& notices);
 
   const std::size_t capacity_;
   const std::size_t batch_size_;

@@ -221,6 +221,19 @@ TEST_CASE("A message that doesn't fit into the send buffer is reported to its ca
                                         2});
 }
 
+TEST_CASE("Each request of a combined reply gets a reply of its own") {
+  peer caller, holder;
+  caller.port.send(holder.port.address(), numbered(1));
+  reply combined{reply_type::retry, "busy", {}, 1, 1};
+  combined.other_numbers = {2, 3};
+  holder.port.respond(holder.await_requests(1), combined);
+  REQUIRE(eventually([&] { return caller.seen().replies.size() == 3; }));
+  for (std::uint64_t number = 1; number <= 3; ++number) {
+    const reply expected{reply_type::retry, "busy", {}, 1, number};
+    CHECK(std::ranges::count(caller.seen().replies, expected) == 1);
+  }
+}
+
 TEST_CASE("A caller that stops reading doesn't prevent large replies to another") {
   asio::io_context io;
   peer healthy, holder;
@@ -322,7 +335,7 @@ TEST_CASE("A request fails unsent if its deadline passes while it waits for the 
   a.port.send(address, numbered(1), base::time_point{});
   raw_end holder(door, address);
   a.port.flush();
-  std::this_thread::sleep_for(std::chrono::milliseconds(20));  // Any message may wait for 10 ms.
+  std::this_thread::sleep_for(std::chrono::milliseconds(110));  // Any message may wait for 100 ms.
   holder.send("");
   CHECK(a.await_failure(1) == "the connection is too slow");
 }

@@ -28,7 +28,7 @@ struct buffer_fixture {
     for (const send_buffer::message& each : buffer.take(from, now)) {
       const reply* made = std::get_if<reply>(&each);
       if (made != nullptr && made->type == reply_type::retry)
-        dropped += '-' + std::to_string(made->number);
+        split(*made, [&](const reply& one) { dropped += '-' + std::to_string(one.number); });
       else
         sent += std::to_string(made != nullptr ? made->number : std::get<request>(each).number);
     }
@@ -65,7 +65,7 @@ TEST_CASE("A message is dropped after seven eighths of its time, but never on an
   at.now += 1ms;
   CHECK(at.take(1) == "-2 3");
   at.push(1, 1000, -1s);
-  at.now += 9ms;
+  at.now += 99ms;
   CHECK(at.take(1) == "4");
 }
 
@@ -118,12 +118,67 @@ TEST_CASE("A write that leaves no room for another connection may take 3 s") {
   CHECK_FALSE(at.buffer.is_blocking_others(3));
 }
 
-TEST_CASE("A small reply overtakes the queue, and is never dropped") {
+TEST_CASE("A small reply overtakes the queue, even if the buffer is full") {
   buffer_fixture at{false};
   at.push(1, 100'000);
-  at.push(1, 256, 1s);
-  at.now += 1min;
+  at.push(1, 256);
   CHECK(at.take(1) == "21");
+}
+
+TEST_CASE("An overloaded link carries mostly replies that arrive in time, whatever their size") {
+  // The link carries 100 bytes per millisecond, and is offered three times as much for a minute.
+  const std::size_t size = GENERATE(10U, 250U, 260U, 3000U);
+  CAPTURE(size);
+  const std::size_t replies_per_second = 100'000 / (100 + size);
+  send_buffer buffer(64 << 20, 16 << 10);
+  const time_point began(1s);
+  time_point now = began, idle_from = began;
+  std::vector<time_point> deadlines;
+  std::size_t answered = 0, in_time = 0;
+  for (; now < began + 71s; now += 1ms) {
+    const auto elapsed = static_cast<std::size_t>(std::min<base::duration>(now - began, 60s) / 1ms);
+    while (deadlines.size() < 3 * replies_per_second * elapsed / 1000) {
+      reply made{reply_type::succeeded, std::string(size, 'x'), {}, 1, deadlines.size()};
+      made.deadline = steady_of(deadlines.emplace_back(now + 10s));
+      buffer.push(1, std::move(made), now);
+    }
+    if (now < idle_from) continue;
+    idle_from = now;
+    for (const send_buffer::message& each : buffer.take(1, now)) {
+      const reply& made = std::get<reply>(each);
+      idle_from += 10us * (100 + made.text.size() + 3 * made.other_numbers.size());
+      answered += 1 + made.other_numbers.size();
+      in_time += made.type == reply_type::succeeded && idle_from < deadlines.at(made.number);
+    }
+  }
+  CHECK(in_time > 60 * replies_per_second * 9 / 10);
+  CHECK(answered == deadlines.size());
+  CHECK(idle_from <= now);
+}
+
+TEST_CASE("A burst that overflows the buffer is retried only as fast as there is room") {
+  buffer_fixture at{false};
+  constexpr int burst = 500;
+  for (int count = 0; count < burst; ++count)
+    at.push(1, 10'000);
+  for (int delivered = 0, writes = 0; delivered < burst; ++writes) {
+    REQUIRE(writes < 2 * burst);
+    for (const send_buffer::message& each : at.buffer.take(1, at.now)) {
+      split(std::get<reply>(each), [&](const reply& one) {
+        one.type == reply_type::retry ? at.push(1, 10'000) : void(++delivered);
+      });
+    }
+  }
+  CHECK(at.number <= 2 * burst);  // No reply was computed more than twice.
+}
+
+TEST_CASE("A reply that found no room is reported before its deadline, even on a busy link") {
+  buffer_fixture at{false};
+  at.push(1, 50'000);
+  at.push(1, 50'000);
+  at.push(1, 50'000, 8s);
+  at.now += 7s;
+  CHECK(at.take(1) == "-3 1");
 }
 
 TEST_CASE("The ticket of a reply shows the time at which it leaves the queue") {

@@ -414,11 +414,12 @@ void simulator::transmit_next(member& from, member& to) {
   std::uint64_t bytes = 0;
   for (const send_buffer::message& each : batch) {
     const reply* const made = std::get_if<reply>(&each);
-    bytes += 100 + (made != nullptr ? made->text : std::get<request>(each).body).size();
+    bytes += 100 + (made != nullptr ? made->text.size() + 3 * made->other_numbers.size()
+                                    : std::get<request>(each).body.size());
     at_member(to, bytes / conditions_.link_bytes_per_millisecond + 1, [=, this, &from, &to] {
       if (disconnections_[index_of(from)][index_of(to)] != before) return;
       if (const reply* got = std::get_if<reply>(&each))
-        return deliver_reply(from, to, got->number, *got);
+        return split(*got, [&](const reply& one) { deliver_reply(from, to, one.number, one); });
       serve(to, 3 + index_of(from), passed_on(std::get<request>(each)));
     });
   }
