@@ -79,14 +79,14 @@ struct reply {
   std::uint64_t number = 0;
   /// The request::deadline, after which the reply is not worth sending. It is not transmitted.
   std::uint64_t deadline = UINT64_MAX;
-  /// Further requests of the same caller that get this reply. See split().
+  /// Further requests of the same caller that get this reply. See for_each_reply().
   std::vector<std::uint64_t> other_numbers{};
 
   friend bool operator==(const reply&, const reply&) = default;
 };
 
 /// Calls `deliver` with a separate reply for each request that `combined` answers.
-void split(reply combined, auto deliver) {
+void for_each_reply(reply combined, auto deliver) {
   for (const std::uint64_t number : std::exchange(combined.other_numbers, {})) {
     reply copy = combined;
     copy.number = number;

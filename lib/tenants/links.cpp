@@ -256,7 +256,7 @@ class links::driver {
     if (from.is_dialed()) {
       reply got;
       if (!decode(message, got)) return false;
-      split(std::move(got), [&](reply each) {
+      for_each_reply(std::move(got), [&](reply each) {
         from.unanswered.erase(each.number);
         events_.on_reply(from.address, std::move(each));
       });

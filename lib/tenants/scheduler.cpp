@@ -87,6 +87,7 @@ void scheduler::clean_up(time_point now) {
 
 void scheduler::admit(resident& tenant, request asked, origin_id from, std::unique_ptr<permit> held,
                       time_point now) {
+  // The request's deadline refers to our clock only if its ticket is valid.
   const auto reject = [&](reply_type type, const char* text, std::uint64_t deadline = UINT64_MAX) {
     out_.replies.emplace_back(from, reply{type, text, {}, asked.caller, asked.number, deadline});
   };

@@ -11,7 +11,7 @@ using base::time_point;
 
 /// A message may always wait for this many milliseconds. So an idle link normally sends even a
 /// late reply, whose caller may still be waiting: deadlines at a holder are a little early.
-constexpr std::uint64_t wait_min = 100;
+constexpr std::uint64_t wait_min = 10;
 
 constexpr const char* too_slow = "the connection is too slow";
 constexpr const char* too_full = "the send buffer is full";
@@ -28,6 +28,14 @@ std::uint64_t expiry_of(std::uint64_t deadline, time_point now) {
 /// A small reply to the same request.
 reply substitute_for(const reply& original, reply_type type, std::string text) {
   return {type, std::move(text), original.new_ticket, original.caller, original.number};
+}
+
+/// Adds a dropped reply to a notice. All requests on a connection have the same caller.
+void add_to_notice(std::optional<reply>& notice, const reply& dropped, const char* reason) {
+  if (notice) return notice->other_numbers.push_back(dropped.number);
+  notice = substitute_for(
+      dropped, reply_type::retry,
+      std::string("the member that holds the tenant failed to send the response: ") + reason);
 }
 
 /// Advances the ticket to the present. The caller takes it for current, so the time in the queue
@@ -57,8 +65,7 @@ void send_buffer::push(connection_id to, reply made, time_point now) {
   }
   const std::uint64_t expires = expiry_of(made.deadline, now);
   if (made.text.size() > small_reply_max) return enqueue(to, {std::move(made), size, expires}, now);
-  const std::size_t small_size = sizeof(entry) + made.text.size();
-  connections_[to].small_replies.push_back({std::move(made), small_size, expires});
+  connections_[to].small_replies.push_back({std::move(made), 0, expires});
 }
 
 void send_buffer::enqueue(connection_id to, entry added, time_point now) {
@@ -95,17 +102,49 @@ void send_buffer::make_room(time_point now) {
   }
 }
 
-void send_buffer::report(connection_id from, const entry& dropped, const char* reason,
-                         std::vector<reply>& notices) {
-  const auto* made = std::get_if<reply>(&dropped.content);
-  if (made == nullptr) {
-    failures_.push_back({from, std::get<request>(dropped.content).number, reason});
-  } else if (!notices.empty() && notices.back().text.ends_with(reason)) {
-    notices.back().other_numbers.push_back(made->number);
-  } else {
-    notices.push_back(substitute_for(
-        *made, reply_type::retry,
-        std::string("the member that holds the tenant failed to send the response: ") + reason));
+void send_buffer::take_small_replies(connection& source, std::size_t freed, std::uint64_t now,
+                                     batch& to) const {
+  // They may use as much of the link as the large messages did, which would otherwise starve them.
+  const std::size_t count_max = std::max(batch_size_, freed) / small_reply_max;
+  std::deque<entry>& queue = source.small_replies;
+  const bool has_backlog = queue.size() > count_max;
+  for (; !queue.empty() && to.small_replies.size() < count_max; queue.pop_front()) {
+    entry& next = queue.front();
+    if (has_backlog && now >= next.expires)
+      add_to_notice(to.late_notice, std::get<reply>(next.content), too_slow);
+    else
+      to.small_replies.push_back(std::move(next.content));
+  }
+}
+
+void send_buffer::take_queued(connection_id from, connection& source, std::uint64_t now,
+                              batch& to) {
+  for (; !source.queue.empty() && source.writing_bytes < batch_size_; source.queue.pop_front()) {
+    entry& next = source.queue.front();
+    if (now < next.expires) {
+      source.writing_bytes += next.size;
+      to.queued.push_back(std::move(next.content));
+      continue;
+    }
+    release(source, next.size);
+    if (const auto* made = std::get_if<reply>(&next.content))
+      add_to_notice(to.late_notice, *made, too_slow);
+    else
+      failures_.push_back({from, std::get<request>(next.content).number, too_slow});
+  }
+}
+
+/// Each notice causes a retry, which computes the reply again. If we invited more retries than
+/// there is room for, their replies would only be dropped again.
+void send_buffer::report_displaced(connection& source, std::size_t freed, std::uint64_t now,
+                                   batch& to) {
+  // Only the end of a write is sure to bring another call, so an idle connection reports all.
+  const bool may_wait = source.writing_bytes > 0;
+  for (std::size_t invited = 0; !source.displaced.empty(); source.displaced.pop_front()) {
+    const entry& next = source.displaced.front();
+    if (may_wait && invited >= freed && now < next.expires) return;
+    invited += next.size;
+    add_to_notice(to.displaced_notice, std::get<reply>(next.content), too_full);
   }
 }
 
@@ -115,35 +154,15 @@ std::vector<send_buffer::message> send_buffer::take(connection_id from, time_poi
   release(source, freed);
   source.writing_since = now;
 
-  std::vector<message> taken;
-  std::vector<reply> notices;
-  const auto is_late = [now](const entry& each) { return steady_of(now) >= each.expires; };
-  // Returns the size of the messages that it has taken, and of those that it has dropped.
-  const auto take_batch = [&](std::deque<entry>& queue) {
-    std::size_t sent = 0, dropped = 0;
-    for (; !queue.empty() && sent < batch_size_; queue.pop_front()) {
-      entry& next = queue.front();
-      (is_late(next) ? dropped : sent) += next.size;
-      is_late(next) ? report(from, next, too_slow, notices)
-                    : taken.push_back(std::move(next.content));
-    }
-    return std::pair(sent, dropped);
-  };
-  take_batch(source.small_replies);
-  const auto [sent, dropped] = take_batch(source.queue);
-  source.writing_bytes = sent;
-  release(source, dropped);
+  batch parts;
+  take_small_replies(source, freed, steady_of(now), parts);
+  take_queued(from, source, steady_of(now), parts);
+  report_displaced(source, freed, steady_of(now), parts);
 
-  // Each notice causes a retry, which computes the reply again. If we invited more retries than
-  // there is room for, their replies would only be dropped again.
-  for (std::size_t invited = 0; !source.displaced.empty(); source.displaced.pop_front()) {
-    const entry& next = source.displaced.front();
-    if (sent > 0 && invited >= freed && !is_late(next)) break;
-    invited += next.size;
-    report(from, next, too_full, notices);
-  }
-
-  std::ranges::move(notices, std::back_inserter(taken));
+  std::vector<message> taken = std::move(parts.small_replies);
+  if (parts.late_notice) taken.push_back(std::move(*parts.late_notice));
+  if (parts.displaced_notice) taken.push_back(std::move(*parts.displaced_notice));
+  std::ranges::move(parts.queued, std::back_inserter(taken));
   for (message& each : taken) {
     if (auto* made = std::get_if<reply>(&each)) refresh(made->new_ticket, now);
   }

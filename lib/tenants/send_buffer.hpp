@@ -7,8 +7,8 @@
 //     fair queueing (McKenney, 1990). So a slow or suspended peer displaces only its own messages.
 //
 // The caller is always notified of a dropped message, and retries until its deadline. So that the
-// notices don't prolong the overload, one notice covers many replies, and the replies that found no
-// room are reported only as fast as the connection frees room for their retries.
+// notices don't prolong the overload, one notice covers many replies, and a busy connection reports
+// the replies that found no room only as fast as it frees room for their retries.
 #pragma once
 
 #include <chrono>
@@ -16,6 +16,7 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -39,21 +40,22 @@ class send_buffer {
   };
 
   /// A reply with a text up to this size has a queue of its own, so it doesn't wait behind large
-  /// ones. It is dropped only if it is late, and doesn't count against the capacity.
+  /// ones. It doesn't count against the capacity, and is dropped only if it is late and that queue
+  /// is too long for one write.
   static constexpr std::size_t small_reply_max = 256;
   /// See is_blocking_others().
   static constexpr std::chrono::seconds blocking_time_max{3};
 
   /// All connections share `capacity` bytes. Each may hold `batch_size` bytes even if the buffer is
-  /// full.
+  /// full. `batch_size` must be at least `small_reply_max`.
   send_buffer(std::size_t capacity, std::size_t batch_size)
       : capacity_(capacity), batch_size_(batch_size) {}
 
   void push(connection_id to, request asked, base::time_point deadline, base::time_point now);
   /// A reply that exceeds the whole capacity is replaced by reply_type::too_large.
   void push(connection_id to, reply made, base::time_point now);
-  /// Returns the messages for the connection's next write: about `batch_size` bytes from each of
-  /// its two queues, and the notices of dropped replies. Call it whenever the previous write has
+  /// Returns the messages for the connection's next write: small replies, the notices of dropped
+  /// replies, and about `batch_size` bytes of the others. Call it whenever the previous write has
   /// completed, because its bytes count against the capacity until then.
   std::vector<message> take(connection_id from, base::time_point now);
   /// Discards the connection's messages, without reporting failures.
@@ -82,13 +84,24 @@ class send_buffer {
     base::time_point writing_since{};
   };
 
+  /// The parts of a write, in the order in which they are sent.
+  struct batch {
+    std::vector<message> small_replies;
+    std::optional<reply> late_notice;
+    std::optional<reply> displaced_notice;
+    std::vector<message> queued;
+  };
+
   void enqueue(connection_id to, entry added, base::time_point now);
   void make_room(base::time_point now);
   /// Stops counting that many of the connection's bytes against the capacity.
   void release(connection& source, std::size_t size);
-  /// Reports a dropped request in failures(), or adds a dropped reply to `notices`.
-  void report(connection_id from, const entry& dropped, const char* reason,
-              std::vector<reply>& notices);
+
+  // The steps of take(). `freed` is the size of the previous write.
+  void take_small_replies(connection& source, std::size_t freed, std::uint64_t now,
+                          batch& to) const;
+  void take_queued(connection_id from, connection& source, std::uint64_t now, batch& to);
+  static void report_displaced(connection& source, std::size_t freed, std::uint64_t now, batch& to);
 
   const std::size_t capacity_;
   const std::size_t batch_size_;

@@ -335,7 +335,7 @@ TEST_CASE("A request fails unsent if its deadline passes while it waits for the 
   a.port.send(address, numbered(1), base::time_point{});
   raw_end holder(door, address);
   a.port.flush();
-  std::this_thread::sleep_for(std::chrono::milliseconds(110));  // Any message may wait for 100 ms.
+  std::this_thread::sleep_for(std::chrono::milliseconds(20));  // Any message may wait for 10 ms.
   holder.send("");
   CHECK(a.await_failure(1) == "the connection is too slow");
 }

@@ -28,7 +28,8 @@ struct buffer_fixture {
     for (const send_buffer::message& each : buffer.take(from, now)) {
       const reply* made = std::get_if<reply>(&each);
       if (made != nullptr && made->type == reply_type::retry)
-        split(*made, [&](const reply& one) { dropped += '-' + std::to_string(one.number); });
+        for_each_reply(*made,
+                       [&](const reply& one) { dropped += '-' + std::to_string(one.number); });
       else
         sent += std::to_string(made != nullptr ? made->number : std::get<request>(each).number);
     }
@@ -65,7 +66,7 @@ TEST_CASE("A message is dropped after seven eighths of its time, but never on an
   at.now += 1ms;
   CHECK(at.take(1) == "-2 3");
   at.push(1, 1000, -1s);
-  at.now += 99ms;
+  at.now += 9ms;
   CHECK(at.take(1) == "4");
 }
 
@@ -118,11 +119,29 @@ TEST_CASE("A write that leaves no room for another connection may take 3 s") {
   CHECK_FALSE(at.buffer.is_blocking_others(3));
 }
 
-TEST_CASE("A small reply overtakes the queue, even if the buffer is full") {
+TEST_CASE("A small reply overtakes the queue, and is sent even late if it has no backlog") {
   buffer_fixture at{false};
   at.push(1, 100'000);
-  at.push(1, 256);
+  at.push(1, 256, 1s);
+  at.now += 1min;
   CHECK(at.take(1) == "21");
+}
+
+TEST_CASE("Large replies don't starve small ones") {
+  buffer_fixture at{false};
+  at.push(1, 50'000);
+  at.push(1, 50'000);
+  at.take(1);
+  for (int count = 0; count < 150; ++count)
+    at.push(1, 10);
+  CHECK(at.buffer.take(1, at.now).size() == 151);
+}
+
+TEST_CASE("A notice doesn't wait behind a large reply") {
+  buffer_fixture at{false};
+  at.push(1, 50'000, 1s);
+  at.push(1, 50'000);
+  CHECK(std::get<reply>(at.buffer.take(1, at.now + 1s).at(0)).type == reply_type::retry);
 }
 
 TEST_CASE("An overloaded link carries mostly replies that arrive in time, whatever their size") {
@@ -164,7 +183,7 @@ TEST_CASE("A burst that overflows the buffer is retried only as fast as there is
   for (int delivered = 0, writes = 0; delivered < burst; ++writes) {
     REQUIRE(writes < 2 * burst);
     for (const send_buffer::message& each : at.buffer.take(1, at.now)) {
-      split(std::get<reply>(each), [&](const reply& one) {
+      for_each_reply(std::get<reply>(each), [&](const reply& one) {
         one.type == reply_type::retry ? at.push(1, 10'000) : void(++delivered);
       });
     }

@@ -419,7 +419,8 @@ void simulator::transmit_next(member& from, member& to) {
     at_member(to, bytes / conditions_.link_bytes_per_millisecond + 1, [=, this, &from, &to] {
       if (disconnections_[index_of(from)][index_of(to)] != before) return;
       if (const reply* got = std::get_if<reply>(&each))
-        return split(*got, [&](const reply& one) { deliver_reply(from, to, one.number, one); });
+        return for_each_reply(*got,
+                              [&](const reply& one) { deliver_reply(from, to, one.number, one); });
       serve(to, 3 + index_of(from), passed_on(std::get<request>(each)));
     });
   }
