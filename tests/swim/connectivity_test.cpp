@@ -115,6 +115,17 @@ TEST_CASE("a peer reachable by only one protocol is reported, with the blocked p
   CHECK(cluster.count(0, event_kind::failed, "m3") == 0);
 }
 
+TEST_CASE("an isolation that has ended is not reported as a block of TCP", "[swim][connectivity]") {
+  test_cluster cluster(30);
+  cluster.form();
+  cluster.cut_off(29);
+  cluster.run_for(1s * GENERATE(range(15, 45, 2)));
+  cluster.heal();
+  cluster.run_for(15s);
+  for (const blocked_path& each : cluster.machine(29).blocked_paths())
+    CHECK_FALSE((each.is_certain && each.protocol == transport_protocol::tcp));
+}
+
 TEST_CASE("a crashed member is not reported as a blocked path", "[swim][connectivity]") {
   test_cluster cluster(3);
   cluster.form();

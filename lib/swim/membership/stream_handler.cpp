@@ -14,6 +14,7 @@ stream_handler::stream_state* stream_handler::open(const endpoint& to, purpose k
                                                    completion done, base::duration deadline) {
   if (streams_.size() >= shared_.settings.limits.streams) return nullptr;
   streams_.push_back({stream_id{++last_stream_}, kind, to, std::move(done), shared_.now});
+  streams_.back().began_isolated = shared_.connectivity == connectivity::isolated;
   deadline = std::min<base::duration>(deadline, shared_.timing.stream_timeout);
   shared_.emit(open_stream{streams_.back().stream, to, deadline});
   return &streams_.back();
@@ -340,7 +341,8 @@ void stream_handler::on_ended(const stream_ended& input) {
     // We could not connect, so the member is dead or TCP is blocked. We record that TCP may be
     // blocked. The prober marks that as certain if the member then answers a ping by UDP.
     const row_id id = shared_.table.find_address(state->peer);
-    if (shared_.is_alive(id) && shared_.table.at(id).since <= state->opened) {
+    if (shared_.is_alive(id) && shared_.table.at(id).since <= state->opened &&
+        !state->began_isolated) {
       shared_.note_blocked(id, transport_protocol::tcp, false);
       if (state->kind != purpose::probe) shared_.urgent_probes.push_back(id);
     }

@@ -114,6 +114,9 @@ class stream_handler {
     base::time_point opened{};
     step stage{};  ///< How far an exchange of member lists on this stream has come.
     bool connected = false;
+    /// We were isolated when we opened it, so a failure to connect doesn't show that TCP is
+    /// blocked.
+    bool began_isolated = false;
     /// For an exchange: the opener has just started, and no member has accepted its epoch yet.
     bool fresh = false;
     bool is_join = false;  ///< On an accepted stream: the peer contacts us as its seed.
