@@ -28,10 +28,10 @@ void stall_and_fail(fixture& tested, std::uint32_t failures) {
 }
 
 /// The member receives nothing until it is declared failed, and then becomes healthy again.
-void fail_once(test_cluster& cluster, std::size_t member_index) {
+void fail_once(test_cluster& cluster, std::size_t member_index, base::duration time = 15s) {
   for (std::size_t i = 0; i < cluster.size(); ++i)
     if (i != member_index) cluster.cut(i, member_index);
-  cluster.run_for(15s);
+  cluster.run_for(time);
   cluster.heal();
   cluster.run_for(5s);
 }
@@ -204,7 +204,7 @@ TEST_CASE("a member that failed twice stays out of all views alike, then comes b
   }
 }
 
-TEST_CASE("another outage during flap damping restarts the damping time, and doubles it",
+TEST_CASE("another pause during flap damping restarts the damping time, and doubles it",
           "[swim][damping]") {
   test_cluster cluster(8);
   cluster.form();
@@ -212,7 +212,9 @@ TEST_CASE("another outage during flap damping restarts the damping time, and dou
   fail_once(cluster, 3);
   REQUIRE(cluster.machine(3).out_of_ring());
   cluster.run_for(30s);
-  fail_once(cluster, 3);  // No peer sees this failure, since the member is out of the ring.
+  cluster.freeze(3);  // No peer sees this failure, since the member is out of the ring.
+  cluster.run_for(15s);
+  cluster.thaw(3);
   cluster.run_for(80s);
   CHECK(cluster.machine(3).out_of_ring());
   REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
@@ -229,7 +231,7 @@ TEST_CASE("a member under flap damping stays out of the ring while it is isolate
   cluster.cut_off(3);
   CHECK_FALSE(cluster.run_until([&] { return !cluster.machine(3).out_of_ring(); }, 10min));
   cluster.heal();
-  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 130s));
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 20s));
 }
 
 TEST_CASE("a member under flap damping takes over when all others leave at once",
@@ -237,8 +239,7 @@ TEST_CASE("a member under flap damping takes over when all others leave at once"
   test_cluster cluster(6);
   cluster.form();
   fail_once(cluster, 5);
-  fail_once(cluster, 5);
-  cluster.run_for(GENERATE(0ms, 250ms));
+  fail_once(cluster, 5, GENERATE(15s, 70s));
   REQUIRE(cluster.machine(5).out_of_ring());
   for (std::size_t i = 0; i < 5; ++i)
     cluster.leave(i);
@@ -247,6 +248,31 @@ TEST_CASE("a member under flap damping takes over when all others leave at once"
   cluster.run_for(2s);
   CHECK_FALSE(cluster.machine(5).out_of_ring());
   CHECK(cluster.count(5, event_kind::left, "") == 5);
+}
+
+TEST_CASE("flap damping ends if the cluster is replaced by fewer members", "[swim][damping]") {
+  test_cluster cluster(6);
+  cluster.form();
+  fail_once(cluster, 5);
+  fail_once(cluster, 5);
+  REQUIRE(cluster.machine(5).out_of_ring());
+  for (std::size_t i = 0; i < 5; ++i)
+    cluster.vanish(i);
+  cluster.run_for(20s);
+  const std::size_t seed = cluster.add("seed", cluster.at(0).address.to_string());
+  cluster.join(cluster.add("new"), seed);
+  CHECK(cluster.run_until([&] { return cluster.all_see(3); }, 120s));
+}
+
+TEST_CASE("two survivors under flap damping take over together", "[swim][damping]") {
+  test_cluster cluster(10);
+  cluster.form();
+  for (const std::size_t each : {8U, 9U, 8U, 9U})
+    fail_once(cluster, each);
+  REQUIRE((cluster.machine(8).out_of_ring() && cluster.machine(9).out_of_ring()));
+  for (std::size_t i = 0; i < 8; ++i)
+    cluster.vanish(i);
+  CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 180s));
 }
 
 TEST_CASE("restarts aren't flapping: a new epoch starts with no failures", "[swim][damping]") {

@@ -60,17 +60,20 @@ class local_member {
   /// the others to have declared us failed.
   void after_stall(bool may_be_failed);
 
-  /// Pings another process that has our name, if there is one, and extends flap damping.
+  /// Pings another process that has our name, if there is one.
   void advance();
   base::time_point next_deadline() const noexcept;
 
   /// Ends flap damping if its time has elapsed, or if the cluster can't spare us any more. Called
   /// after each input.
   void check_damping();
+  /// Ends flap damping if its time had elapsed when another member answered us. Without an answer
+  /// we may be isolated, and would take keys that our peers are serving.
+  void end_damping_if_elapsed(base::time_point answered);
   /// Ends flap damping at once, and forgets our failures.
   void overrule_damping();
 
-  /// When our flap damping ends; valid while `shared_state::is_damped` is set.
+  /// The earliest end of our flap damping; valid while `shared_state::is_damped` is set.
   base::time_point damping_end() const noexcept { return damped_until_; }
 
  private:
@@ -96,8 +99,8 @@ class local_member {
   bool can_be_spared() const;
   /// Gossips our failure count, from which peers can tell how long we stay out of the ring.
   void announce_damping();
-  /// Prolongs our time out of the ring (flap damping) after another pause or outage. We have to
-  /// notice those ourselves, because peers don't probe a member that they list as failed.
+  /// Prolongs our time out of the ring (flap damping) after another pause. We have to notice
+  /// it ourselves, because peers don't probe a member that they list as failed.
   void extend_damping();
   /// Handles an update that gives our name a higher epoch than ours.
   void on_higher_epoch(const update& item);
@@ -125,14 +128,11 @@ class local_member {
   std::uint64_t epoch_before_input_ = shared_.self->epoch;
 
   // Flap damping.
-  base::time_point damped_until_{};  ///< When we return to the ring after repeated failures.
+  base::time_point damped_until_{};  ///< See damping_end().
   std::uint32_t failures_ = 0;       ///< Our recent failures, by our own count.
   base::time_point failed_at_{};     ///< When the last of those failures happened.
   /// Since our last counted failure, we have stalled or a probe of ours went unanswered.
   bool noticed_own_fault_ = false;
-  /// During flap damping we have stalled or been cut off again, and have counted that as one more
-  /// failure.
-  bool failed_while_damped_ = false;
   /// When our process was last paused for long enough to be declared failed.
   base::time_point last_stall_ = base::never;
   /// We refute no suspicion before this time. After repeated pauses of our process we first wait to
