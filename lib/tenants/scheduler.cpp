@@ -87,9 +87,8 @@ void scheduler::clean_up(time_point now) {
 
 void scheduler::admit(resident& tenant, request asked, origin_id from, std::unique_ptr<permit> held,
                       time_point now) {
-  // The request's deadline refers to our clock only if its ticket is valid.
-  const auto reject = [&](reply_type type, const char* text, std::uint64_t deadline = UINT64_MAX) {
-    out_.replies.emplace_back(from, reply{type, text, {}, asked.caller, asked.number, deadline});
+  const auto reject = [&](reply_type type, const char* text) {
+    out_.replies.emplace_back(from, reply{type, text, {}, asked.caller, asked.number});
   };
   if (asked.type == operation::unknown) {
     reject(reply_type::retry,
@@ -102,8 +101,7 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
     if (std::ranges::count(first->second, from) == 0) first->second.push_back(from);
   } else if (tenant.queued_bytes >= options_.max_queue_size) {
-    reject(reply_type::retry, "the tenant's request queue is full (max_queue_size reached)",
-           asked.deadline);
+    reject(reply_type::retry, "the tenant's request queue is full (max_queue_size reached)");
   } else {
     tenant.origins[{asked.caller, asked.number}] = {from};
     tenant.queued_bytes += queued_size_of(asked);

@@ -13,6 +13,12 @@ using base::time_point;
 /// late reply, whose caller may still be waiting: deadlines at a holder are a little early.
 constexpr std::uint64_t wait_min = 10;
 
+/// A reply that only leads to another attempt has no deadline, so it gets this many milliseconds.
+/// The notice that replaces it has the same effect.
+constexpr std::uint64_t interim_reply_time = 1000;
+/// About how many bytes a reply takes on the wire, without its text.
+constexpr std::size_t reply_overhead = 64;
+
 constexpr const char* too_slow = "the connection is too slow";
 constexpr const char* too_full = "the send buffer is full";
 
@@ -63,9 +69,13 @@ void send_buffer::push(connection_id to, reply made, time_point now) {
                               " bytes, but the responding member's send buffer holds only " +
                               std::to_string(capacity_) + " bytes");
   }
-  const std::uint64_t expires = expiry_of(made.deadline, now);
+  const std::uint64_t expires =
+      expiry_of(is_final(made.type) ? made.deadline : steady_of(now) + interim_reply_time, now);
   if (made.text.size() > small_reply_max) return enqueue(to, {std::move(made), size, expires}, now);
-  connections_[to].small_replies.push_back({std::move(made), 0, expires});
+  const std::size_t wire_size = reply_overhead + made.text.size();
+  connection& target = connections_[to];
+  target.small_bytes += wire_size;
+  target.small_replies.push_back({std::move(made), wire_size, expires});
 }
 
 void send_buffer::enqueue(connection_id to, entry added, time_point now) {
@@ -105,15 +115,18 @@ void send_buffer::make_room(time_point now) {
 void send_buffer::take_small_replies(connection& source, std::size_t freed, std::uint64_t now,
                                      batch& to) const {
   // They may use as much of the link as the large messages did, which would otherwise starve them.
-  const std::size_t count_max = std::max(batch_size_, freed) / small_reply_max;
+  const std::size_t share = std::max(batch_size_, freed);
+  const bool has_backlog = source.small_bytes > share;
   std::deque<entry>& queue = source.small_replies;
-  const bool has_backlog = queue.size() > count_max;
-  for (; !queue.empty() && to.small_replies.size() < count_max; queue.pop_front()) {
+  for (std::size_t taken = 0; !queue.empty() && taken < share; queue.pop_front()) {
     entry& next = queue.front();
-    if (has_backlog && now >= next.expires)
+    source.small_bytes -= next.size;
+    if (has_backlog && now >= next.expires) {
       add_to_notice(to.late_notice, std::get<reply>(next.content), too_slow);
-    else
+    } else {
+      taken += next.size;
       to.small_replies.push_back(std::move(next.content));
+    }
   }
 }
 

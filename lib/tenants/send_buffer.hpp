@@ -47,7 +47,7 @@ class send_buffer {
   static constexpr std::chrono::seconds blocking_time_max{3};
 
   /// All connections share `capacity` bytes. Each may hold `batch_size` bytes even if the buffer is
-  /// full. `batch_size` must be at least `small_reply_max`.
+  /// full.
   send_buffer(std::size_t capacity, std::size_t batch_size)
       : capacity_(capacity), batch_size_(batch_size) {}
 
@@ -79,6 +79,7 @@ class send_buffer {
     std::deque<entry> small_replies;
     /// The replies that were dropped for lack of room, and not reported yet. They have no text.
     std::deque<entry> displaced;
+    std::size_t small_bytes = 0;    ///< The size of `small_replies`.
     std::size_t bytes = 0;          ///< The size of `queue`, plus `writing_bytes`.
     std::size_t writing_bytes = 0;  ///< What the last take() has returned from `queue`.
     base::time_point writing_since{};

@@ -132,9 +132,18 @@ TEST_CASE("Large replies don't starve small ones") {
   at.push(1, 50'000);
   at.push(1, 50'000);
   at.take(1);
-  for (int count = 0; count < 150; ++count)
+  for (int count = 0; count < 600; ++count)
     at.push(1, 10);
-  CHECK(at.buffer.take(1, at.now).size() == 151);
+  CHECK(at.buffer.take(1, at.now).size() == 601);
+}
+
+TEST_CASE("A backlog of replies that only lead to another attempt is replaced by one notice") {
+  send_buffer buffer(100'000, 1000);
+  for (std::uint64_t number = 1; number <= 100; ++number)
+    buffer.push(1, reply{reply_type::needs_ticket, "", {}, 1, number}, time_point(1s));
+  const auto taken = buffer.take(1, time_point(2s));
+  REQUIRE(taken.size() == 1);
+  CHECK(std::get<reply>(taken[0]).other_numbers.size() == 99);
 }
 
 TEST_CASE("A notice doesn't wait behind a large reply") {
