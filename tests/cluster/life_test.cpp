@@ -271,5 +271,34 @@ TEST_CASE("a member that flap damping keeps out hands over and ends like any oth
   CHECK(check_end(i, end_cause::left));
 }
 
+TEST_CASE("an isolated member still reports its flap damping after that time has elapsed",
+          "[life][long]") {
+  lifering::testing::network network;
+  std::map<char, cluster> all;
+  for (const char name : std::string("abcdefghi")) {
+    auto options = network.attach(member_options({name}));
+    options.placement.segments = 10;
+    options.protocol.flap_damping_time = 4s;
+    all.try_emplace(name, options).first->second.start();
+  }
+  cluster &a = all.at('a'), &i = all.at('i');
+  std::optional<std::chrono::milliseconds> time_left;
+  const auto is_damped = [&] {
+    const auto damped = extension(i).hold_downs();
+    time_left = damped.contains("i") ? std::optional(damped.at("i")) : std::nullopt;
+    return time_left.has_value();
+  };
+  // On a busy machine a failure may not count, or the damping may end before the next partition.
+  for (int partitions = 0; partitions < 10 && time_left != 0ms; ++partitions) {
+    network.heal();
+    REQUIRE(eventually([&] { return is_damped() || a.ring().size() + i.ring().size() == 18; }));
+    const auto before = stat(i, "probes_failed");
+    network.partition({"i"});
+    REQUIRE(eventually([&] { return !find_member(a, "i") && stat(i, "probes_failed") > before; }));
+    REQUIRE(eventually([&] { return !is_damped() || time_left == 0ms; }));
+  }
+  CHECK(time_left == 0ms);
+}
+
 }  // namespace
 }  // namespace life_test

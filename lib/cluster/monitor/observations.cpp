@@ -139,8 +139,10 @@ std::map<std::string, std::chrono::milliseconds> observations::hold_downs(
     base::time_point now) const {
   std::map<std::string, std::chrono::milliseconds> remaining;
   const base::unique_lock lock(mutex_);
-  for (const auto& [name, end] : flap_damping_ends_)
-    if (now < end) remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(end - now);
+  for (const auto& [name, end] : flap_damping_ends_) {
+    if (now < end || name == name_)
+      remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(std::max(end, now) - now);
+  }
   return remaining;
 }
 

@@ -65,6 +65,7 @@ class observations {
   /// have not been replaced by a new member.
   std::vector<member> missing() const;
   /// The members that are kept out of the ring for failing repeatedly, and for how much longer.
+  /// Our own time is 0 if it has elapsed, but no peer has answered since.
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
   /// The latest senders whose packets or joins this member has rejected.
   std::vector<rejection> rejections() const;
