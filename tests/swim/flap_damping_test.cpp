@@ -84,6 +84,22 @@ TEST_CASE("a member refutes its first failure, and stays out of the ring after t
   CHECK(tested.state(0) == member_state::alive);
 }
 
+TEST_CASE("one failure starts flap damping only once, even for a member that is refused",
+          "[swim][damping]") {
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.denies_membership = true;
+  REQUIRE(tested.run_until([&] { return tested.machine.out_of_ring(); }, 30s));
+  stall_and_fail(tested, 1);
+  stall_and_fail(tested, 2);
+  const update failure = own_failure(tested, 2, tested.machine.self()->incarnation);
+  REQUIRE(tested.machine.is_damped());
+  REQUIRE(tested.run_until([&] { return !tested.machine.is_damped(); }, 65s));
+  tested.receive(1, failure);
+  CHECK_FALSE(tested.machine.is_damped());
+  CHECK(tested.machine.self()->incarnation > failure.incarnation);
+}
+
 TEST_CASE("flap damping ends when one of the member's rings can't spare it", "[swim][damping]") {
   fixture tested(5);
   const auto change = [&](std::size_t peer, std::uint64_t incarnation, auto edit) {
