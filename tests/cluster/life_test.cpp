@@ -6,6 +6,7 @@
 #include <new>
 
 #include "cluster/facade_support.hpp"
+#include "cluster/flapping_cluster.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
 #include "support/scratch.hpp"
@@ -240,27 +241,10 @@ TEST_CASE("a component that gives up at its timeout still has its error reported
 
 TEST_CASE("a member that flap damping keeps out hands over and ends like any other",
           "[life][long]") {
-  lifering::testing::network network;
   slow_component queue;
-  std::map<char, cluster> all;
-  for (const char name : std::string("abcdefghi")) {
-    auto options = network.attach(member_options({name}));
-    options.placement.segments = 10;
-    options.protocol.flap_damping_time = 1h;
-    all.try_emplace(name, options).first->second.start();
-  }
-  cluster &a = all.at('a'), &i = all.at('i');
-  const auto is_damped = [&] { return extension(i).hold_downs().contains("i"); };
-  // On a busy machine a failure may not count. Nor does one that "i" hasn't noticed by a probe.
-  for (int failures = 0; failures < 8 && !is_damped(); ++failures) {
-    REQUIRE(eventually([&] { return is_damped() || a.ring().size() + i.ring().size() == 18; }));
-    const auto before = stat(i, "probes_failed");
-    network.partition({"i"});
-    REQUIRE(eventually([&] { return !find_member(a, "i"); }));
-    REQUIRE(eventually([&] { return is_damped() || stat(i, "probes_failed") > before; }));
-    network.heal();
-  }
-  REQUIRE(is_damped());
+  flapping_cluster all(1h);
+  all.start_damping();
+  cluster& i = all.flapper();
   extension(i).attach(queue, "queue");
   extension(i).report(queue, lifering::component_report{});
   i.begin_leave(10min);
@@ -273,29 +257,16 @@ TEST_CASE("a member that flap damping keeps out hands over and ends like any oth
 
 TEST_CASE("an isolated member still reports its flap damping after that time has elapsed",
           "[life][long]") {
-  lifering::testing::network network;
-  std::map<char, cluster> all;
-  for (const char name : std::string("abcdefghi")) {
-    auto options = network.attach(member_options({name}));
-    options.placement.segments = 10;
-    options.protocol.flap_damping_time = 4s;
-    all.try_emplace(name, options).first->second.start();
-  }
-  cluster &a = all.at('a'), &i = all.at('i');
+  flapping_cluster all(4s);
   std::optional<std::chrono::milliseconds> time_left;
-  const auto is_damped = [&] {
-    const auto damped = extension(i).hold_downs();
-    time_left = damped.contains("i") ? std::optional(damped.at("i")) : std::nullopt;
-    return time_left.has_value();
-  };
   // On a busy machine a failure may not count, or the damping may end before the next partition.
   for (int partitions = 0; partitions < 10 && time_left != 0ms; ++partitions) {
-    network.heal();
-    REQUIRE(eventually([&] { return is_damped() || a.ring().size() + i.ring().size() == 18; }));
-    const auto before = stat(i, "probes_failed");
-    network.partition({"i"});
-    REQUIRE(eventually([&] { return !find_member(a, "i") && stat(i, "probes_failed") > before; }));
-    REQUIRE(eventually([&] { return !is_damped() || time_left == 0ms; }));
+    all.network.heal();
+    all.fail();
+    REQUIRE(eventually([&] {
+      time_left = all.damping_left();
+      return !time_left || time_left == 0ms;
+    }));
   }
   CHECK(time_left == 0ms);
 }

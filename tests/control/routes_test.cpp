@@ -7,6 +7,7 @@
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
+#include "cluster/flapping_cluster.hpp"
 #include "control/event_history.hpp"
 #include "control/json.hpp"
 #include "control/survey.hpp"
@@ -277,25 +278,9 @@ TEST_CASE("the routes that change this member say what they have achieved") {
 }
 
 TEST_CASE("a member under flap damping is a fault until it is called back or replaced", "[long]") {
-  lifering::testing::network network;
-  std::map<char, cluster> all;
-  for (const char name : std::string("abcdefghi")) {
-    auto options = network.attach(member_options({name}));
-    options.placement.segments = 10;
-    options.protocol.flap_damping_time = 1h;
-    all.try_emplace(name, options).first->second.start();
-  }
-  cluster &a = all.at('a'), &i = all.at('i');
-  const auto is_held_down = [&] { return lifering::extension(i).hold_downs().contains("i"); };
-  // On a busy machine a failure may not count. Nor does one that "i" hasn't noticed by a probe.
-  for (int failures = 0; failures < 8 && !is_held_down(); ++failures) {
-    REQUIRE(eventually([&] { return is_held_down() || a.ring().size() + i.ring().size() == 18; }));
-    const auto before = stat(i, "probes_failed");
-    network.partition({"i"});
-    REQUIRE(eventually([&] { return !find_member(a, "i"); }));
-    REQUIRE(eventually([&] { return is_held_down() || stat(i, "probes_failed") > before; }));
-    network.heal();
-  }
+  flapping_cluster all(1h);
+  all.start_damping();
+  cluster& a = all.observer();
   const lifering::control::handler handle(a);
   const auto status_says = [&](const char* part) {
     return handle({"GET", "/status"}).body.find(part) != std::string::npos;
@@ -305,17 +290,17 @@ TEST_CASE("a member under flap damping is a fault until it is called back or rep
     return handle({"GET", "/why", {{"target", "i"}}}).body.find("flap_damped") != std::string::npos;
   }));
   if (GENERATE(false, true)) {  // The operator calls it back, through another member.
-    const lifering::control::handler held_down(i);
+    const lifering::control::handler held_down(all.flapper());
     CHECK(eventually([&] {  // If the machine stalls, the query times out.
       return handle({"POST", "/phase", {{"name", "i"}, {"phase", "serving"}}}).status == 200;
     }));
-    CHECK(eventually([&] { return a.ring().size() + i.ring().size() == 18; }));
+    CHECK(eventually([&] { return all.is_complete(); }));
     return;
   }
   // Once its host is gone, it is a failed member, which a new one replaces.
-  network.partition({"i"});
+  all.network.partition({"i"});
   CHECK(eventually([&] { return status_says(R"("flap_damped":[])"); }));
-  auto options = network.attach(member_options("j"));
+  auto options = all.network.attach(member_options("j"));
   options.placement.segments = 10;
   cluster j(options);
   j.start();
