@@ -220,7 +220,7 @@ TEST_CASE("a member that failed twice stays out of all views alike, then comes b
   }
 }
 
-TEST_CASE("another pause during flap damping restarts the damping time, and doubles it",
+TEST_CASE("another pause or outage during flap damping restarts the damping time, and doubles it",
           "[swim][damping]") {
   test_cluster cluster(8);
   cluster.form();
@@ -228,12 +228,30 @@ TEST_CASE("another pause during flap damping restarts the damping time, and doub
   fail_once(cluster, 3);
   REQUIRE(cluster.machine(3).out_of_ring());
   cluster.run_for(30s);
-  cluster.freeze(3);  // No peer sees this failure, since the member is out of the ring.
-  cluster.run_for(15s);
-  cluster.thaw(3);
+  // No peer sees this failure, since the member is out of the ring.
+  if (GENERATE(false, true)) {
+    cluster.freeze(3);
+    cluster.run_for(15s);
+    cluster.thaw(3);
+  } else {
+    fail_once(cluster, 3);
+  }
   cluster.run_for(80s);
   CHECK(cluster.machine(3).out_of_ring());
   REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
+}
+
+TEST_CASE("a member whose network keeps failing stays out of the ring after its second failure",
+          "[swim][damping]") {
+  const base::duration down = GENERATE(15s, 70s);
+  const base::duration up = GENERATE(10s, 45s);
+  test_cluster cluster(8);
+  cluster.form();
+  for (int i = 0; i < 8; ++i) {
+    fail_once(cluster, 3, down);
+    cluster.run_for(up);
+  }
+  CHECK(cluster.count(0, event_kind::failed, "m4") == 2);
 }
 
 TEST_CASE("a member under flap damping stays out of the ring while it is isolated",
@@ -247,7 +265,8 @@ TEST_CASE("a member under flap damping stays out of the ring while it is isolate
   cluster.cut_off(3);
   CHECK_FALSE(cluster.run_until([&] { return !cluster.machine(3).out_of_ring(); }, 10min));
   cluster.heal();
-  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 20s));
+  // However long the outage was, it counts as one failure.
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 140s));
 }
 
 TEST_CASE("a member under flap damping takes over when all others leave at once",
@@ -277,7 +296,8 @@ TEST_CASE("flap damping ends if the cluster is replaced by fewer members", "[swi
   cluster.run_for(20s);
   const std::size_t seed = cluster.add("seed", cluster.at(0).address.to_string());
   cluster.join(cluster.add("new"), seed);
-  CHECK(cluster.run_until([&] { return cluster.all_see(3); }, 120s));
+  // The member can't tell the silence from an outage of its own, which doubles its 60 s once.
+  CHECK(cluster.run_until([&] { return cluster.all_see(3); }, 180s));
 }
 
 TEST_CASE("two survivors under flap damping take over together", "[swim][damping]") {

@@ -64,8 +64,8 @@ class local_member {
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Ends flap damping if its time has elapsed, or if the cluster can't spare us any more. Called
-  /// after each input.
+  /// Ends flap damping if its time has elapsed, or if the cluster can't spare us any more. Extends
+  /// it after an outage. Called after each input.
   void check_damping();
   /// Ends flap damping if its time had elapsed when another member answered us. Without an answer
   /// we may be isolated, and would take keys that our peers are serving.
@@ -97,10 +97,11 @@ class local_member {
   /// Whether so many other members take keys that one more may go without emptying any of our
   /// rings.
   bool can_be_spared() const;
-  /// Gossips our failure count, from which peers can tell how long we stay out of the ring.
-  void announce_damping();
-  /// Prolongs our time out of the ring (flap damping) after another pause. We have to notice
-  /// it ourselves, because peers don't probe a member that they list as failed.
+  /// Starts our time out of the ring. Gossips our failure count, from which peers can tell how long
+  /// that time is.
+  void restart_damping_time();
+  /// Prolongs our time out of the ring (flap damping) after another pause or outage. We have to
+  /// notice those ourselves, because peers don't probe a member that they list as failed.
   void extend_damping();
   /// Handles an update that gives our name a higher epoch than ours.
   void on_higher_epoch(const update& item);
@@ -129,6 +130,7 @@ class local_member {
 
   // Flap damping.
   base::time_point damped_until_{};  ///< See damping_end().
+  base::time_point silent_since_{};  ///< The last answer, or the start of the damping if later.
   std::uint32_t failures_ = 0;       ///< Our recent failures, by our own count.
   base::time_point failed_at_{};     ///< When the last of those failures happened.
   /// Since our last counted failure, we have stalled or a probe of ours went unanswered.

@@ -24,10 +24,15 @@
 
 namespace lifering::swim {
 
+/// Whether a member with that many recent failures is subject to flap damping.
+constexpr bool is_flapping(unsigned failures) noexcept {
+  return failures >= 2;
+}
+
 /// How long a member stays out of the ring after that many failures: not at all after the first,
 /// then for `base_time`, doubling up to 16 times that.
 constexpr base::duration damping_time(unsigned failures, base::duration base_time) noexcept {
-  if (failures < 2) return base::duration{};
+  if (!is_flapping(failures)) return base::duration{};
   return base_time * (std::int64_t{1} << std::min(failures - 2, 4u));
 }
 
