@@ -241,6 +241,20 @@ TEST_CASE("another pause or outage during flap damping restarts the damping time
   REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 60s));
 }
 
+TEST_CASE("the shortest suspicion timeouts don't make a healthy network look like an outage",
+          "[swim][damping]") {
+  config settings;
+  settings.timing.suspicion_multiplier = settings.timing.suspicion_max_timeout_multiplier = 1;
+  test_cluster cluster(8, settings);
+  cluster.form();
+  fail_once(cluster, 3);
+  fail_once(cluster, 3);
+  REQUIRE(cluster.machine(3).out_of_ring());
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(8); }, 65s));
+  CHECK_FALSE(cluster.run_until(
+      [&] { return cluster.machine(0).connectivity() == connectivity::isolated; }, 10s));
+}
+
 TEST_CASE("a member whose network keeps failing stays out of the ring after its second failure",
           "[swim][damping]") {
   const base::duration down = GENERATE(15s, 70s);

@@ -89,9 +89,11 @@ class failure_detector {
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Whether we seem to be cut off: we are not one of a pair, and no peer has answered us for as
-  /// long as the longest suspicion lasts.
+  /// Whether we seem to be cut off: we are not one of a pair, and no peer has answered us for
+  /// isolation_time().
   bool isolated() const noexcept;
+  /// As long as the longest suspicion lasts, but well above the usual time between two answers.
+  base::duration isolation_time() const noexcept;
   /// The bounds of a suspicion's timeout, as in the Lifeguard paper. The shortest applies once all
   /// expected members have confirmed the suspicion, and the longest while none has.
   base::duration shortest_suspicion() const noexcept;
