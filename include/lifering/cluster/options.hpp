@@ -91,7 +91,8 @@ struct protocol_options {
   /// either, so flap damping requires at least five members.
   ///
   /// When that time has elapsed, the member returns as soon as a peer responds to it. If the member
-  /// is isolated or paused in the meantime, its time out of the ring doubles and starts again.
+  /// is isolated or paused in the meantime, its time out of the ring doubles, and starts again when
+  /// the isolation or pause ends.
   ///
   /// The member returns to the ring early if fewer than two other members own keys, if you call
   /// cluster::serve(), or if you run `lifering uncordon`.
