@@ -250,9 +250,10 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
     return finding{"flap_damped", side,
                    target + " is running, but is " +
                        describe_flap_damping(*evidence.flap_damping_left) +
-                       ". It rejoins automatically after that period. To make it rejoin now, "
-                       "restart it or run lifering uncordon NAME. To prevent further failures, "
-                       "check its host for process pauses or packet loss."};
+                       ". It rejoins automatically, but a pause or a network outage during flap "
+                       "damping restarts and doubles the wait. To make it rejoin now, restart it "
+                       "or run lifering uncordon NAME. To prevent further failures, check its host "
+                       "for process pauses or packet loss."};
   }
   // An isolated member has joined, and the verdict reports its isolation.
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty()

@@ -298,10 +298,8 @@ std::string advice_when_isolated(const std::string& own_name, const member_list&
 }
 
 std::string describe_flap_damping(std::chrono::milliseconds remaining) {
-  if (remaining.count() == 0) {
-    return "suppressed by flap damping, and no other member responds to it. When this outage "
-           "ends, its flap damping period starts again";
-  }
+  if (remaining.count() == 0)
+    return "suppressed by flap damping, and is waiting for another member to respond";
   return "suppressed by flap damping for another " +
          std::to_string(std::chrono::ceil<std::chrono::seconds>(remaining).count()) +
          " s because it failed repeatedly";

@@ -167,10 +167,12 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
        "TCP is blocked in both directions between this member and " + b +
            ". Every peer that tested the connection failed to reach this member. Allow TCP port 1, inbound and outbound, on this member's host."},
       {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
-       b + " is running, but is suppressed by flap damping for another 2 s because it failed repeatedly. It rejoins automatically after that period."
+       b + " is running, but is suppressed by flap damping for another 2 s because it failed repeatedly."
+           " It rejoins automatically, but a pause or a network outage during flap damping restarts and doubles the wait."
            " To make it rejoin now, restart it or run lifering uncordon NAME. To prevent further failures, check its host for process pauses or packet loss."},
       {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(0); },
-       b + " is running, but is suppressed by flap damping, and no other member responds to it. When this outage ends, its flap damping period starts again. It rejoins automatically after that period."
+       b + " is running, but is suppressed by flap damping, and is waiting for another member to respond."
+           " It rejoins automatically, but a pause or a network outage during flap damping restarts and doubles the wait."
            " To make it rejoin now, restart it or run lifering uncordon NAME. To prevent further failures, check its host for process pauses or packet loss."},
       {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "To connect this member to that process, run lifering join 10.0.0.2:2."},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "To join a cluster, run lifering join with a member's address."},

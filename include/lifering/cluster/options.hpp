@@ -92,7 +92,8 @@ struct protocol_options {
   ///
   /// When that time has elapsed, the member returns as soon as a peer responds to it. If the member
   /// is isolated or paused in the meantime, its time out of the ring doubles, and starts again when
-  /// the isolation or pause ends.
+  /// the isolation or pause ends. An isolated member that reaches another member under flap damping
+  /// returns without this doubling, because the two may be the only survivors.
   ///
   /// The member returns to the ring early if fewer than two other members own keys, if you call
   /// cluster::serve(), or if you run `lifering uncordon`.

@@ -5,8 +5,9 @@
 // All members must agree on when it returns, or their rings would differ. So the other members run
 // no timers for it. Instead a `failed` update carries the number of the member's recent failures,
 // and the member itself delays its refutation. It returns at the first answer that it gets after
-// the delay, so it never returns while it is isolated. Peers don't see a pause or an outage during
-// the delay, so the member counts that as a further failure itself, and starts a longer delay.
+// the delay, so it never returns while it reaches nobody. Peers don't see a pause or an outage
+// during the delay, so the member counts that as a further failure itself, and starts a longer
+// delay.
 //
 // The member counts only those failures for which it has noticed a fault of its own, so that forged
 // updates cannot keep a healthy member out of the ring.
