@@ -340,7 +340,7 @@ The cluster stays up until Ctrl-C. Open http://${control[cache-1]}/ and try in a
   $lifering drain --wait --at ${control[cache-2]}
   $lifering uncordon --at ${control[cache-2]}
   kill -KILL ${pid[cache-4]}   # cache-4 crashes, and the next line brings it back
-  $agent --name cache-4 --bind ${address[cache-4]} --cluster demo --profile local --join ${address[cache-1]}
+  $agent --name cache-4 --bind ${address[cache-4]} --cluster demo --profile local --control ${control[cache-4]} --join ${address[cache-1]}
 EOF
   while sleep 0.5; do :; done
 }
