@@ -6,8 +6,22 @@ namespace lifering::sim {
 
 using namespace std::chrono_literals;
 
+namespace {
+
+// With a temporary in the constructor's initializer, g++ 12 falsely warns of an uninitialized
+// value.
+cluster_options options_of(member_id size, std::uint64_t seed, duration ring_gather) {
+  cluster_options options;
+  options.member_count = size;
+  options.seed = seed;
+  options.ring_gather = ring_gather;
+  return options;
+}
+
+}  // namespace
+
 crowd::crowd(member_id size, std::uint64_t seed, duration ring_gather)
-    : all({.member_count = size, .seed = seed, .ring_gather = ring_gather}), random_(seed) {
+    : all(options_of(size, seed, ring_gather)), random_(seed) {
   all.start_formed();
   all.watch(*this);
 }
