@@ -56,8 +56,18 @@ lifering::options operated_options(std::string name) {
   return options;
 }
 
+/// Options with which a stopped member fails well before a test gives up, even if another process
+/// takes its port.
+lifering::options failing_options(std::string name) {
+  auto options = operated_options(std::move(name));
+  options.protocol.suspicion_multiplier = 2;
+  options.protocol.tolerated_outage = 20s;
+  return options;
+}
+
 struct operated_trio {
-  operated_trio() {
+  explicit operated_trio(lifering::options (*options_of)(std::string) = operated_options)
+      : a(options_of("a")), b(options_of("b")), c(options_of("c")) {
     b.member.join(seeds_of(a.member)).or_throw();
     c.member.join(seeds_of(a.member)).or_throw();
     REQUIRE(lifering::monitor(b.member).wait_for(3, patience));
@@ -83,9 +93,7 @@ struct operated_trio {
 
   std::atomic<bool> has_caused_fault = false;
   lifering::part store;  ///< A service that a case may attach to a member.
-  operated_member a{operated_options("a")};
-  operated_member b{operated_options("b")};
-  operated_member c{operated_options("c")};
+  operated_member a, b, c;
   const std::vector<std::string> first_key = a.keys->ids();
 };
 
@@ -434,13 +442,14 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
              ContainsSubstring("in both directions") && ContainsSubstring(R"("well":true)"));
 }
 
-TEST_CASE_METHOD(operated_trio, "one flag overrides all absences, which the refusal lists",
-                 "[operations][long]") {
+TEST_CASE("one flag overrides all absences, which the refusal lists", "[operations][long]") {
+  operated_trio trio(failing_options);
+  operated_member& a = trio.a;
   std::vector<std::string> names;
   for (int i = 0; i < 11; ++i) {  // Lists of names are usually cut after ten.
-    operated_member replaced(operated_options(names.emplace_back("gone" + std::to_string(i))));
+    operated_member replaced(failing_options(names.emplace_back("gone" + std::to_string(i))));
     replaced.member.join(seeds_of(a.member)).or_throw();
-    REQUIRE(eventually([&] { return find_member(b.member, names.back()).has_value(); }));
+    REQUIRE(eventually([&] { return find_member(trio.b.member, names.back()).has_value(); }));
     replaced.member.stop();
   }
   REQUIRE(
@@ -449,11 +458,11 @@ TEST_CASE_METHOD(operated_trio, "one flag overrides all absences, which the refu
   REQUIRE(eventually([&] { return (refusal = a.rotate().body).find("--force") != refusal.npos; }));
   for (const std::string& name : names)
     CHECK_THAT(refusal, ContainsSubstring(name + R"(\" (failed))"));
-  check_keys(first_key);
+  trio.check_keys(trio.first_key);
   CHECK(eventually([&] {
     return (*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200;
   }));
-  check_keys({a.keys->ids().front()});
+  trio.check_keys({a.keys->ids().front()});
 }
 
 TEST_CASE("an isolated member advises a force-leave, and can't be forced to rotate",
