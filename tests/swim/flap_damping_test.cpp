@@ -322,7 +322,8 @@ TEST_CASE("two survivors under flap damping take over together", "[swim][damping
   REQUIRE((cluster.machine(8).out_of_ring() && cluster.machine(9).out_of_ring()));
   for (std::size_t i = 0; i < 8; ++i)
     cluster.vanish(i);
-  CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 180s));
+  // Neither doubles its damping time, which would take at least 120 s.
+  CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 90s));
 }
 
 TEST_CASE("restarts aren't flapping: a new epoch starts with no failures", "[swim][damping]") {

@@ -92,8 +92,12 @@ struct protocol_options {
   ///
   /// When that time has elapsed, the member returns as soon as a peer responds to it. If the member
   /// is isolated or paused in the meantime, its time out of the ring doubles, and starts again when
-  /// the isolation or pause ends. An isolated member that reaches another member under flap damping
-  /// returns without this doubling, because the two may be the only survivors.
+  /// the isolation or pause ends. A pause counts if it lasts about two probe intervals or longer.
+  /// An outage counts if it lasts as long as an unconfirmed suspicion.
+  ///
+  /// An isolated member that reaches another member under flap damping returns without this
+  /// doubling, at its next attempt to reconnect, because the two may be the only survivors. If they
+  /// are only cut off, they form a ring of their own, like any side of a partition.
   ///
   /// The member returns to the ring early if fewer than two other members own keys, if you call
   /// cluster::serve(), or if you run `lifering uncordon`.
