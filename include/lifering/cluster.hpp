@@ -265,8 +265,8 @@ class LIFERING_API cluster {
   bool owns(std::string_view key) const noexcept;
 
   /// All alive or suspected members, sorted by name. After start(), the list includes this member.
-  /// This member is omitted while its peers reject it, while flap damping suppresses it, and after
-  /// it has left. The first call after a change builds the list, and later calls share that list.
+  /// This member is omitted while its peers reject it, and after it has left.
+  /// The first call after a change builds the list, and later calls share that list.
   member_list members() const;
 
   /// This member's name. No lock and no allocation.
@@ -283,7 +283,7 @@ class LIFERING_API cluster {
   ///   - Its first attempt to join is still in progress. This lasts at most 10 s after start().
   ///   - It has never had a peer, and a seed rejects it, for example because of a wrong encryption
   ///     key. This does not apply if the seed's cluster started later than this member.
-  ///   - Its peers reject it, or flap damping suppresses it.
+  ///   - Its peers reject it.
   ///   - Its protocol thread is more than 3 s behind schedule.
   ///
   /// If `options::serve_alone` is false, a member is also not ready while it is isolated, and for

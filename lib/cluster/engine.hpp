@@ -252,6 +252,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void carry_out(const life::join_ended& effect);
   void carry_out(const life::founded&) { log_(log_level::info, "Bootstrapped a new cluster."); }
   void carry_out(const life::health_changed& effect);
+  void carry_out(const life::damping_changed& effect);
   void carry_out(const life::left& effect);
   /// Copies what other threads read of `life_`.
   void copy_life_state();

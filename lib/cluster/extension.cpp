@@ -110,10 +110,6 @@ std::vector<member> extension::unreplaced() const {
   return engine::of(*cluster_).observed().unreplaced();
 }
 
-std::map<std::string, std::chrono::milliseconds> extension::hold_downs() const {
-  return engine::of(*cluster_).observed().hold_downs(cluster_detail::steady_now());
-}
-
 std::future<result<inspection>> extension::inspect(const endpoint& address) const {
   const auto found = std::make_shared<std::promise<result<inspection>>>();
   auto future = found->get_future();

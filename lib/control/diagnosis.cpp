@@ -246,15 +246,6 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const auto target = describe_target(evidence);
   const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
-  if (evidence.flap_damping_left) {
-    return finding{"flap_damped", side,
-                   target + " is running, but is " +
-                       describe_flap_damping(*evidence.flap_damping_left) +
-                       ". It rejoins automatically, but a pause or a network outage during flap "
-                       "damping restarts and doubles the wait. To make it rejoin now, restart it "
-                       "or run lifering uncordon NAME. To prevent further failures, check its host "
-                       "for process pauses or packet loss."};
-  }
   // An isolated member has joined, and the verdict reports its isolation.
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty()
               : evidence.member_with_name.has_value())
@@ -264,11 +255,10 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const auto address = evidence.address.to_string();
   const auto seed = evidence.address.is_v4() ? address : '\'' + address + '\'';
   const auto problem = base::in_one_line(inspected.join_problem);
-  const std::string symptom =
-      problem.empty()
-          ? " is running, but is not in the cluster. Either it has not joined, or it is suppressed "
-            "by flap damping. For details, run lifering status on its host. "
-          : " is running, but cannot join (" + problem + "). Check its seed addresses. ";
+  const std::string symptom = problem.empty() ? " is running, but has not joined the cluster. For "
+                                                "details, run lifering status on its host. "
+                                              : " is running, but cannot join (" + problem +
+                                                    "). Check its seed addresses. ";
   std::string remedy = "To connect this member to that process, run lifering join " + seed + '.';
   if (is_self) {
     remedy = problem.empty() ? "To join a cluster, run lifering join with a member's address."
@@ -308,6 +298,11 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
       findings.push_back({"no_queries", side,
                           target + " is a member, but queries to it time out. Check the process "
                                    "for high load or blocked threads, or restart it."});
+    } else if (each.cause == "flap_damped") {
+      findings.push_back({each.cause, side,
+                          each.text + ". To prevent further failures, check its host for process "
+                                      "pauses or packet loss. To give it keys now, run lifering "
+                                      "uncordon NAME."});
     } else {
       findings.push_back({each.cause, side, target + " is unhealthy: " + each.text + '.'});
     }

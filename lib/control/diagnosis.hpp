@@ -58,9 +58,6 @@ struct process_evidence {
   /// Whether we answer each of the peers that we asked to test their network path to us.
   reachability_by_member peers_to_us{};
   std::size_t other_failures = 0;  ///< How many other members have failed.
-  /// If the target is kept out of the ring for failing repeatedly (flap damping), for how much
-  /// longer.
-  std::optional<std::chrono::milliseconds> flap_damping_left{};
   /// The health of the whole cluster. Filled in only if the target's name is in our member list.
   verdict health{};
   /// If this member is isolated, what its operator should do. Otherwise empty.

@@ -68,7 +68,6 @@ class surveyor {
     };
     const auto initial_state = local_state();
     const bool tries_paths = depth != survey_depth::with_all_absent;
-    auto held_down = inspect_held_down();
     ask(names, depth, tries_paths);
     const auto deadline = steady_clock::now() + query_timeout(local, 0) + extension::ring_gather();
     while (!results.differing.empty() &&
@@ -81,10 +80,6 @@ class surveyor {
     ask_for_conditions();
     if (tries_paths) describe_balancers();
     confirm_other_side();
-    for (auto& [gone, pending] : held_down) {
-      const inspection found = await(pending, steady_clock::now() + 2 * query_timeout(local, 0));
-      if (found.name == gone.name && found.epoch == gone.epoch) results.held_down.insert(gone.name);
-    }
     if (results.members.size() > 1) return;
     auto pending = extension(local).inspect(local.self().address);
     results.join_problem =
@@ -96,7 +91,7 @@ class surveyor {
  private:
   using pending_inspection = std::future<result<inspection>>;
 
-  /// How many absent processes of each kind a survey contacts. A member has only 16 inspections
+  /// How many absent processes a survey contacts. A member has only 16 inspections
   /// under way, and one of a vanished host takes seconds.
   static constexpr std::size_t inspections_max = 3;
 
@@ -104,22 +99,6 @@ class surveyor {
                           std::chrono::steady_clock::time_point deadline) {
     if (pending.wait_until(deadline) == std::future_status::ready) return pending.get().value;
     return {errc::timed_out, errc::timed_out};
-  }
-
-  /// To gossip, a member under flap damping looks the same whether or not its host still exists.
-  std::vector<std::pair<member, pending_inspection>> inspect_held_down() {
-    std::vector<std::pair<member, pending_inspection>> all;
-    const auto hold_downs = extension(local_).hold_downs();
-    if (hold_downs.empty()) return all;
-    for (const member& each : monitor(local_).tombstones()) {
-      if (!hold_downs.contains(each.name)) continue;
-      if (all.size() < inspections_max) {
-        all.emplace_back(each, extension(local_).inspect(each.address));
-      } else {
-        results.held_down.insert(each.name);  // Nothing says that it has stopped.
-      }
-    }
-    return all;
   }
 
   void confirm_other_side() {

@@ -41,8 +41,6 @@ struct survey {
   std::set<std::string> differing;  ///< The members whose ring or member list differs from ours.
   bool is_changing = false;         ///< Our ring or member list changed during the survey.
   std::optional<blocked_path> blocked;
-  /// The members that flap damping keeps out of the ring, and that have shown that they still run.
-  std::set<std::string> held_down;
   /// The addresses of absent members and of seeds at which our encryption key was just refused.
   std::vector<endpoint> with_other_key;
   /// The addresses of absent members and of seeds that have just rejected our transport.

@@ -124,6 +124,19 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
 /// and not taken from the survey.
 void add_self_reported_faults(verdict& health, const cluster& local, const survey& responses) {
   const member_condition own_condition = extension(local).condition();
+  const auto condition_of = [&](const member& each) -> const member_condition* {
+    if (each.name == local.name()) return &own_condition;
+    return has_spoken(responses, each) ? &responses.conditions.at(each.name) : nullptr;
+  };
+  for (const member& each : health.members) {
+    const member_condition* condition = condition_of(each);
+    if (condition == nullptr || !condition->flap_damping_left) continue;
+    const auto seconds = condition->flap_damping_left->count();
+    add_fault(health, "flap_damped", {each.name},
+              base::quoted(each.name) + " is drained by flap damping because it failed repeatedly",
+              seconds > 0 ? "for another " + std::to_string(seconds) + " s"
+                          : "until another member responds to it");
+  }
   const auto add = [&](bool member_condition::*flag, const char* cause, const char* singular,
                        const char* plural) {
     constexpr std::size_t reports_max = 3;
@@ -133,20 +146,17 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
     std::set<std::string_view> quoted;
     std::string reports;
     for (const member& each : health.members) {
-      const auto surveyed = responses.conditions.find(each.name);
-      const bool is_self = each.name == local.name();
-      if (!is_self && !has_spoken(responses, each)) continue;
-      const member_condition& answer = is_self ? own_condition : surveyed->second;
-      if (!(answer.*flag)) continue;
+      const member_condition* condition = condition_of(each);
+      if (condition == nullptr || !(condition->*flag)) continue;
       names.push_back(each.name);
       // Quote the member's status text in the fault's description. To keep that short, we quote at
       // most `reports_max` texts, none twice, and none of a member that already has another fault.
       if (!is_about_components || quoted.size() == reports_max ||
-          answer.component_reports.empty() || health.unhealthy.contains(each.name) ||
-          !quoted.insert(answer.component_reports).second)
+          condition->component_reports.empty() || health.unhealthy.contains(each.name) ||
+          !quoted.insert(condition->component_reports).second)
         continue;
       reports += (reports.empty() ? "" : "; ") + base::quoted(each.name) + " reports " +
-                 base::in_one_line(answer.component_reports);
+                 base::in_one_line(condition->component_reports);
     }
     add_members_fault(health, cause, names, singular, plural, reports);
   };
@@ -235,12 +245,6 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
       health.faults.back().text += ". " + advice_when_isolated(local.name(), members);
   }
 
-  for (const auto& [name, remaining] : extension(local).hold_downs()) {
-    // One that doesn't answer is a failed member like any other, which a new one can replace.
-    if (name != local.name() && !responses.held_down.contains(name)) continue;
-    add_fault(health, "flap_damped", {name},
-              base::quoted(name) + " is " + describe_flap_damping(remaining));
-  }
   auto absent = absent_by_state(local, responses, counted);
   health.left = absent[member_state::left];
   add_members_fault(health, "failed", absent[member_state::failed], " has failed", " have failed");
@@ -295,14 +299,6 @@ std::string advice_when_isolated(const std::string& own_name, const member_list&
   return "No peer responds. Check the local network first. If all peers are permanently "
          "gone, connect to this member and run lifering force-leave NAME for each of them: " +
          base::name_list(peers);
-}
-
-std::string describe_flap_damping(std::chrono::milliseconds remaining) {
-  if (remaining.count() == 0)
-    return "suppressed by flap damping, and is waiting for another member to respond";
-  return "suppressed by flap damping for another " +
-         std::to_string(std::chrono::ceil<std::chrono::seconds>(remaining).count()) +
-         " s because it failed repeatedly";
 }
 
 }  // namespace lifering::control

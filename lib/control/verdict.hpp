@@ -52,7 +52,4 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
 /// What the operator of an isolated member should do, in sentences without the final period.
 std::string advice_when_isolated(const std::string& own_name, const member_list& members);
 
-/// Describes flap damping, as in "suppressed by flap damping for another 40 s because ...".
-std::string describe_flap_damping(std::chrono::milliseconds remaining);
-
 }  // namespace lifering::control

@@ -165,13 +165,6 @@ class investigation {
     }
     const auto& inspected = evidence.inspected = await_inspection(std::move(pending));
     if (!evidence.has_answered()) return evidence;
-    // Find out whether the process is kept out of the ring for failing repeatedly (flap damping).
-    // That penalty ends with a restart, so we also compare the epoch, which changes with each
-    // restart.
-    const auto hold_downs = extension(cluster_).hold_downs();
-    const auto known = find_known(cluster_, &member::name, inspected.name);
-    if (hold_downs.contains(inspected.name) && known && known->epoch == inspected.epoch)
-      evidence.flap_damping_left = hold_downs.at(inspected.name);
     const auto members = cluster_.members();
     if (const auto* namesake = members.find(inspected.name)) evidence.member_with_name = *namesake;
     if (inspected.advertised != address) {

@@ -2,7 +2,7 @@ lifering_layer(swim
   SOURCES
     protocol.cpp
     membership/admission.cpp membership/anti_entropy.cpp
-    membership/disseminator.cpp membership/failure_detector.cpp membership/joiner.cpp membership/leaver.cpp
+    membership/disseminator.cpp membership/failure_detector.cpp membership/flap_damping.cpp membership/joiner.cpp membership/leaver.cpp
     membership/local_member.cpp membership/membership.cpp membership/prober.cpp
     membership/stream_handler.cpp
     application/agreement_tracker.cpp application/broadcaster.cpp application/inspector.cpp application/querier.cpp

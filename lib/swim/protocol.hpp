@@ -17,7 +17,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <map>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -130,19 +130,20 @@ class protocol {
   /// reported by a `connectivity_changed` effect.
   lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
 
-  /// Whether we currently own no keys because the other members refuse us, or because flap damping
-  /// keeps us out (state/flap_damping.hpp). The application gets a `failed` event about this member
-  /// when that begins, and a `joined` event when it ends.
-  bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
-  bool is_damped() const noexcept { return shared_.is_damped; }
+  /// Whether the other members refuse us, so that we own no keys. The application gets a `failed`
+  /// event about this member when that begins, and a `joined` event when it ends.
+  bool out_of_ring() const noexcept { return shared_.is_refused(); }
+
+  /// Whether this member must stay drained because it has failed repeatedly; see flap_damping.hpp.
+  bool is_damped() const noexcept { return damping_.is_active(); }
+  /// The earliest end of flap damping, if this member is damped.
+  std::optional<base::time_point> damping_end() const noexcept {
+    return is_damped() ? std::optional(damping_.end()) : std::nullopt;
+  }
 
   /// The peers that were recently reachable by only one of UDP and TCP. An entry's time is updated
   /// whenever we observe the same problem again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
-
-  /// For each member that stays out of the ring after repeated failures (flap damping), the time at
-  /// which it is expected back. It is certain only for this member. O(members).
-  std::map<std::string, base::time_point> damping_ends() const;
 
   /// Whether a seed may still tell us of a running cluster: a join is under way, or one of its
   /// seeds has neither answered nor refused yet. An accepted connection is no answer, since a proxy
@@ -232,7 +233,8 @@ class protocol {
 
   shared_state shared_;
   failure_detector detector_{shared_};
-  local_member local_{shared_, detector_};
+  flap_damping damping_{shared_};
+  local_member local_{shared_, detector_, damping_};
   membership members_;
   admission admission_;
   stream_handler streams_{shared_, admission_, local_};

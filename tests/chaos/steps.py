@@ -253,7 +253,7 @@ class Operator:
 
     @step([1, 10], excuses=FAULT)
     def crash_all_twice(self, seconds):
-        """One bad request crashes them all, and is repeated when they have run that long. Nobody may be held down for it."""
+        """One bad request crashes them all, and is repeated when they have run that long. Nobody may be damped for it."""
         for lived in 0, float(seconds):
             time.sleep(lived)
             for pod in self.world.live():

@@ -9,6 +9,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
+#include "support/log_memory.hpp"
 
 namespace lifering_test {
 
@@ -19,6 +20,7 @@ struct flapping_cluster {
       auto options = network.attach(member_options({name}));
       options.placement.segments = 10;
       options.protocol.flap_damping_time = flap_damping_time;
+      if (name == 'i') options.log = log.sink(), options.level = lifering::log_level::info;
       members.try_emplace(name, options).first->second.start();
     }
   }
@@ -32,9 +34,8 @@ struct flapping_cluster {
   }
 
   /// For how much longer "i" reports that it is under flap damping, or nothing if it is not.
-  std::optional<std::chrono::milliseconds> damping_left() {
-    const auto damped = lifering::extension(flapper()).hold_downs();
-    return damped.contains("i") ? std::optional(damped.at("i")) : std::nullopt;
+  std::optional<std::chrono::seconds> damping_left() {
+    return lifering::extension(flapper()).condition().flap_damping_left;
   }
 
   /// Cuts "i" off until it has failed, and leaves it cut off. A failure counts towards flap damping
@@ -58,6 +59,7 @@ struct flapping_cluster {
     REQUIRE(eventually([&] { return damping_left().has_value(); }));
   }
 
+  log_memory log;  ///< The log of "i".
   lifering::testing::network network;
   std::map<char, lifering::cluster> members;
 };

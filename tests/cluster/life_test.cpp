@@ -239,36 +239,40 @@ TEST_CASE("a component that gives up at its timeout still has its error reported
   }));
 }
 
-TEST_CASE("a member that flap damping keeps out hands over and ends like any other",
+TEST_CASE("a damped member is a drained member that reports why, and whose broadcasts arrive",
           "[life][long]") {
-  slow_component queue;
+  std::atomic<bool> has_arrived = false;
   flapping_cluster all(1h);
   all.start_damping();
   cluster& i = all.flapper();
-  extension(i).attach(queue, "queue");
-  extension(i).report(queue, lifering::component_report{});
+  REQUIRE(eventually([&] {
+    const auto seen = find_member(all.observer(), "i");
+    return seen && seen->phase == member_phase::draining;
+  }));
+  CHECK(
+      eventually([&] { return i.readiness().reason == "this member is drained by flap damping"; }));
+  CHECK(eventually([&] { return all.log.says("drained by flap damping"); }));
+  lifering::messenger(all.observer()).on_message([&](const auto&) { has_arrived = true; });
+  CHECK(lifering::messenger(i).broadcast("invalidate"));
+  CHECK(eventually([&] { return has_arrived.load(); }));
   i.begin_leave(10min);
-  REQUIRE(eventually([&] { return queue.calls == 1; }));
-  i.update({.metadata = "the protocol's thread has run"});
-  CHECK(i.self().state != lifering::member_state::left);
-  extension(i).report(queue, {{.settled_in = member_phase::serving}});  // It got no drain event.
   CHECK(check_end(i, end_cause::left));
 }
 
 TEST_CASE("an isolated member still reports its flap damping after that time has elapsed",
           "[life][long]") {
   flapping_cluster all(4s);
-  std::optional<std::chrono::milliseconds> time_left;
+  std::optional<std::chrono::seconds> time_left;
   // On a busy machine a failure may not count, or the damping may end before the next partition.
-  for (int partitions = 0; partitions < 10 && time_left != 0ms; ++partitions) {
+  for (int partitions = 0; partitions < 10 && time_left != 0s; ++partitions) {
     all.network.heal();
     all.fail();
     REQUIRE(eventually([&] {
       time_left = all.damping_left();
-      return !time_left || time_left == 0ms;
+      return !time_left || time_left == 0s;
     }));
   }
-  CHECK(time_left == 0ms);
+  CHECK(time_left == 0s);
 }
 
 }  // namespace

@@ -122,7 +122,7 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
       {"tcp_blocked between", [](process_evidence& c) { c.target_to_us->tcp = false; }},
       {"udp_blocked between", [](process_evidence& c) { c.peers_to_target["c"].udp = false; }},
       {"", [](process_evidence& c) { c.peers_to_target["c"].udp = c.peers_to_us["c"].udp = false; }},
-      {"flap_damped there", [](process_evidence& c) { c.flap_damping_left = std::chrono::seconds{1}; }},
+      {"flap_damped there", [](process_evidence& c) { c.health.faults = {{"flap_damped", {"b"}, ""}}; }},
       {"not_joined there", [](process_evidence& c) { c.member_with_name.reset(); }},
       {"not_joined here", [](process_evidence& c) { c.self.name = "b", c.is_joined = false; }},
       {"", [](process_evidence& c) { c.health.faults = {{"degraded", {"c"}, ""}}; }},
@@ -143,8 +143,7 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
   const std::string anywhere =
       ". Allow UDP port 2, inbound and outbound, on both hosts and on any firewall between them.";
   const std::string not_joined =
-      " is running, but is not in the cluster. Either it has not joined, or it is suppressed by "
-      "flap damping. For details, run lifering status on its host. ";
+      " is running, but has not joined the cluster. For details, run lifering status on its host. ";
   const std::string healthy =
       b + " is a healthy, serving member. UDP and TCP work in both directions.";
   // clang-format off
@@ -166,14 +165,8 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
       {[](evidence& c) { without_tcp(c).target_to_us->tcp = false, c.peers_to_us = {{"c", {true, false}}}; },
        "TCP is blocked in both directions between this member and " + b +
            ". Every peer that tested the connection failed to reach this member. Allow TCP port 1, inbound and outbound, on this member's host."},
-      {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
-       b + " is running, but is suppressed by flap damping for another 2 s because it failed repeatedly."
-           " It rejoins automatically, but a pause or a network outage during flap damping restarts and doubles the wait."
-           " To make it rejoin now, restart it or run lifering uncordon NAME. To prevent further failures, check its host for process pauses or packet loss."},
-      {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(0); },
-       b + " is running, but is suppressed by flap damping, and is waiting for another member to respond."
-           " It rejoins automatically, but a pause or a network outage during flap damping restarts and doubles the wait."
-           " To make it rejoin now, restart it or run lifering uncordon NAME. To prevent further failures, check its host for process pauses or packet loss."},
+      {[](evidence& c) { c.health.faults = {{"flap_damped", {"b"}, "x"}}; },
+       "x. To prevent further failures, check its host for process pauses or packet loss. To give it keys now, run lifering uncordon NAME."},
       {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "To connect this member to that process, run lifering join 10.0.0.2:2."},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "To join a cluster, run lifering join with a member's address."},
       {[](evidence& c) { c.member_with_name.reset(), c.inspected.join_problem = "x", c.address = *endpoint::parse("[::2]:2"); },

@@ -277,35 +277,26 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   CHECK(stream.more(0ms).empty());
 }
 
-TEST_CASE("a member under flap damping is a fault until it is called back or replaced", "[long]") {
+TEST_CASE("status and why explain a damped member until the operator uncordons it", "[long]") {
   flapping_cluster all(1h);
   all.start_damping();
-  cluster& a = all.observer();
-  const lifering::control::handler handle(a);
-  const auto status_says = [&](const char* part) {
-    return handle({"GET", "/status"}).body.find(part) != std::string::npos;
-  };
-  CHECK(eventually([&] { return status_says(R"(\"i\" is suppressed by flap damping for)"); }));
-  CHECK(eventually([&] {
-    return handle({"GET", "/why", {{"target", "i"}}}).body.find("flap_damped") != std::string::npos;
-  }));
-  if (GENERATE(false, true)) {  // The operator calls it back, through another member.
-    const lifering::control::handler held_down(all.flapper());
-    CHECK(eventually([&] {  // If the machine stalls, the query times out.
-      return handle({"POST", "/phase", {{"name", "i"}, {"phase", "serving"}}}).status == 200;
+  const lifering::control::handler handle(all.observer());
+  const lifering::control::handler damped(all.flapper());
+  const std::string reason =
+      R"(\"i\" is drained by flap damping because it failed repeatedly (for another )";
+  for (const auto* asked : {&handle, &damped}) {
+    CHECK(eventually([&] {
+      return (*asked)({"GET", "/status"}).body.find(reason) != reason.npos;
     }));
-    CHECK(eventually([&] { return all.is_complete(); }));
-    return;
+    CHECK(eventually([&] {
+      return (*asked)({"GET", "/why", {{"target", "i"}}}).body.find(reason) != reason.npos;
+    }));
   }
-  // Once its host is gone, it is a failed member, which a new one replaces.
-  all.network.partition({"i"});
-  CHECK(eventually([&] { return status_says(R"("flap_damped":[])"); }));
-  auto options = all.network.attach(member_options("j"));
-  options.placement.segments = 10;
-  cluster j(options);
-  j.start();
-  CHECK(eventually([&] { return status_says(R"("well":true)"); }));
-  CHECK(lifering::extension(a).hold_downs().contains("i"));
+  CHECK(eventually([&] {  // If the machine stalls, the query times out.
+    return handle({"POST", "/phase", {{"name", "i"}, {"phase", "serving"}}}).status == 200;
+  }));
+  CHECK(eventually([&] { return all.is_complete(); }));
+  CHECK(eventually([&] { return handle({"GET", "/status"}).body.find(reason) == reason.npos; }));
 }
 
 TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second", "[long]") {

@@ -36,6 +36,12 @@ TEST_CASE("recorded answers keep their meaning, also with the fields of a later 
          reachability{.tcp = true}));
 }
 
+TEST_CASE("a condition distinguishes elapsed flap damping from none") {
+  lifering::member_condition damped{.flap_damping_left = std::chrono::seconds(0)};
+  CHECK(damped.encode() == lifering_test::bytes_from_hex("3800"));
+  CHECK((lifering::member_condition::decode(damped.encode()) == damped));
+}
+
 TEST_CASE("an answer that is too long loses only the ends of its texts") {
   survey_answer whole = sample_answer();
   whole.condition.component_reports.assign(300, 'r');

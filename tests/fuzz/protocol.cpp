@@ -95,7 +95,7 @@ class generator {
   std::vector<view_row> rows() {
     std::vector<view_row> made(below(4));
     for (auto& row : made)
-      row = {some_record(), number(), static_cast<member_state>(below(4)), number32(), number32()};
+      row = {some_record(), number(), static_cast<member_state>(below(4)), number32()};
     return made;
   }
 
@@ -115,7 +115,6 @@ class generator {
     made.refused = flag();
     made.unreachable = flag();
     made.accuser_count = number32();
-    made.failures = number32();
     return made;
   }
 

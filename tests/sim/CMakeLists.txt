@@ -98,6 +98,7 @@ set(scenarios
   everything
   few-cut-long
   few-survivors
+  flapping-partition
   flip-flop
   forget-restart
   form-5

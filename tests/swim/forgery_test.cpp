@@ -57,7 +57,6 @@ struct forged_cluster : test_cluster {
     made.accuser = name(0);
     made.accuser_epoch = machine(0).self()->epoch;
     made.accuser_count = 3;
-    made.failures = 6;
     return made;
   }
 
@@ -93,7 +92,7 @@ TEST_CASE("forged failures cause no flap damping of a healthy member", "[swim][f
     CHECK(cluster.is_whole());
   }
   CHECK(cluster.machine(cluster.victim).stats().refutations == 3);
-  CHECK(cluster.machine(cluster.victim).stats().hold_downs == 0);
+  CHECK(cluster.machine(cluster.victim).stats().flap_dampings == 0);
 }
 
 TEST_CASE("no process stops for a forger that claims its name and answers pings",

@@ -390,15 +390,11 @@ TEST_CASE("two hosts with one address cause no other failure, and the cluster be
     CAPTURE(member_index);
     for (std::size_t other = 0; other < 9; ++other)
       CHECK(cluster.count(member_index, event_kind::failed, cluster.name(other)) == 0);
-    // Flap damping keeps it out for a growing time, though the address changes hands up to 150
-    // times. Without damping, each would fail at least 8 times.
-    CHECK(cluster.count(member_index, event_kind::failed, cluster.name(9)) <= 7);
-    CHECK(cluster.count(member_index, event_kind::failed, "twin") <= 7);
   }
-  // One of them goes, and the other has the address to itself, once its flap damping has ended.
+  // One of them goes, and the other has the address to itself.
   cluster.crash(9);
   cluster.member_at = [&](const endpoint& address) {
     return address == shared ? duplicate : nobody;
   };
-  CHECK(cluster.run_until([&] { return cluster.everywhere("twin", member_state::alive); }, 20min));
+  CHECK(cluster.run_until([&] { return cluster.everywhere("twin", member_state::alive); }, 60s));
 }

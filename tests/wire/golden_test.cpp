@@ -136,7 +136,7 @@ swim::record_ptr record_d() {
   return swim::make_record(made);
 }
 
-/// A record with a removed field, and a failed update with a count of failures.
+/// A record and a failed update, each recorded with a field that has been removed.
 swim::packet flapping() {
   auto made = with_body(swim::ack{1});
   swim::update alive;
@@ -145,7 +145,6 @@ swim::packet flapping() {
   auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
   failed.accuser_count = 3;
-  failed.failures = 2;
   made.updates = {alive, failed};
   return made;
 }
@@ -191,7 +190,7 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-news", all_updates()},
       {"v1-flapping", flapping()},
       {"v1-old-tombstone",
-       with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 2, 3600}}, {}})},
+       with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 3600}}, {}})},
       {"v1-metadata-pull", from_a()},
       {"v1-metadata-push", from_a()},
       {"v1-query-request", with_body(swim::query_request{300, 0x1234, "load", "now"})},
@@ -209,7 +208,8 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
 /// These recordings hold a message or a field that has been removed since. It is skipped when they
 /// are read, and it is no longer written.
 bool has_removed_part(const std::string& name) {
-  return name == "v1-sync-reply" || name == "v1-metadata-pull" || name == "v1-metadata-push";
+  return name == "v1-sync-reply" || name == "v1-metadata-pull" || name == "v1-metadata-push" ||
+         name == "v1-flapping" || name == "v1-old-tombstone";
 }
 
 swim::packet from_b_alone() {

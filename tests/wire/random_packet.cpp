@@ -173,8 +173,7 @@ class maker {
   std::vector<swim::view_row> rows() {
     std::vector<swim::view_row> made;
     for (auto left = random_.below(size_ == extent::small ? 5 : 60); left != 0; --left) {
-      made.push_back({record(), number(), static_cast<member_state>(random_.below(4)), number32(),
-                      number32()});
+      made.push_back({record(), number(), static_cast<member_state>(random_.below(4)), number32()});
       made.back().is_forced = made.back().state == member_state::left && random_.chance(1, 2);
     }
     return made;
@@ -221,7 +220,6 @@ class maker {
     made.refused = random_.chance(1, 2);
     made.unreachable = random_.chance(1, 2);
     made.accuser_count = number32();
-    if (random_.chance(1, 2)) made.failures = number32();
     made.is_forced = made.kind == swim::update_kind::left && random_.chance(1, 2);
     return made;
   }

@@ -18,8 +18,7 @@
 //   - `declared_failed` overtakes all waiting events and messages.
 //   - start() causes a ring event if this member is `serving`, then a connectivity event and a
 //     readiness event, but no `joined`. A member receives `updated` events about itself. It also
-//     receives `failed` and then `joined` if it is temporarily rejected by its peers or suppressed
-//     by flap damping.
+//     receives `failed` and then `joined` if it is temporarily rejected by its peers.
 //   - The events of service rings go only to routing::on_change(), and have the number 0.
 #pragma once
 

@@ -82,25 +82,13 @@ struct protocol_options {
   /// days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
-  /// Flap damping: how long a member that keeps failing stays out of the ring after it returns.
-  /// 0 (off), or 1 s to 1 h.
+  /// Flap damping: a member that is declared failed twice within 5 x `flap_damping_time` returns
+  /// drained, and takes keys again after `flap_damping_time` without a failure. A restart does not
+  /// count as a failure, so a crash loop is not damped. 0 (off), or 1 s to 1 h.
   ///
-  /// Flap damping begins when a member fails twice within 5 x `flap_damping_time`. Each further
-  /// failure doubles the time out of the ring, up to 16 x `flap_damping_time`. A restart does not
-  /// count as a failure. An outage that affects at least a quarter of the members does not count
-  /// either, so flap damping requires at least five members.
-  ///
-  /// When that time has elapsed, the member returns as soon as a peer responds to it. If the member
-  /// is isolated or paused in the meantime, its time out of the ring doubles, and starts again when
-  /// the isolation or pause ends. A pause counts if it lasts about two probe intervals or longer.
-  /// An outage counts if it lasts as long as an unconfirmed suspicion.
-  ///
-  /// An isolated member that reaches another member under flap damping returns without this
-  /// doubling, at its next attempt to reconnect, because the two may be the only survivors. If they
-  /// are only cut off, they form a ring of their own, like any side of a partition.
-  ///
-  /// The member returns to the ring early if fewer than two other members own keys, if you call
-  /// cluster::serve(), or if you run `lifering uncordon`.
+  /// A member is damped only while more than three quarters of the members of each of its rings
+  /// take keys, so flap damping requires at least five members. To end it early, call
+  /// cluster::serve() or run `lifering uncordon`.
   std::chrono::milliseconds flap_damping_time{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;

@@ -27,6 +27,9 @@ struct member_condition {
   /// One call of a listener or a callback has been running for longer than `call_time_max`.
   bool is_stalled = false;
   std::string component_reports{};  ///< The status texts of its components, as far as they fit.
+  /// If flap damping keeps the member drained, for how much longer. It is 0 if the time has
+  /// elapsed, but no peer has responded to the member since.
+  std::optional<std::chrono::seconds> flap_damping_left{};
 
   static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
   static constexpr std::chrono::seconds call_time_max{3};  ///< See `is_stalled`.

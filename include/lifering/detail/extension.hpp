@@ -156,10 +156,6 @@ class LIFERING_API extension {
   /// than `protocol.missing_time`.
   std::vector<member> missing() const;
 
-  /// The members that flap damping keeps out of the ring, and for how much longer; see
-  /// `protocol.flap_damping_time`. At most a second old.
-  std::map<std::string, std::chrono::milliseconds> hold_downs() const;
-
   /// Asks the process at an address who it is, over UDP and TCP, to reveal a firewall or a
   /// differing setting. Takes at most 14 probe timeouts. Throws invalid_address.
   /// The future doesn't depend on the thread of the callbacks, which the application may block.

@@ -87,6 +87,11 @@ struct health_changed {
   bool is_unhealthy;
 };
 
+/// Flap damping has begun or ceased to keep this member drained.
+struct damping_changed {
+  bool is_damped;
+};
+
 /// The member has left, and its process may end once this is published.
 struct left {
   outcome result;
@@ -94,7 +99,7 @@ struct left {
 
 using effect =
     std::variant<command, member_changed, swim::connectivity_changed, publish, call_ended,
-                 hand_over, join_began, join_ended, founded, health_changed, left>;
+                 hand_over, join_began, join_ended, founded, health_changed, damping_changed, left>;
 
 }  // namespace life
 

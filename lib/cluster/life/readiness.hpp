@@ -39,6 +39,7 @@ struct life_status {
   /// Whether this member is alone, and has recently declared a peer failed without a witness.
   bool has_recently_failed_peers = false;
   bool is_leaving = false;
+  bool is_damped = false;      ///< Whether flap damping keeps this member drained.
   bool is_warming_up = false;  ///< Whether our weight is still reduced by the slow start.
   bool may_bootstrap = false;  ///< See extension::may_bootstrap().
 };
@@ -104,6 +105,8 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
   }
   if (inputs.phase == member_phase::joining && inputs.members < config.bootstrap_expect)
     return not_ready("joining: fewer members are present than bootstrap_expect");
+  if (inputs.phase == member_phase::draining && inputs.life.is_damped)
+    return not_ready("drained by flap damping");
   if (inputs.phase != member_phase::serving)
     return not_ready(std::string(to_string(*inputs.phase)));
   return {.ready = true};

@@ -39,6 +39,7 @@ member_condition condition_of(engine& impl) {
   }
   condition.is_out_of_descriptors = is_out_of_descriptors();
   condition.is_unhealthy = impl.observed().is_unhealthy();
+  condition.flap_damping_left = impl.observed().flap_damping_left(steady_now());
   condition.is_stalled =
       std::max(impl.dispatcher().time_in_call(), impl.callbacks()->time_in_call()) >
       member_condition::call_time_max;
@@ -65,14 +66,19 @@ std::string member_condition::encode() const {
   out.set_is_unhealthy(is_unhealthy);
   out.set_is_stalled(is_stalled);
   out.set_component_reports(component_reports);
+  if (flap_damping_left)
+    out.set_flap_damping_seconds_left(static_cast<std::uint32_t>(flap_damping_left->count()));
   return out.SerializeAsString();
 }
 
 std::optional<member_condition> member_condition::decode(std::string_view bytes) {
   cluster_detail::pb::Condition in;
   if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
-  return member_condition{in.is_rebalancing(), in.is_degraded(), in.is_out_of_descriptors(),
-                          in.is_unhealthy(),   in.is_stalled(),  in.component_reports()};
+  member_condition condition{in.is_rebalancing(), in.is_degraded(), in.is_out_of_descriptors(),
+                             in.is_unhealthy(),   in.is_stalled(),  in.component_reports()};
+  if (in.has_flap_damping_seconds_left())
+    condition.flap_damping_left = std::chrono::seconds(in.flap_damping_seconds_left());
+  return condition;
 }
 
 }  // namespace lifering

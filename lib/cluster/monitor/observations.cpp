@@ -51,6 +51,7 @@ void observations::refresh_measurements(net::driver& driver, bool is_unhealthy) 
   measurements_.view_digest = protocol.view_digest();
   measurements_.local_health = protocol.local_health();
   measurements_.unhealthy = is_unhealthy;
+  flap_damping_end_ = protocol.damping_end();
   rejections_ = driver.rejections().entries();
 }
 
@@ -63,9 +64,7 @@ void observations::refresh_tombstones(const swim::protocol& protocol) {
   };
   if (protocol.tombstones() > 0) protocol.for_each_member(collect);
   auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
-  auto damping_ends = protocol.damping_ends();
   const base::unique_lock lock(mutex_);
-  flap_damping_ends_ = std::move(damping_ends);
   tombstones_ = std::move(rows);
   unreplaced_ = std::move(unreplaced);
 }
@@ -135,15 +134,10 @@ bool observations::is_unhealthy() const {
   return measurements_.unhealthy;
 }
 
-std::map<std::string, std::chrono::milliseconds> observations::hold_downs(
-    base::time_point now) const {
-  std::map<std::string, std::chrono::milliseconds> remaining;
+std::optional<std::chrono::seconds> observations::flap_damping_left(base::time_point now) const {
   const base::unique_lock lock(mutex_);
-  for (const auto& [name, end] : flap_damping_ends_) {
-    if (now < end || name == name_)
-      remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(std::max(end, now) - now);
-  }
-  return remaining;
+  if (!flap_damping_end_) return std::nullopt;
+  return std::chrono::ceil<std::chrono::seconds>(std::max(*flap_damping_end_, now) - now);
 }
 
 ring_agreement observations::agreement(const ring_table& ring, const record_list& members,

@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <lifering/cluster/metrics.hpp>
 #include <lifering/detail/diagnostics.hpp>
-#include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -64,9 +64,8 @@ class observations {
   /// The members that have failed or left within the last `missing_time`, used to own keys, and
   /// have not been replaced by a new member.
   std::vector<member> missing() const;
-  /// The members that are kept out of the ring for failing repeatedly, and for how much longer.
-  /// Our own time is 0 if it has elapsed, but no peer has answered since.
-  std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
+  /// See member_condition::flap_damping_left.
+  std::optional<std::chrono::seconds> flap_damping_left(base::time_point now) const;
   /// The latest senders whose packets or joins this member has rejected.
   std::vector<rejection> rejections() const;
   seed_lookups seeds() const;
@@ -106,8 +105,7 @@ class observations {
   std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
   /// The failed and left members that no new member has replaced.
   std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);
-  /// For each member that is kept out of the ring for failing repeatedly, when that ends.
-  std::map<std::string, base::time_point> flap_damping_ends_ LIFERING_GUARDED_BY(mutex_);
+  std::optional<base::time_point> flap_damping_end_ LIFERING_GUARDED_BY(mutex_);
   /// Each peer's ring checksum, round-trip time and last contact.
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
   std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);

@@ -70,6 +70,17 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   log_(log_level::warning, line);
 }
 
+void status_log::damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const {
+  if (!is_damped) return log_(log_level::info, "Flap damping has ended.");
+  // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
+  // Runbook: "This member is drained by flap damping"
+  log_(log_level::warning,
+       "This member is drained by flap damping, because it was declared failed repeatedly. It "
+       "takes keys again after " +
+           std::to_string(std::chrono::ceil<std::chrono::seconds>(damping_time).count()) +
+           " s without a failure, or when you run lifering uncordon.");
+}
+
 void status_log::left(const outcome& result) const {
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "Left the cluster, but"

@@ -30,6 +30,7 @@ class status_log {
   /// Logs the result of a join.
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
   /// Logs that this member has left the cluster, and what it failed to hand over.
+  void damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const;
   void left(const outcome& result) const;
   /// Logs that we have refused to let another process join. The line is rate-limited.
   void join_refused(const swim::join_refused& refusal, base::time_point now);

@@ -1,5 +1,4 @@
 // The commands that change a member.
-#include <algorithm>
 #include <thread>
 
 #include "cli.hpp"
@@ -20,9 +19,6 @@ std::string reason_to_wait(const invocation& call, const std::string& name,
                            const std::string& phase) {
   const json status = call.member.get("/status");
   const json member = member_in(status, name);
-  // A member that is held down is in no ring, and will return with the phase that it was told.
-  const json& held_down = status.value("flap_damped", json::array());
-  if (phase == "draining" && std::count(held_down.begin(), held_down.end(), name) > 0) return "";
   const std::string current_phase = member.is_null() ? "gone" : member.value("phase", "");
   if (current_phase != phase) return name + " is " + current_phase;
   for (const char* field : {"unresponsive", "rebalancing"}) {

@@ -28,8 +28,7 @@ peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
   // Equal ring checksums are not enough if the peer says that we are not a member. The checksum
   // covers only names, so the peer's ring may still have our previous process at another address.
-  return peer.denies_us && !shared_.out_of_ring() ? peer_agreement::unknown
-                                                  : peer_agreement::agrees;
+  return peer.denies_us && !shared_.is_refused() ? peer_agreement::unknown : peer_agreement::agrees;
 }
 
 std::vector<peer_observation> agreement_tracker::peers() const {
@@ -75,7 +74,7 @@ bool agreement_tracker::has_confirmed(row_id id, const waiter& waiting) const no
   const bool agrees = agreement_of(id) == peer_agreement::agrees;
   // While we are out of the ring, no peer's ring contains our record, so peers can't confirm it.
   // Equal ring checksums are then enough.
-  if (shared_.out_of_ring()) return agrees;
+  if (shared_.is_refused()) return agrees;
   return id < confirmed_.size() && confirmed_[id] >= waiting.incarnation &&
          (agrees || waiting.wanted == confirmation::own_record);
 }

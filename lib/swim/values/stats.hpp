@@ -59,9 +59,9 @@ struct stats {
                                   "Total number of times this member declared a peer failed."};
   base::counter isolations{"isolations",
                            "Total number of times this member lost contact with all peers."};
-  base::counter hold_downs{"flap_dampings",
-                           "Total number of times this member was temporarily excluded from the "
-                           "ring because it failed repeatedly (flap damping)."};
+  base::counter flap_dampings{"flap_dampings",
+                              "Total number of times this member was temporarily drained "
+                              "because it failed repeatedly (flap damping)."};
 
   // Views.
   base::counter syncs_started{"syncs_started",

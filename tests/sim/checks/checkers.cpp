@@ -34,11 +34,10 @@ std::string_view check_row_order(const std::optional<precedence>& before,
 }
 
 std::string_view check_own_row(const std::optional<precedence>& own, bool leaving,
-                               bool is_damped) noexcept {
+                               bool is_rejected) noexcept {
   if (!own) return "a running member doesn't list itself";
-  if (is_damped) {
-    return own->state == member_state::failed ? ""
-                                              : "a member that is held down lists itself alive";
+  if (is_rejected) {
+    return own->state == member_state::failed ? "" : "a rejected member lists itself alive";
   }
   if (own->state == member_state::left && leaving) return {};
   if (!is_present(own->state)) return "a running member lists itself dead";
@@ -118,8 +117,8 @@ void checkers::check_row(member_id at, member_id subject) {
   }
   if (at == subject) {
     const bool away = cluster_.at(at).stopping();
-    const bool held = cluster_.at(at).machine().out_of_ring();
-    if (const auto wrong = check_own_row(now, away, held); !wrong.empty()) {
+    const bool is_rejected = cluster_.at(at).machine().out_of_ring();
+    if (const auto wrong = check_own_row(now, away, is_rejected); !wrong.empty()) {
       cluster_.broken.add(at, std::string(wrong));
     }
   }

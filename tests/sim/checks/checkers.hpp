@@ -27,7 +27,7 @@ std::string_view check_row_order(const std::optional<swim::precedence>& before,
 
 /// A running member lists itself as alive, or as left while it is leaving.
 std::string_view check_own_row(const std::optional<swim::precedence>& own, bool leaving,
-                               bool is_damped = false) noexcept;
+                               bool is_rejected = false) noexcept;
 
 /// The sizes of a member's tables, which must stay within their limits.
 struct table_sizes {

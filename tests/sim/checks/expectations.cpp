@@ -21,7 +21,8 @@ std::string about(member_id member) {
 
 bool is_everywhere(wanted what) {
   return what == wanted::failed_everywhere || what == wanted::left_everywhere ||
-         what == wanted::joined_everywhere || what == wanted::known_everywhere;
+         what == wanted::joined_everywhere || what == wanted::known_everywhere ||
+         what == wanted::drained_everywhere || what == wanted::serving_everywhere;
 }
 
 time_point moment(base::duration since_begin) {
@@ -94,6 +95,8 @@ verdict expectations::judge(item_id which) {
     case wanted::failed_everywhere:
     case wanted::left_everywhere:
     case wanted::joined_everywhere:
+    case wanted::drained_everywhere:
+    case wanted::serving_everywhere:
     case wanted::known_everywhere:
     case wanted::delivered_everywhere:
       return early_[which];
@@ -108,6 +111,7 @@ verdict expectations::judge(item_id which) {
     case wanted::link_packets_at_most:
     case wanted::tcp_probes_at_most:
     case wanted::health_at_most:
+    case wanted::dampings_at_most:
       return judge_amount(which);
     case wanted::isolated:
       return judge_isolation(item);
@@ -195,6 +199,8 @@ verdict expectations::judge_amount(item_id which) const {
     seen = static_cast<double>(run_.history.rows_max());
   } else if (item.what == wanted::health_at_most) {
     seen = static_cast<double>(worst_health_.at(which));
+  } else if (item.what == wanted::dampings_at_most) {
+    seen = static_cast<double>(run_.counted.all()["flap_dampings"]);
   } else if (item.what == wanted::disagreement_at_most) {
     seen = run_.rings.integral() - from.disagreement;
     limit = std::chrono::duration<double>(item.within).count();
@@ -309,6 +315,10 @@ std::string expectations::missing(const expectation& item, member_id at, member_
   if (item.what == wanted::known_everywhere && view_entry->record->content != own.content) {
     return "is known with older data";
   }
+  const member_phase phase = view_entry->record->value->phase;
+  if ((item.what == wanted::drained_everywhere && phase != member_phase::draining) ||
+      (item.what == wanted::serving_everywhere && phase != member_phase::serving))
+    return "is " + std::string(to_string(phase));
   return {};
 }
 

@@ -158,13 +158,13 @@ void views::follow_self(member_id at) {
   // A member has no event of its own arrival or of its own new epoch.
   state& own_view = members_[at];
   const auto& record = cluster_.at(at).machine().self();
-  const bool is_damped = cluster_.at(at).machine().out_of_ring();
-  if (record.get() == own_view.self && is_damped == own_view.is_damped) return;
+  const bool is_rejected = cluster_.at(at).machine().out_of_ring();
+  if (record.get() == own_view.self && is_rejected == own_view.is_rejected) return;
   own_view.self = record.get();
-  own_view.is_damped = is_damped;
+  own_view.is_rejected = is_rejected;
   const pooled_record& known = cluster_.pool.intern(record);
-  // A member under flap damping is in no view, not even its own.
-  const std::uint64_t content = is_damped ? 0 : known.content;
+  // A member that its peers reject is in no view, not even its own.
+  const std::uint64_t content = is_rejected ? 0 : known.content;
   truth_ += content - std::exchange(true_content_[at], content);
   const auto mine = of(at, at);
   const std::uint64_t old = own_view.content;

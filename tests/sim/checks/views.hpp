@@ -70,7 +70,7 @@ class views final : public observer {
     std::size_t present = 0;
     std::uint64_t published = 0;
     const swim::record* self = nullptr;
-    bool is_damped = false;
+    bool is_rejected = false;
     std::vector<std::uint32_t> entries;  // By subject: record index + 1 and two bits of state.
   };
   using count_by_hash = std::map<std::uint64_t, std::uint32_t>;

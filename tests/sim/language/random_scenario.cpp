@@ -355,13 +355,18 @@ class drawer {
     if (random_.chance(1, 4)) draw_mishap(at + draw_gap(length), unlucky);
   }
 
-  /// A member fails again and again, and then it is cut off or the others go away.
+  /// Members fail again and again, and then one is cut off or the others go away.
   void draw_flapping() {
     const member_id sick = draw_member();
+    const member_set flapping = random_.chance(1, 4) ? draw_some() : member_set(sick);
+    const kind fault = one_of({kind::pause, kind::cut});
     base::duration at = draw_begin();
     for (std::uint64_t left = 2 + random_.below(3); left > 0; --left) {
       const base::duration length = 4s + draw_gap(4s);
-      add("pause", action(kind::pause, at, member_set(sick), length));
+      scenario_action outage = action(fault, at, flapping, length);
+      if (fault == kind::cut) outage.other = member_set::all();
+      outage.flag = fault == kind::cut;
+      add(fault == kind::cut ? "flap" : "pause", outage);
       at += length + 2s + draw_gap(2s);
     }
     if (random_.chance(1, 4)) {
@@ -515,7 +520,7 @@ class drawer {
     restart.flag = random_.chance(1, 3) && !masked("moved");
     if (random_.chance(3, 4)) result_.actions.push_back(restart);
     result_.until =
-        end_ + default_leave_timeout + guaranteed::convergence + guaranteed::longest_damping + 2s;
+        end_ + default_leave_timeout + guaranteed::convergence + guaranteed::damping + 2s;
     result_.ends_when_settled = true;
   }
 

@@ -75,6 +75,8 @@ struct expectation {
     failed_everywhere,
     left_everywhere,
     joined_everywhere,
+    drained_everywhere,  ///< Present, but without keys.
+    serving_everywhere,
     known_everywhere,  ///< Every member has the newest record.
     delivered_everywhere,
     one_event_everywhere,
@@ -87,6 +89,7 @@ struct expectation {
     link_packets_at_most,
     tcp_probes_at_most,  ///< In per cent of all probes.
     health_at_most,
+    dampings_at_most,
     isolated,
   };
 

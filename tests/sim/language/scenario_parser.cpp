@@ -224,6 +224,9 @@ void read_at_most(line_reader& line, expectation& to) {
   } else if (what == "ring") {
     to.what = wanted::ring_versions_at_most;
     line.expect("versions");
+  } else if (what == "flap") {
+    to.what = wanted::dampings_at_most;
+    line.expect("dampings");
   } else if (what == "changes") {
     to.what = wanted::changes_at_most;
     line.expect("of");
@@ -259,6 +262,10 @@ void read_everywhere(line_reader& line, const std::string& word, expectation& to
     to.what = wanted::left_everywhere;
   } else if (word == "joined") {
     to.what = wanted::joined_everywhere;
+  } else if (word == "drained") {
+    to.what = wanted::drained_everywhere;
+  } else if (word == "serving") {
+    to.what = wanted::serving_everywhere;
   } else if (word == "known") {
     to.what = wanted::known_everywhere;
   } else {

@@ -154,6 +154,10 @@ std::string to_text(const expectation& from) {
       return text.append("left ").append(targets).append(" everywhere").append(window(from));
     case wanted::joined_everywhere:
       return text.append("joined ").append(targets).append(" everywhere").append(window(from));
+    case wanted::drained_everywhere:
+      return text.append("drained ").append(targets).append(" everywhere").append(window(from));
+    case wanted::serving_everywhere:
+      return text.append("serving ").append(targets).append(" everywhere").append(window(from));
     case wanted::known_everywhere:
       return text.append("known ").append(targets).append(" everywhere").append(window(from));
     case wanted::delivered_everywhere:
@@ -188,6 +192,8 @@ std::string to_text(const expectation& from) {
       return text.append(after(from));
     case wanted::health_at_most:
       return text.append("at most ").append(limit).append(" health").append(after(from));
+    case wanted::dampings_at_most:
+      return text.append("at most ").append(limit).append(" flap dampings");
     case wanted::isolated:
       return text.append("isolated ").append(targets).append(window(from));
   }

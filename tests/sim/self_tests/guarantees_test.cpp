@@ -85,8 +85,8 @@ TEST_CASE("a member that doesn't serve as requested violates Convergence", "[gua
 }
 
 TEST_CASE("endless flap damping violates Convergence", "[guarantees]") {
-  check_noticed("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 1060s or settled",
-                "Convergence: flap damping still excludes it",
+  check_noticed("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 160s or settled",
+                "Convergence: flap damping still drains it",
                 [](sim::cluster& all) { all.initial(5).protocol.flap_damping_time = 1h; });
 }
 
@@ -213,8 +213,8 @@ TEST_CASE("the page states each guarantee with the times that its checker allows
   check_states(guarantee::failover, {text(guaranteed::crash), text(guaranteed::unresponsive_member),
                                      text(guaranteed::recovery), text(guaranteed::any_failover)});
   check_states(guarantee::convergence,
-               {text(guaranteed::convergence), text(guaranteed::damping_yields),
-                std::to_string(guaranteed::longest_damping.count()) + " minutes"});
+               {text(guaranteed::convergence), text(guaranteed::damping) + " longer",
+                text(guaranteed::damping_yields)});
   check_states(guarantee::no_collateral_failures, {});
   check_states(guarantee::no_takeover, {text(guaranteed::unready_when_isolated)});
   check_states(guarantee::safe_joins,

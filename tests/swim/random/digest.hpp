@@ -48,8 +48,7 @@ class digest {
       add(path.peer, path.protocol, path.seen, path.is_certain);
     for (const seed_report& report : of.seed_reports())
       add(report.seed, own_words(report.why));
-    for (const auto& [name, end] : of.damping_ends())
-      add(name, end);
+    add(of.damping_end().value_or(base::never));
   }
 
  private:
@@ -117,12 +116,10 @@ class digest {
   }
   void add_fields(const update& x) {
     add(x.kind, x.subject, x.incarnation, x.accuser, x.accuser_epoch, x.refused, x.unreachable,
-        x.accuser_count, x.failures);
+        x.accuser_count);
   }
   void add_fields(const broadcast& x) { add(x.origin, x.origin_epoch, x.sequence, x.payload); }
-  void add_fields(const view_row& x) {
-    add(x.subject, x.incarnation, x.state, x.failures, x.age_seconds);
-  }
+  void add_fields(const view_row& x) { add(x.subject, x.incarnation, x.state, x.age_seconds); }
 
   void add_fields(const ping& x) { add(x.sequence, x.target, x.target_epoch); }
   void add_fields(const ping_request& x) {

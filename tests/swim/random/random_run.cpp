@@ -475,7 +475,7 @@ view_row random_run::forged_row(std::size_t receiver) {
   return {make_record(fields), near(fields.incarnation),
           one_of({member_state::alive, member_state::alive, member_state::suspect,
                   member_state::failed, member_state::failed, member_state::left}),
-          one_of({0u, 1u, 2u, 3u}), one_of({0u, 0u, 1u, 5u, 20u, 100u})};
+          one_of({0u, 0u, 1u, 5u, 20u, 100u})};
 }
 
 update random_run::forged_update(std::size_t receiver) {

@@ -1,0 +1,57 @@
+#include "swim/membership/flap_damping.hpp"
+
+#include <algorithm>
+#include <map>
+#include <string>
+#include <utility>
+
+namespace lifering::swim {
+
+void flap_damping::on_declared_failed(std::uint64_t peer_failures) {
+  if (!std::exchange(has_seen_local_fault_, false)) return;
+  const base::duration memory = 5 * shared_.timing.flap_damping_time;
+  const bool is_repeated = std::exchange(failed_at_, shared_.now) > shared_.now - memory;
+  // The peers that have failed since our last failure may be about to drain too. On either side of
+  // a flapping partition they are so many that nobody does. Evidence: the scenario
+  // flapping-partition.
+  const std::uint64_t also_failed =
+      peer_failures - std::exchange(peer_failures_then_, peer_failures);
+  if (is_active_ || !is_repeated || !can_be_spared(also_failed)) return;
+  ++shared_.counters.flap_dampings;
+  is_active_ = true;
+}
+
+void flap_damping::update(base::time_point last_accepted) {
+  if (!is_active_) return;
+  const bool has_view_changed = shared_.view_changed_at == shared_.now;
+  if (last_accepted >= end() || (has_view_changed && !can_be_spared(0))) is_active_ = false;
+}
+
+void flap_damping::reset() noexcept {
+  is_active_ = false;
+  failed_at_ = base::time_point::min();
+}
+
+bool flap_damping::can_be_spared(std::uint64_t absent) const {
+  struct ring_size {
+    std::uint64_t members = 1;
+    std::uint64_t serving_peers = 0;
+  };
+  std::map<std::string, ring_size> rings{{"", {}}};  // The cluster ring has the empty name.
+  for (const auto& [service, address] : to_member(*shared_.self).services)
+    rings.try_emplace(service);
+  for (const row_id id : shared_.table.others()) {
+    const member peer = to_member(shared_.record_of(id));
+    for (auto& [name, size] : rings) {
+      const bool is_on_ring = name.empty() || peer.services.contains(name);
+      if (!is_on_ring || peer.weight.owns_nothing() || peer.claims_on(name).dedicated) continue;
+      ++size.members;
+      if (peer.phase == member_phase::serving) ++size.serving_peers;
+    }
+  }
+  return std::ranges::all_of(rings, [absent](const auto& ring) {
+    return 4 * ring.second.serving_peers > 3 * ring.second.members + 4 * absent;
+  });
+}
+
+}  // namespace lifering::swim
