@@ -172,7 +172,7 @@ class LIFERING_API cluster {
 
   /// Contacts the seeds, by default `options::seeds`, and waits until one has exchanged its member
   /// list with this member. On success, the result's value is 1, or 0 if this member is itself the
-  /// only seed.
+  /// only seed. A misconfigured seed that has never served counts as no seed.
   ///
   /// After these errors the member runs alone and keeps trying:
   ///   - no_seed_responded, which is normal for a cluster's first member;
@@ -280,9 +280,11 @@ class LIFERING_API cluster {
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can handle
   /// requests. However, a member is not ready in any of these cases:
-  ///   - Its first attempt to join is still in progress. This lasts at most 10 s after start().
-  ///   - It has never had a peer, and a seed rejects it, for example because of a wrong encryption
-  ///     key. This does not apply if the seed's cluster started later than this member.
+  ///   - It has not joined a serving cluster yet, and a seed may still respond. It waits at most 10
+  ///   s
+  ///     for unresponsive seeds.
+  ///   - It has not joined a serving cluster yet, and a seed rejects it, for example because of a
+  ///     wrong encryption key. Only a seed that has been serving longer than this member can do so.
   ///   - Its peers reject it.
   ///   - Its protocol thread is more than 3 s behind schedule.
   ///

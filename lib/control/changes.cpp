@@ -22,6 +22,12 @@ response post_drain_or_uncordon(context& shared, const request& asked) {
   const auto lagging = confirmed.error == errc::timed_out ? confirmed.value : confirmed.or_throw();
   json answer{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) answer["lagging"] = lagging;
+  const std::string distrust = extension(local).reason_to_distrust_ring();
+  if (phase == member_phase::serving && distrust.starts_with("rejected"))
+    return error_reply(
+        503,
+        "failed to uncordon this member: it is " + distrust + "; run lifering status for details",
+        answer);
   if (phase == member_phase::serving && local.self().phase != phase)
     return error_reply(503,
                        "failed to uncordon this member: it is unhealthy, is leaving, or has not "

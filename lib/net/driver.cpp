@@ -612,7 +612,7 @@ void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_v
   if (is_mismatch) rejections_.add_over_tcp(code, from.peer(), !swim::is_accepted(from.id()));
   if (is_mismatch && swim::is_accepted(from.id())) {
     const base::scratch<base::byte_buffer> notice;
-    codec_.encode_key_mismatch(protocol_->cluster_age_ms(now()), notice->bytes);
+    codec_.encode_key_mismatch(protocol_->cluster_rank(now()), notice->bytes);
     from.send(notice->bytes);
     from.close();
   }
@@ -621,7 +621,7 @@ void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_v
   apply(swim::stream_ended{.stream = from.id(),
                            .error = code,
                            .detail = codec_.explain(error, bytes),
-                           .peer_cluster_age_ms = wire::cluster_age_in(bytes)});
+                           .peer_rank = wire::rank_in(bytes)});
   from.drop();
 }
 

@@ -80,9 +80,9 @@ class protocol {
   /// queue by replaying handshakes.
   packet updates_within(std::size_t budget) const;
 
-  /// See shared_state::cluster_age_ms().
-  std::uint64_t cluster_age_ms(base::time_point now) const noexcept {
-    return shared_.cluster_age_ms(now);
+  /// The seniority that we report to a process whose packets we can't read.
+  rank cluster_rank(base::time_point now) const noexcept {
+    return shared_.seniority.cluster_rank(now);
   }
 
   /// Our own record as it is gossiped now.
@@ -145,10 +145,11 @@ class protocol {
   /// whenever we observe the same problem again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
 
-  /// Whether a seed may still tell us of a running cluster: a join is under way, or one of its
-  /// seeds has neither answered nor refused yet. An accepted connection is no answer, since a proxy
-  /// may have accepted it.
-  bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
+  /// Whether this member has joined a serving cluster, or its seeds have let it found one. Until
+  /// then it must not be ready; see state/seniority.hpp.
+  bool is_established() const noexcept { return shared_.seniority.is_established(); }
+  /// Whether this member is about to found a cluster, and waits for its seeds' objections.
+  bool is_claiming() const noexcept { return shared_.seniority.is_claiming(); }
 
   /// Whether a member that we don't know yet, such as a seed, may have admitted us.
   bool is_being_admitted() const noexcept { return shared_.is_being_admitted(); }
@@ -156,8 +157,8 @@ class protocol {
   const seed_lookups& seeds() const noexcept { return joiner_.seeds(); }
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
-  /// The error with which a seed rejects us as a newcomer, such as wrong_key, if one does.
-  std::error_code rejection() const noexcept { return joiner_.rejection(); }
+  /// The error with which a seed rejects us, such as wrong_key, if one does.
+  std::error_code rejection() const noexcept { return bootstrapper_.rejection(); }
 
   /// The other present members, in no particular order. O(members).
   std::vector<peer_observation> peers() const { return agreement_.peers(); }
@@ -241,7 +242,8 @@ class protocol {
   prober prober_{shared_, local_, detector_, admission_, streams_};
   anti_entropy anti_entropy_{shared_, admission_, streams_};
   disseminator disseminator_{shared_};
-  joiner joiner_{shared_, local_, streams_, anti_entropy_};
+  bootstrapper bootstrapper_{shared_, streams_};
+  joiner joiner_{shared_, local_, streams_, anti_entropy_, bootstrapper_};
   leaver leaver_{shared_, local_, streams_};
   broadcaster broadcaster_{shared_, local_};
   agreement_tracker agreement_{shared_};

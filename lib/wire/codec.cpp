@@ -43,10 +43,11 @@ bool has_right_parity(const handshake_numbers& numbers, bool is_stream) {
          (numbers.echo == 0 || challenger::is_for_stream(numbers.echo) == is_stream);
 }
 
-/// The payload of a key mismatch notice is a zero byte and the age of the sender's cluster. It
-/// can't be mistaken for another payload: no Protobuf message begins with zero, and an encrypted
-/// one is longer.
+/// The payload of a key mismatch notice is a zero byte and the sender's rank: its age, with
+/// `starting_bit` set if it is starting. It can't be mistaken for another payload: no Protobuf
+/// message begins with zero, and an encrypted one is longer.
 constexpr std::size_t age_size = 8;
+constexpr std::uint64_t starting_bit = std::uint64_t{1} << 63;
 
 bool is_key_mismatch(bytes_view payload) noexcept {
   return payload.size() == 1 + age_size && payload[0] == 0;
@@ -60,11 +61,12 @@ constexpr std::size_t greeting_size = 1 + sizeof(endpoint::bytes) + port_size;
 
 }  // namespace
 
-std::uint64_t cluster_age_in(bytes_view frame) noexcept {
+swim::rank rank_in(bytes_view frame) noexcept {
   envelope outer;
   if (read_envelope(frame, outer) != decode_error::none || !is_key_mismatch(outer.payload))
-    return 0;
-  return base::read_big_endian(outer.payload.last(age_size));
+    return {};
+  const std::uint64_t bits = base::read_big_endian(outer.payload.last(age_size));
+  return {(bits & starting_bit) != 0, bits & ~starting_bit};
 }
 
 codec::codec(std::string cluster_id, std::shared_ptr<const keyring> keys, bool streams_only)
@@ -87,11 +89,10 @@ void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& ou
   write(from, handshake, packet_max, std::nullopt, out);
 }
 
-void codec::encode_key_mismatch(std::uint64_t cluster_age_ms,
-                                std::vector<std::uint8_t>& out) const {
+void codec::encode_key_mismatch(swim::rank own, std::vector<std::uint8_t>& out) const {
   append_header(cluster_id_, encrypts(), 1 + age_size, out, streams_only_);
   out.push_back(0);
-  base::append_big_endian(out, cluster_age_ms, age_size);
+  base::append_big_endian(out, own.age_ms | (own.is_starting ? starting_bit : 0), age_size);
 }
 
 void codec::encode_greeting(const endpoint& sender, std::vector<std::uint8_t>& out) const {

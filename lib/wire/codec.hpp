@@ -43,9 +43,8 @@ struct receipt {
   handshake_numbers handshake;
 };
 
-/// The age of the sender's cluster in milliseconds if the frame is a key mismatch notice, and
-/// otherwise 0.
-std::uint64_t cluster_age_in(bytes_view frame) noexcept;
+/// The sender's rank if the frame is a key mismatch notice, and otherwise the default rank.
+swim::rank rank_in(bytes_view frame) noexcept;
 
 /// Encodes and decodes for one member of one cluster. Encrypted packets are numbered here, so all
 /// packets of a member must go through one codec. Not thread-safe, except that the keyring may
@@ -82,9 +81,9 @@ class codec {
 
   /// Appends a key mismatch notice: the frame that tells a peer that we can't read its frames. It
   /// decodes as `cannot_decrypt`, or as `not_encrypted` if we don't encrypt. Its only content is
-  /// the age of our cluster in plain text, from which the peer can tell which of us is the
-  /// newcomer. A peer with another transport gets the same notice, and decodes `wrong_transport`.
-  void encode_key_mismatch(std::uint64_t cluster_age_ms, std::vector<std::uint8_t>& out) const;
+  /// our rank in plain text, from which the peer can tell which of us must yield.
+  /// A peer with another transport gets the same notice, and decodes `wrong_transport`.
+  void encode_key_mismatch(swim::rank own, std::vector<std::uint8_t>& out) const;
 
   /// Appends a greeting: the first frame of a stream that carries datagrams. It contains the
   /// address to which replies are to be sent. Like a UDP header, it is not encrypted.

@@ -125,7 +125,7 @@ class generator {
     switch (below(18)) {
       case 1: return ping{sequence, name(), epoch()};
       case 2: return ping_request{sequence, name(), epoch(), address(), number32()};
-      case 3: return ack{sequence, flag()};
+      case 3: return ack{sequence, flag(), number()};
       case 4: return nack{sequence};
       case 5: return sync_request{flag(), flag()};
       case 6: return sync_reply{epoch()};
@@ -184,6 +184,7 @@ class harness {
     made.from.ring_incarnation = choose_.number();
     made.from.view_digest = choose_.flag() ? member_.view_digest() : 1;
     made.from.ring_fingerprint = choose_.below(2);
+    made.from.is_starting = choose_.flag();
     made.from.known_members = choose_.number32();
     made.body = choose_.some_body(choose_.recent(sequences_));
     for (auto count = choose_.below(4); count > 0; --count)

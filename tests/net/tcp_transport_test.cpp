@@ -86,6 +86,7 @@ TEST_CASE("Members with different transports reject each other, and both log the
   lifering_test::log_memory seed_log, newcomer_log;
   const auto options = [&](const char* name, bool uses_tcp, lifering_test::log_memory& log) {
     auto made = uses_tcp ? over_tcp(name) : quick_options(name, "127.0.0.1:0");
+    made.protocol.expects_join = name == std::string_view("newcomer");
     made.log = base::logger(log.sink(), log_level::warning);
     if (is_encrypted) made.keys = wire::testing::test_keyring(encryption_mode::require, {1});
     return made;
@@ -114,9 +115,8 @@ TEST_CASE(
   };
   asio::io_context context;
   running_peer older(context, options("older", older_uses_tcp));
-  context.run_for(std::chrono::milliseconds(1100));  // Ages are compared to within a second.
+  context.run_for(std::chrono::milliseconds(100));
   running_peer newer(context, options("newer", !older_uses_tcp));
-  context.run_for(std::chrono::milliseconds(2));  // An age of 0 would mean "unknown".
   const auto* joined = older.completion(older.join({newer.address()}));
   REQUIRE(joined);
   CHECK(joined->error == errc::wrong_transport);

@@ -227,7 +227,7 @@ endif()
 
 # Each of these has violated a guarantee, some only with one seed in many. Sanitizers make a step an order of magnitude
 # slower, so fewer seeds have to do there.
-file(GLOB guarantee_files scenarios/guarantees/*.scenario)
+file(GLOB guarantee_files scenarios/guarantees/*.scenario scenarios/conflict/*.scenario)
 foreach(file IN LISTS guarantee_files)
   cmake_path(GET file STEM scenario)
   if(LIFERING_SANITIZE)

@@ -118,8 +118,8 @@ void simulation::begin() {
   }
 }
 
-void simulation::start(member_id which, bool moved, bool misconfigured) {
-  cluster_.start(which, moved, misconfigured);
+void simulation::start(member_id which, bool moved, misconfiguration mistake) {
+  cluster_.start(which, moved, mistake);
   if (scenario_.serving_when_joined.contains(which)) cluster_.serve_when_joined(which);
 }
 
@@ -167,7 +167,7 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
       return cluster_.block(which, *what.length);
     case kind::start:
     case kind::restart:
-      return start(which, what.flag, what.is_misconfigured);
+      return start(which, what.flag, what.mistake);
     case kind::readdress:
       cluster_.faults.disturb(cluster_.world.now(), which);
       return cluster_.readdress(which, !what.flag);

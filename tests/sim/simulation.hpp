@@ -70,7 +70,7 @@ class simulation {
 
  private:
   void begin();
-  void start(member_id which, bool moved = false, bool misconfigured = false);
+  void start(member_id which, bool moved = false, misconfiguration mistake = {});
   void perform(const scenario_action& what);
   void perform_on(const scenario_action& what, member_id which);
   void forget(const member_set& by, member_id which);

@@ -182,7 +182,7 @@ TEST_CASE("with bootstrap_expect no member takes keys until that many are presen
           "[swim][bootstrap]") {
   const unsigned expected = GENERATE(1u, 2u, 5u);
   pods cluster(expected);
-  cluster.records = {endpoint::v4({10, 9, 9, 1}, 7946)};  // A dead address does not matter.
+  cluster.records = {endpoint::v4({10, 9, 9, 1}, 7946)};  // An unreachable seed only delays it.
   cluster.first_weight = 0;
   cluster.start();  // Nor does a member without a weight.
   cluster.first_weight = 1;
@@ -193,7 +193,7 @@ TEST_CASE("with bootstrap_expect no member takes keys until that many are presen
   for (std::size_t pod = 0; pod < cluster.size(); ++pod)
     CHECK_FALSE(cluster.is_bootstrapped(pod));
   cluster.start();
-  cluster.run_for(1s);
+  cluster.run_for(bootstrapper::max_wait + 2s);
   for (std::size_t pod = 0; pod < cluster.size(); ++pod)
     CHECK(cluster.is_bootstrapped(pod));
 }

@@ -36,6 +36,12 @@ stream_id join_through_seed(fixture& tested) {
   return tested.streams.front().stream;
 }
 
+config expecting_join() {
+  config settings = paper_settings();
+  settings.expects_join = true;
+  return settings;
+}
+
 }  // namespace
 
 TEST_CASE("an established older process is refused, and told which process has its name",
@@ -219,7 +225,7 @@ TEST_CASE("a join without a seed that answers fails at its deadline, with a reas
 }
 
 TEST_CASE("a seed that has neither answered nor refused is awaited beyond its join", "[swim]") {
-  fixture tested(0);
+  fixture tested(0, expecting_join());
   const auto start = tested.now();
   const stream_id to_seed = join_through_seed(tested);
   const bool had_no_route = GENERATE(false, true);
@@ -227,13 +233,13 @@ TEST_CASE("a seed that has neither answered nor refused is awaited beyond its jo
   if (!had_no_route) tested.handle(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
   tested.run_to(start + 5s);
   REQUIRE(tested.done.size() == 1);
-  CHECK(tested.machine.awaits_seed() == had_no_route);
+  CHECK(tested.machine.is_claiming() == had_no_route);
   tested.run_to(start + 11s);
-  CHECK_FALSE(tested.machine.awaits_seed());
+  CHECK(tested.machine.is_established());
 }
 
 TEST_CASE("a connection that a proxy has accepted says nothing about the seed", "[swim]") {
-  fixture tested(0);
+  fixture tested(0, expecting_join());
   const auto start = tested.now();
   const stream_id to_seed = join_through_seed(tested);
   tested.handle(stream_opened{to_seed});
@@ -241,11 +247,11 @@ TEST_CASE("a connection that a proxy has accepted says nothing about the seed", 
     const bool is_closed = GENERATE(false, true);
     tested.handle(stream_ended{to_seed, {}});
     if (is_closed) tested.handle(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
-    CHECK(tested.machine.awaits_seed() == !is_closed);
+    CHECK(tested.machine.is_claiming() == !is_closed);
   }
   SECTION("it stays open") {
     tested.run_to(start + 11s);
-    CHECK_FALSE(tested.machine.awaits_seed());
+    CHECK(tested.machine.is_established());
   }
 }
 

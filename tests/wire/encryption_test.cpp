@@ -130,15 +130,17 @@ TEST_CASE("A key mismatch notice tells any reader the cluster's age, and is neve
   node receiver(GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require),
                 {2});
   std::vector<std::uint8_t> notice;
-  sender.with.encode_key_mismatch(0x0102030405, notice);
-  CHECK(wire::cluster_age_in(notice) == 0x0102030405);
+  const swim::rank own{GENERATE(false, true), 0x0102030405};
+  sender.with.encode_key_mismatch(own, notice);
+  CHECK((wire::rank_in(notice) == own));
+  const std::uint8_t flags = own.is_starting ? 0x80 : 0;
   CHECK(std::vector(notice.end() - 9, notice.end()) ==
-        std::vector<std::uint8_t>{0, 0, 0, 0, 1, 2, 3, 4, 5});
+        std::vector<std::uint8_t>{0, flags, 0, 0, 1, 2, 3, 4, 5});
   swim::packet received;
   CHECK(receiver.with.decode_frame(notice, received) ==
         (sender.with.encrypts() ? decode_error::cannot_decrypt : decode_error::not_encrypted));
-  CHECK(wire::cluster_age_in(encoded(sender.with, ping_from("a"))) == 0);
-  CHECK(wire::cluster_age_in(bytes_view(notice).first(notice.size() - 1)) == 0);
+  CHECK((wire::rank_in(encoded(sender.with, ping_from("a"))) == swim::rank{}));
+  CHECK((wire::rank_in(bytes_view(notice).first(notice.size() - 1)) == swim::rank{}));
 }
 
 TEST_CASE("The header is authenticated: a higher version can't be put on an encrypted packet",

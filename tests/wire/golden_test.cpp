@@ -149,6 +149,12 @@ swim::packet flapping() {
   return made;
 }
 
+swim::packet with_seniority() {
+  auto made = with_body(swim::ack{1, true, 60'000});
+  made.from.is_starting = true;
+  return made;
+}
+
 /// A record with further services, pins, claims and the library's version.
 swim::record_ptr record_e() {
   swim::record_fields made;
@@ -201,6 +207,7 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-sync-reply-without-address", with_body(swim::sync_reply{9})},
       {"v1-pins-and-claims",
        with_body(swim::view_delta{{{record_e(), 9, member_state::alive}}, {}})},
+      {"v1-seniority", with_seniority()},
   };
   return all;
 }

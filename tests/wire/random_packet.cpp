@@ -123,7 +123,9 @@ class maker {
   }
 
   swim::sender sender() {
-    return {name(), number(), number(), number(), number(), number(), number32(), number32()};
+    return {name(),     number(),   number(),
+            number(),   number(),   number(),
+            number32(), number32(), random_.chance(1, 2)};
   }
 
   swim::body body() {
@@ -133,7 +135,7 @@ class maker {
       case 1:
         return swim::ping_request{number(), text(swim::name_max), number(), address(), number32()};
       case 2:
-        return swim::ack{number(), random_.chance(1, 2)};
+        return swim::ack{number(), random_.chance(1, 2), number()};
       case 3:
         return swim::nack{number()};
       case 4:

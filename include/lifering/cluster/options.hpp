@@ -259,6 +259,7 @@ struct LIFERING_API options {
   /// A member bootstraps a new cluster if it is its own only seed: the seeds must resolve only to
   /// its own address for five seconds (or for ten probe intervals, if that is shorter). If the
   /// seeds include other addresses, the first member owns no keys until a second member starts.
+  /// A misconfigured seed that has never served counts as no seed.
   bool serve_alone = true;
 
   /// How many members must gather before a new cluster starts to serve, as in Consul. The member

@@ -199,7 +199,8 @@ class LIFERING_API transport {
 /// transport does not encrypt traffic, so use `options::keys` or the mesh's TLS.
 ///
 /// A member with this transport and a member with the default transport reject each other with
-/// errc::wrong_transport. The member that started later then reports that it is not ready.
+/// errc::wrong_transport. The member that has served for less time then reports that it is not
+/// ready.
 ///
 /// Thread-safe. Every call returns the same stateless object, which any number of members may
 /// share. The object only tells the member to use its built-in TCP sockets, so you cannot wrap it

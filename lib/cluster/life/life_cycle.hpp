@@ -114,7 +114,7 @@ class life_cycle {
   using component_reports = std::map<std::string, component_report>;
 
   /// How long after its start a member waits for its seeds before it counts as ready without them.
-  static constexpr base::duration seed_wait_max = std::chrono::seconds(10);
+  static constexpr base::duration seed_wait_max = swim::bootstrapper::max_wait;
 
   /// `config` must outlive this object.
   explicit life_cycle(const options& config) : options_(config), role_(config) {}
@@ -216,6 +216,7 @@ class life_cycle {
 
   // The steps of advance().
   void follow_connectivity();
+  void follow_seniority();
   void serve_unless_refused(base::time_point now);
   void update_own_record(base::time_point now);
   void gossip_role();
@@ -262,8 +263,9 @@ class life_cycle {
   std::optional<outcome> refused_join_;          ///< Set if we leave because of this result.
   /// Set while a new cluster may be assumed, to the publication after which components may know.
   std::optional<std::uint64_t> bootstrap_publication_;
-  /// The first join has begun, and we have had no peer since. Only then does a refusal count.
-  bool awaits_admission_ = false;
+  bool is_starting_ = false;  ///< See life_status::is_starting.
+  /// The publication that has the members that we knew when we became established.
+  std::optional<std::uint64_t> established_publication_;
   bool has_recently_failed_peers_ = false;
 
   /// The calls of set_phase() that wait for a resume_command.

@@ -34,6 +34,9 @@ inline bool is_missing(const swim::view_row& unreplaced, base::duration missing_
 struct life_status {
   /// Whether the first join is still waiting for a seed's answer.
   bool awaits_seeds = false;
+  /// Whether this member has neither joined a serving cluster, nor founded one without a seed's
+  /// objection; see swim/state/seniority.hpp.
+  bool is_starting = false;
   /// The error with which the seeds are refusing this member's join, if they are.
   std::error_code refusal{};
   /// Whether this member is alone, and has recently declared a peer failed without a witness.
@@ -83,8 +86,8 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
   if (inputs.connectivity == connectivity::refused) return "rejected by its peers";
   if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
-  if (inputs.connectivity != connectivity::alone) return {};
   if (inputs.life.refusal) return "rejected by its seeds: " + inputs.life.refusal.message();
+  if (inputs.connectivity != connectivity::alone) return {};
   // If neither a peer nor a closed port has confirmed a failure, this member may be the one that is
   // isolated, and its peer may have taken over its keys. So unless it is allowed to serve alone, it
   // distrusts its ring until the failure is older than `protocol.missing_time`.
@@ -109,6 +112,7 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
     return not_ready("drained by flap damping");
   if (inputs.phase != member_phase::serving)
     return not_ready(std::string(to_string(*inputs.phase)));
+  if (inputs.life.is_starting) return not_ready("joining: waiting for a response from its seeds");
   return {.ready = true};
 }
 

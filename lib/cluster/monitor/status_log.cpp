@@ -50,8 +50,9 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
     // The join has succeeded without contacting anybody. That is right for the first member of a
     // cluster, but it also happens if this member advertises a seed's address by mistake. We log
     // why nobody was contacted, so that the operator can tell the two cases apart.
-    const std::string why =
-        has_seeds ? "All seeds resolve to this member" : "No seeds are configured";
+    const std::string why = !result.reason.empty() ? "No seed is serving (" + result.reason + ')'
+                            : has_seeds            ? "All seeds resolve to this member"
+                                                   : "No seeds are configured";
     return log_(log_level::info, why + (serves_alone ? ". Running as a single-member cluster."
                                                      : ". Waiting for the expected members."));
   }
@@ -100,8 +101,11 @@ void status_log::callback_threw(const std::string& what, base::time_point now) {
                [&] { return "An application callback threw an exception: " + what; });
 }
 
-void status_log::connectivity(lifering::connectivity current, const endpoint& self,
-                              std::span<const swim::seed_report> seeds, base::time_point now) {
+void status_log::connectivity(lifering::connectivity current, bool is_rejected_by_seed,
+                              const endpoint& self, std::span<const swim::seed_report> seeds,
+                              base::time_point now) {
+  // Its peers are then rejected too, and don't make it a member of a serving cluster.
+  if (is_rejected_by_seed) current = connectivity::refused;
   // Every member is alone when it starts, so being alone is logged only after it has lasted for a
   // minute.
   if (std::exchange(connectivity_, current) != current)
@@ -110,7 +114,9 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
   next_fault_log_at_ = now + repeat_interval;
   std::string line = "This member is still alone (no live peers)";
   if (current == connectivity::isolated) line = "This member is isolated: no peers are responding";
-  if (current == connectivity::refused) {
+  if (is_rejected_by_seed) {
+    line = "This member is rejected by a serving seed, and is not ready";
+  } else if (current == connectivity::refused) {
     line =
         "This member is rejected by its peers and owns no keys. Check that peers can reach its "
         "advertised address, " +

@@ -40,7 +40,7 @@ class status_log {
   // The engine calls the next two functions once a second, and they log faults that persist. `self`
   // is our advertised address.
 
-  void connectivity(lifering::connectivity current, const endpoint& self,
+  void connectivity(lifering::connectivity current, bool is_rejected_by_seed, const endpoint& self,
                     std::span<const swim::seed_report> seeds, base::time_point now);
   /// Logs the peers that answer over only one of UDP and TCP, which suggests a firewall.
   /// `transport` is the transport's name, or empty for the default.

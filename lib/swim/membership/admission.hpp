@@ -11,7 +11,7 @@
 //      vouches only from its own address. A sender that we don't know never vouches, even with the
 //      encryption key: a member that it names could leave without ever learning of us.
 //   3. A name belongs to the process that answers. A new process at another address replaces an
-//      alive member only after a probe of that member has failed.
+//      alive member only after our own probe of that member has failed, whoever vouches for it.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address. While the view is not changing, an address that

@@ -9,16 +9,10 @@
 // partition find each other again. A seed is whoever answers at its address, but a failed member is
 // one particular process, so we ask who listens at its address before we send our view there.
 //
-// The joiner also decides when this member is `bootstrapped`, which a member that must not serve
-// alone waits for before it takes keys. That is the case when one of these holds:
-//
-//   - We have been admitted to a cluster in which another member serves already.
-//   - With `bootstrap_expect`: that many members with a weight are present.
-//   - Without it: we have met another member, or all seeds have led only to ourselves.
-//
-// The last rule bootstraps a new cluster, which is harmful if one is running already, so it needs
-// repeated evidence. An address that may be a load balancer's is tried many times in a row, and
-// seeds that lead only to ourselves are looked up again and again for some seconds.
+// A member whose seeds lead only to itself may bootstrap a new cluster (see bootstrapper.hpp). That
+// is harmful if one is running already, so it needs repeated evidence. An address that may be a
+// load balancer's is tried many times in a row, and the seeds are looked up again and again for
+// some seconds.
 #pragma once
 
 #include <cstdint>
@@ -29,6 +23,7 @@
 #include <vector>
 
 #include "swim/membership/anti_entropy.hpp"
+#include "swim/membership/bootstrapper.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
@@ -79,8 +74,13 @@ struct join_attempt {
 /// Joins a cluster through seeds, and keeps reconnecting to seeds and failed members.
 class joiner {
  public:
-  joiner(shared_state& shared, local_member& local, stream_handler& streams, anti_entropy& views)
-      : shared_(shared), local_(local), streams_(streams), anti_entropy_(views) {}
+  joiner(shared_state& shared, local_member& local, stream_handler& streams, anti_entropy& views,
+         bootstrapper& bootstrap)
+      : shared_(shared),
+        local_(local),
+        streams_(streams),
+        anti_entropy_(views),
+        bootstrapper_(bootstrap) {}
 
   /// Starts the join that the application has asked for.
   void join(const join_command& command);
@@ -97,29 +97,14 @@ class joiner {
   /// Whether a join that the application asked for is under way.
   bool is_joining() const noexcept { return attempt_ && attempt_->id; }
 
-  /// Whether a seed of the application's latest join has neither answered nor refused, and the join
-  /// began less than `stream_timeout` ago. The join itself may have ended.
-  bool has_silent_seed() const noexcept;
-
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
   const seed_lookups& seeds() const noexcept { return lookups_; }
 
-  /// The error with which a seed has rejected us as a newcomer, such as wrong_key. Neither silence
-  /// nor a restart of that seed ends a rejection. It ends when five attempts in a row show that the
-  /// seed is gone: its port is closed, or no seed name resolves to its address any more.
-  std::error_code rejection() const noexcept { return rejection_.error; }
-
-  /// Forgets a rejection, unless the last attempt at that seed has repeated it.
-  void overrule_rejection() noexcept {
-    if (!rejection_.is_current) rejection_ = {};
-  }
-
   /// Whether the pending join has contacted this address by datagram and still awaits its answer.
   bool awaits_answer_from(const endpoint& address) const noexcept;
 
-  /// Emits `bootstrapped`, which lets this member take keys, once we have joined a cluster or may
-  /// found one. Called after each input.
+  /// Tells the bootstrapper how far the join has come. Called after each input.
   void check_bootstrap();
 
   /// Runs the retries and the timeout of a pending join, and reconnects when that is due.
@@ -159,18 +144,14 @@ class joiner {
   /// Connects to this seed address over TCP and asks to join.
   void try_address(const endpoint& address);
   /// Handles the result of the pending join's exchange of member lists with this seed address.
-  void on_exchange_ended(const endpoint& address, const stream_outcome& outcome);
+  void on_exchange_ended(const endpoint& address, const stream_outcome& outcome,
+                         conflict_result result);
   /// Sends our record by datagram to the addresses that have not answered yet.
   void introduce_by_datagram();
   /// Stores in `reports_` why this seed has failed, or removes its entry if `why` is empty.
   void report_seed(const std::string& seed, const std::string& why);
-  /// Records the result of contacting this seed address, for diagnostics.
-  void report_seed(const endpoint& address, const stream_outcome& outcome);
-  /// Whether we have started later than the cluster of a seed that reports this age, 0 if unknown.
-  /// Mismatched members reject each other, and a newcomer must not stop one that is serving.
-  bool is_newcomer_to(std::uint64_t seed_age_ms) const noexcept;
-  /// Counts a sign that the seed which has rejected us is gone.
-  void doubt_rejection() noexcept;
+  /// Records the result of contacting this seed address; see bootstrapper::on_exchange().
+  conflict_result report_seed(const endpoint& address, const stream_outcome& outcome);
   /// Asks whoever listens at this address to admit us. We introduce ourselves by datagram as well,
   /// since TCP may be blocked.
   void reconnect_to_seed(const endpoint& address);
@@ -187,10 +168,6 @@ class joiner {
   void reconnect();
   /// The time until the next reconnect: exponential backoff with jitter.
   base::duration reconnect_pause();
-  /// Whether this member owns no keys yet because it has neither joined nor bootstrapped a cluster.
-  bool awaits_bootstrap() const noexcept;
-  /// Whether another member has started to own keys, which proves that a cluster is running.
-  bool has_serving_peer() const noexcept;
   /// Whether this address may be a load balancer's, because the process that has answered there
   /// advertises another address. The next connection to it may then reach another process.
   bool may_be_balancer(const endpoint& address, const stream_outcome& outcome) const noexcept;
@@ -199,23 +176,15 @@ class joiner {
   /// Starts a join of our own accord, unless we are bootstrapped already. It tries all seeds to
   /// find out whether a cluster is running, which a reconnect to one address cannot tell.
   void start_background_join();
-  /// Emits `bootstrapped`, once, which allows this member to take keys.
-  void bootstrap();
 
   shared_state& shared_;
   local_member& local_;
   stream_handler& streams_;
   anti_entropy& anti_entropy_;
+  bootstrapper& bootstrapper_;
   std::vector<std::string> seeds_;  ///< The seeds of all joins so far, which reconnects try again.
   std::optional<join_attempt> attempt_;  ///< The join that is under way, if any.
   std::uint64_t joins_started_ = 0;
-  /// The seed addresses of the application's latest join that have neither answered nor refused.
-  std::vector<endpoint> silent_seeds_;
-  /// Until this time we still expect an answer from `silent_seeds_`.
-  base::time_point silent_seeds_until_{};
-  bool bootstrapped_ = false;  ///< We have joined or founded a cluster, and so may own keys.
-  /// We have been part of a cluster with other members at some time since we started.
-  bool has_been_member_ = false;
   std::size_t next_seed_ = 0;  ///< Where in `seeds_` (modulo its size) the next reconnect starts.
   unsigned backoff_doublings_ = 0;  ///< How often the pause between reconnects has doubled.
   /// We are looking for other members, so reconnects are more frequent. It is set while some member
@@ -226,13 +195,6 @@ class joiner {
   /// its name and address. The next reconnect checks that process again.
   record_ptr possible_restart_;
   std::vector<seed_report> reports_;  ///< Why seeds have failed lately, for diagnostics.
-  /// See rejection().
-  struct seed_rejection {
-    std::error_code error{};
-    endpoint seed{};
-    bool is_current = true;  ///< The last attempt at `seed` was rejected.
-    unsigned doubts = 0;     ///< How many attempts since then have found `seed` gone.
-  } rejection_;
   seed_lookups lookups_;
   /// The seeds whose address lookup is still running, and which we contact when it ends. A lookup
   /// may outlast the join or the reconnect that started it.
@@ -242,7 +204,6 @@ class joiner {
   /// do not delay the join.
   static constexpr std::size_t parallel_tries = 32;
   static constexpr std::size_t seeds_per_reconnect_max = 8;
-  static constexpr unsigned doubts_needed = 5;    ///< See rejection().
   static constexpr std::size_t reports_max = 16;  ///< The most failed seeds that `reports_` lists.
   /// How often we try again at an address that may be a load balancer's before we conclude that no
   /// cluster runs behind it. If half of its backends are members, we miss them all less than once

@@ -177,7 +177,7 @@ class prober {
   /// tell the requester that it is silent (nack) or has answered (ack).
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
-  void send_ack(const relay& pending);
+  void send_ack(const relay& pending, std::uint64_t target_age_ms = 0);
   /// Runs the timers of the indirect probes that we make for other members.
   void advance_relays();
   /// Removes the indirect probe at this index of `relays_`.

@@ -30,7 +30,7 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   const bool join = addressee == 0;
   packet& request = shared_.frame(created->stream);
   request.from.addressee = addressee;
-  request.body = sync_request{join, created->fresh, shared_.cluster_age_ms(shared_.now)};
+  request.body = sync_request{join, created->fresh, shared_.cluster_age_ms()};
   // While the cluster refuses us, we send an empty member list and only fetch the peer's. Our own
   // record would make the peer refuse this exchange too.
   if (join || !shared_.is_refused()) {
@@ -132,7 +132,7 @@ void stream_handler::on_request(stream_state& state, const packet& content,
     state.stage = step::receiving;
     state.fresh = request->fresh;
     state.is_join = request->join;
-    shared_.inherit_cluster_age(request->cluster_age_ms);
+    state.peer_rank = {from.is_starting, request->cluster_age_ms};
     state.peer_name = from.name;
     state.epoch = from.epoch;
     ++shared_.counters.syncs_served;
@@ -156,7 +156,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
   const bool is_exchange = state.kind == purpose::exchange;
   if (const auto* refused = std::get_if<refusal>(&content.body)) {
     stream_outcome outcome{to_error(refused->reason), refused->detail};
-    outcome.peer_cluster_age_ms = refused->cluster_age_ms;
+    outcome.peer_rank = {from.is_starting, refused->cluster_age_ms};
     outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self->epoch;
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; this member uses " + shared_.settings.placement_name;
@@ -169,7 +169,8 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
   } else if (const auto* reply = std::get_if<sync_reply>(&content.body);
              reply && is_exchange && state.stage == step::opening) {
     state.stage = step::receiving;
-    shared_.inherit_cluster_age(reply->cluster_age_ms);
+    state.peer_name = from.name;
+    state.peer_rank = {from.is_starting, reply->cluster_age_ms};
     if (!shared_.epoch_confirmed && reply->remembered_epoch > shared_.self->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
     }
@@ -276,14 +277,16 @@ void stream_handler::resume_exchange(stream_state& state) {
   const bool is_refused = peer != nullptr && peer->stage == candidate::step::refused;
   if (is_refused && state.kind == purpose::serve) return refuse(state, peer->refusal);
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
+  const bool is_member = !is_refused && !shared_.is_self(state.peer_name) &&
+                         shared_.is_present(shared_.table.find(state.peer_name));
+  if (is_member) shared_.seniority.on_peer(state.peer_rank, shared_.now);
   if (state.kind == purpose::serve) {
     if (!shared_.running())
       return refuse(state, {refusal_reason::busy, "the target member is leaving the cluster"});
     if (!std::exchange(state.has_replied, true)) {
       const row_id id = shared_.table.find(state.peer_name);
       const std::uint64_t remembered = id == no_row ? 0 : shared_.record_of(id).epoch;
-      shared_.frame(state.stream).body =
-          sync_reply{remembered, shared_.cluster_age_ms(shared_.now)};
+      shared_.frame(state.stream).body = sync_reply{remembered, shared_.cluster_age_ms()};
       state.stage = step::receiving;
       if (state.fresh && remembered > state.epoch) return;
     }
@@ -321,7 +324,7 @@ void stream_handler::refuse(stream_state& state, refusal answer) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
   if (answer.detail.size() > name_max) answer.detail.resize(name_max);
-  answer.cluster_age_ms = shared_.cluster_age_ms(shared_.now);
+  answer.cluster_age_ms = shared_.cluster_age_ms();
   sent.body = std::move(answer);
   close(state);
 }
@@ -352,7 +355,7 @@ void stream_handler::on_ended(const stream_ended& input) {
   erase(*state, {.error = error ? error : std::error_code(errc::busy),
                  .detail = input.detail,
                  .had_no_route = input.had_no_route,
-                 .peer_cluster_age_ms = input.peer_cluster_age_ms});
+                 .peer_rank = input.peer_rank});
 }
 
 void stream_handler::close(stream_state& state, const stream_outcome& outcome) {
@@ -362,6 +365,7 @@ void stream_handler::close(stream_state& state, const stream_outcome& outcome) {
 
 void stream_handler::erase(stream_state& state, stream_outcome outcome) {
   outcome.connected = state.connected;
+  outcome.opened = state.opened;
   admission_.on_stream_closed(state.stream);
   const completion done = std::move(state.done);
   if (&state != &streams_.back()) state = std::move(streams_.back());
@@ -381,6 +385,12 @@ stream_handler::stream_state* stream_handler::find(stream_id stream) noexcept {
 
 std::size_t stream_handler::count(purpose kind) const noexcept {
   return static_cast<std::size_t>(std::ranges::count(streams_, kind, &stream_state::kind));
+}
+
+bool stream_handler::has_exchange_with(const endpoint& address) const noexcept {
+  return std::ranges::any_of(streams_, [&address](const stream_state& stream) {
+    return stream.kind == purpose::exchange && stream.peer == address;
+  });
 }
 
 std::size_t stream_handler::exchanges_awaited() const noexcept {

@@ -34,12 +34,16 @@ struct stream_outcome {
   bool connected = false;
   /// The connection failed because there was no network route to the address.
   bool had_no_route = false;
-  /// If the peer has rejected us: the age that it reports for its cluster. 0 if unknown.
-  std::uint64_t peer_cluster_age_ms = 0;
+  rank peer_rank{};           ///< If the peer has rejected us: the seniority that it reports.
+  base::time_point opened{};  ///< When we opened the stream.
 
   /// Whether the peer closed the stream without sending a frame. A member with too many open
   /// streams does that, and so does a proxy whose own connection was refused.
   bool ended_unanswered() const { return error == errc::busy && detail.empty(); }
+  /// Whether the outcome says nothing about who is at that address.
+  bool is_silence() const {
+    return error == errc::timed_out || error == errc::busy || had_no_route;
+  }
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };
 
@@ -75,6 +79,7 @@ class stream_handler {
   bool is_connected(std::uint64_t sequence) const noexcept;
   /// The number of unfinished view exchanges that we have opened.
   std::size_t exchanges() const noexcept { return count(purpose::exchange); }
+  bool has_exchange_with(const endpoint& address) const noexcept;
   /// How many of our view exchanges are connected, and so only wait for the peer's answer.
   std::size_t exchanges_awaited() const noexcept;
   bool is_probe(stream_id stream) noexcept { return find(stream)->kind == purpose::probe; }
@@ -122,8 +127,9 @@ class stream_handler {
     bool is_join = false;  ///< On an accepted stream: the peer contacts us as its seed.
     /// On an accepted stream: we have sent the sync_reply.
     bool has_replied = false;
-    /// On an accepted stream: the name of the peer that asked to exchange views.
+    /// For an exchange: the name of the peer.
     std::string peer_name{};
+    rank peer_rank{};  ///< For an exchange: the seniority that the peer has reported.
     /// For `probe`, `verify` and `deliver`: the sequence number of the ack that we expect.
     std::uint64_t sequence = 0;
     std::uint64_t epoch = 0;  ///< For an exchange: the epoch in the opener's latest row.

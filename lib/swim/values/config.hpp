@@ -44,6 +44,9 @@ struct config {
   unsigned bootstrap_expect = 0;
   bool take_all_when_isolated = false;
 
+  /// Whether the application is going to join through seeds, so that we must not serve before.
+  bool expects_join = false;
+
   unsigned local_health_max = 8;  ///< The highest local health score (Lifeguard's S).
   /// A suspicion's timeout reaches its minimum when this many further members have confirmed the
   /// suspicion (Lifeguard's K).

@@ -88,7 +88,7 @@ struct connectivity_changed {
   lifering::connectivity connectivity;
 };
 
-/// We have joined a cluster or bootstrapped a new one, and may own keys; joiner.hpp has the rules.
+/// We have joined a cluster or bootstrapped a new one, and may own keys; see bootstrapper.hpp.
 /// This happens at most once.
 struct bootstrapped {
   bool is_new_cluster;  ///< True if no other member that we know has started to own keys yet.

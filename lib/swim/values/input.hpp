@@ -76,9 +76,8 @@ struct stream_ended {
   /// Set with errc::unreachable if the cause was a missing route, rather than a host that refused
   /// the connection.
   bool had_no_route = false;
-  /// With wrong_key or wrong_transport: the age that the peer reports for its cluster. 0 if
-  /// unknown.
-  std::uint64_t peer_cluster_age_ms = 0;
+  /// With wrong_key or wrong_transport: the seniority that the peer reports, if it does.
+  rank peer_rank{};
 };
 
 /// The host at that address answered that nobody listens there (ICMP port unreachable).

@@ -26,6 +26,7 @@ struct lone_member {
     self.address = endpoint::v4({10, 0, 0, 1}, 7946);
     swim::config settings;
     settings.serve_alone = config.serve_alone;
+    settings.expects_join = !config.seeds.empty();
     const auto first =
         life.emplace(config).prepare(swim::make_record(self), !config.seeds.empty(), now);
     life->attach(protocol.emplace(settings, swim::fields_of(*first), base::rng(1), now));
@@ -58,7 +59,7 @@ struct lone_member {
         inputs.emplace_back(swim::stream_ended{.stream = open->stream,
                                                .error = seed_answer,
                                                .detail = "so it says",
-                                               .peer_cluster_age_ms = seed_age_ms()});
+                                               .peer_rank = {false, seed_age_ms()}});
     }
     effects.clear();
   }

@@ -35,7 +35,7 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
   logged_status test;
   const std::vector<lifering::swim::seed_report> seeds{{"one", "no address"}, {"two", "refused"}};
   const auto lines_after = [&](connectivity current, std::chrono::seconds time) {
-    test.status.connectivity(current, test.self, seeds, test.start + time);
+    test.status.connectivity(current, false, test.self, seeds, test.start + time);
     return test.log.lines().size();
   };
   CHECK(lines_after(connectivity::alone, 0s) == 0);
@@ -85,7 +85,7 @@ TEST_CASE("a flood of refused joins is one line with the cause", "[status_log]")
 TEST_CASE("the end of a join is logged with what the member does next", "[status_log]") {
   using lifering::errc;
   logged_status test;
-  test.status.connectivity(connectivity::alone, test.self, {}, test.start);
+  test.status.connectivity(connectivity::alone, false, test.self, {}, test.start);
   for (const errc code : {errc::canceled, errc::busy, errc::wrong_key, errc::name_in_use})
     test.status.join_ended({code, "why"}, true, false);
   test.status.join_ended({}, false, false);
@@ -130,9 +130,9 @@ TEST_CASE("each event is logged with its words and its level", "[status_log]") {
   status.join_ended({.count = 1}, true, true);
   status.join_ended({lifering::errc::no_seed_responded}, true, true);
   const lifering::base::time_point start{1h};
-  status.connectivity(connectivity::isolated, peer.address, {}, start);
-  status.connectivity(connectivity::alone, peer.address, {}, start);
-  status.connectivity(connectivity::alone, peer.address, {}, start + 1min);
+  status.connectivity(connectivity::isolated, false, peer.address, {}, start);
+  status.connectivity(connectivity::alone, false, peer.address, {}, start);
+  status.connectivity(connectivity::alone, false, peer.address, {}, start + 1min);
   CHECK(logged == R"(info "b" at 10.0.0.2:1: joined.
 debug "b" at 10.0.0.2:1: suspected.
 warning "b" at 10.0.0.2:1: failed.

@@ -115,7 +115,7 @@ void checkers::check_row(member_id at, member_id subject) {
   if (cluster_.at(at).machine().find_member(names_[subject], row)) {
     now = precedence{row.subject->epoch, row.incarnation, row.state, row.is_forced};
   }
-  if (at == subject) {
+  if (names_[subject] == cluster_.at(at).options().name) {
     const bool away = cluster_.at(at).stopping();
     const bool is_rejected = cluster_.at(at).machine().out_of_ring();
     if (const auto wrong = check_own_row(now, away, is_rejected); !wrong.empty()) {

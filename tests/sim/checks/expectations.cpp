@@ -39,7 +39,8 @@ expectations::expectations(const scenario& from, run_data run,
       started_(run.world.size() + std::size_t{1}) {
   for (item_id i = 0; i < from.expectations.size(); ++i) {
     const expectation& item = from.expectations[i];
-    if (is_everywhere(item.what) || item.what == wanted::delivered_everywhere) {
+    if (is_everywhere(item.what) || item.what == wanted::delivered_everywhere ||
+        item.what == wanted::ready) {
       run_.world.world.at(moment(item.moment + item.within), [this, i] { look_now(i); });
     }
     const bool counts_from =
@@ -99,6 +100,7 @@ verdict expectations::judge(item_id which) {
     case wanted::serving_everywhere:
     case wanted::known_everywhere:
     case wanted::delivered_everywhere:
+    case wanted::ready:
       return early_[which];
     case wanted::one_event_everywhere:
     case wanted::changes_at_most:
@@ -285,6 +287,12 @@ void expectations::look_now(item_id which) {
   verdict result{0, {}, true, {}};
   std::uint64_t missed = 0;
   for (const member_id subject : item.targets.members(run_.world.size())) {
+    if (item.what == wanted::ready) {
+      const bool is_ready =
+          run_.world.running(subject) && run_.world.at(subject).published().is_ready();
+      if (!is_ready && missed++ == 0) result.detail = about(subject) + " is not ready";
+      continue;
+    }
     for (member_id at = 1; at <= run_.world.size(); ++at) {
       if (at == subject || !counts_view_of(at, moment(item.moment))) continue;
       const std::string lack = missing(item, at, subject);

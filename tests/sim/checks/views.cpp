@@ -35,8 +35,7 @@ std::string_view misplaced_event(event_kind kind, std::optional<member_state> be
       if (!was_present) return "left, though it wasn't present";
       if (after != member_state::left) return "left, though its state is another";
       return {};
-    case event_kind::superseded:
-      return "stopped for a newer instance of its name, and there is never one here";
+    case event_kind::superseded:  // Whether it was right to stop is a matter of Safe joins.
     case event_kind::isolated:
     case event_kind::declared_failed:
       return {};
@@ -166,9 +165,9 @@ void views::follow_self(member_id at) {
   // A member that its peers reject is in no view, not even its own.
   const std::uint64_t content = is_rejected ? 0 : known.content;
   truth_ += content - std::exchange(true_content_[at], content);
-  const auto mine = of(at, at);
+  const auto mine = of(at, known.member);
   const std::uint64_t old = own_view.content;
-  set_entry(at, at, known, mine ? mine->state : member_state::alive);
+  set_entry(at, known.member, known, mine ? mine->state : member_state::alive);
   move(contents_, old, own_view.content);
 }
 

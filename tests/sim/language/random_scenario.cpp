@@ -204,7 +204,9 @@ class drawer {
     }
     if (story < 79) return draw_partition();
     if (story < 83) return draw_flapping();
-    if (story < 90) return draw_misconfigured();
+    if (story < 87) return draw_misconfigured();
+    if (story < 89) return draw_stalled_rollout();
+    if (story < 91) return draw_mixed_start();
     draw_stops();
     draw_network_faults();
     draw_stalls();
@@ -386,23 +388,73 @@ class drawer {
     end_ += 5s;
   }
 
-  /// A newcomer has the wrong settings, and perhaps its network fails, or comes late.
-  void draw_misconfigured() {
-    const member_set odd(draw_member());
-    // In a rollout of a single replica, only one member is running when the newcomer starts.
-    result_.absent = random_.chance(1, 3) ? all_but(draw_other(odd.greatest())) : odd;
-    scenario_action start = action(kind::start, draw_begin(), odd);
-    start.at += draw_gap(15s);
-    start.is_misconfigured = !masked("misconfigured");
+  /// Wrong settings or, if `namesake` is not 0, perhaps that member's name.
+  misconfiguration draw_mistake(member_id namesake) {
+    using wrong = misconfiguration::kind;
+    const wrong what = one_of({wrong::settings, wrong::transport, wrong::name});
+    if (masked("misconfigured")) return {};
+    if (what != wrong::name) return {what};
+    return namesake != 0 ? misconfiguration{what, namesake} : misconfiguration{wrong::settings};
+  }
+
+  /// Starts a member. Only the first one with a duplicate name gets that name.
+  void add_start(base::duration at, member_id which, misconfiguration& mistake) {
+    scenario_action start = action(kind::restart, at, member_set(which));
+    start.mistake = mistake;
+    if (mistake.namesake != 0) mistake = {};
     add("", start);
-    const base::duration at = random_.chance(1, 2) ? start.at - 1s : start.at + 21s;
+  }
+
+  /// Stops the misconfigured members once the deadline `wait` has been checked.
+  void remove_misconfigured(const member_set& odd, base::duration wait) {
+    add("", action(kind::crash, std::min(end_ + wait + 3s, part_.length - 1ms), odd));
+  }
+
+  /// Newcomers have the wrong settings, and perhaps their network fails, or comes late.
+  void draw_misconfigured() {
+    const member_id serving = draw_member();
+    const member_id first = draw_other(serving);
+    const member_id second = random_.chance(1, 2) ? draw_other(serving) : first;
+    member_set odd(std::min(first, second));
+    if (second != first) odd.add(std::max(first, second));
+    // In a rollout of a single replica, only one member is running when the newcomers start.
+    result_.absent = random_.chance(1, 3) ? all_but(serving) : odd;
+    if (random_.chance(1, 2)) result_.seeds = member_set(1, result_.member_count);
+    base::duration began = draw_begin();
+    began += draw_gap(15s);
+    misconfiguration mistake = draw_mistake(serving);
+    add_start(began, first, mistake);
+    if (second != first) add_start(began + draw_gap(1s), second, mistake);
+    const base::duration at = random_.chance(1, 2) ? began - 1s : began + 21s;
     base::duration length = draw_length(200);
     length += one_of({0s, 25s});
-    const scenario_action cut = draw_cut(at, odd, member_set::all(), length);
+    const scenario_action cut = draw_cut(at, odd, all_but(first, second), length);
     if (random_.chance(3, 4)) add("cut", cut);
-    add("",
-        action(kind::crash,
-               std::min(end_ + guaranteed::unready_when_rejected + 3s, part_.length - 1ms), odd));
+    remove_misconfigured(odd, guaranteed::unready_when_rejected);
+  }
+
+  /// A rollout stalls on a misconfigured member, and then the good members restart.
+  void draw_stalled_rollout() {
+    const member_id odd = draw_member();
+    result_.absent = member_set(odd);
+    result_.seeds = member_set(1, result_.member_count);
+    misconfiguration mistake = draw_mistake(0);
+    add_start(draw_begin(), odd, mistake);
+    add("crash", action(kind::crash, end_ + draw_gap(10s), all_but(odd)));
+    add("", action(kind::restart, end_ + draw_gap(3s) + 1ms, all_but(odd)));
+    remove_misconfigured(member_set(odd), guaranteed::convergence);
+  }
+
+  /// A cold start in which some members have other settings than the rest.
+  void draw_mixed_start() {
+    result_.absent = result_.seeds = member_set(1, result_.member_count);
+    const member_set odd = draw_any_number();
+    misconfiguration none;
+    misconfiguration mistake = draw_mistake(odd.contains(1) ? 0 : 1);
+    const base::duration spread = one_of<base::duration>({0s, 100ms, 3s, 12s});
+    for (member_id each = 1; each <= result_.member_count; ++each)
+      add_start(draw_gap(spread), each, odd.contains(each) ? mistake : none);
+    remove_misconfigured(odd, guaranteed::convergence);
   }
 
   /// Crashes, each followed by a restart at some later time; the calm phase starts the rest.

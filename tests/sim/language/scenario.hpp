@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "sim/language/member_set.hpp"
+#include "sim/language/misconfiguration.hpp"
 #include "sim/language/profile.hpp"
 #include "sim/language/quantity.hpp"
 #include "sim/world/network.hpp"
@@ -56,7 +57,7 @@ struct scenario_action {
   ppm loss = 0;
   sim::protocol protocol{};  ///< The protocol that a cut blocks.
   bool flag = false;
-  bool is_misconfigured = false;  ///< For `start` and `restart`; see cluster::start().
+  misconfiguration mistake{};  ///< For `start` and `restart`.
   lifering::weight weight{};
   std::string text;
 
@@ -91,6 +92,7 @@ struct expectation {
     health_at_most,
     dampings_at_most,
     isolated,
+    ready,
   };
 
   kind what{};

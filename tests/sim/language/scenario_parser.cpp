@@ -105,6 +105,14 @@ void read_metadata(line_reader& line, scenario_action& to) {
   to.text.resize(size, 'm');
 }
 
+misconfiguration read_misconfiguration(line_reader& line) {
+  using wrong = misconfiguration::kind;
+  if (line.accept("as"))
+    return {wrong::name, static_cast<member_id>(line.take_number("member", 1, member_id_max))};
+  if (!line.accept("misconfigured")) return {};
+  return {line.accept("transport") ? wrong::transport : wrong::settings};
+}
+
 scenario_action read_action(line_reader& line) {
   scenario_action result;
   result.at = line.take_duration("time");
@@ -141,11 +149,11 @@ scenario_action read_action(line_reader& line) {
     result.what = kind::heal;
   } else if (verb == "start") {
     simple(kind::start);
-    result.is_misconfigured = line.accept("misconfigured");
+    result.mistake = read_misconfiguration(line);
   } else if (verb == "restart") {
     simple(kind::restart);
     result.flag = line.accept("moved");
-    result.is_misconfigured = line.accept("misconfigured");
+    result.mistake = read_misconfiguration(line);
   } else if (verb == "readdress") {
     simple(kind::readdress);
     result.flag = line.accept("unnoticed");
@@ -300,8 +308,8 @@ expectation read_expectation(line_reader& line) {
     result.targets = line.take_members();
     line.expect("everywhere");
     read_after(line, result, true);
-  } else if (word == "isolated") {
-    result.what = wanted::isolated;
+  } else if (word == "isolated" || word == "ready") {
+    result.what = word == "ready" ? wanted::ready : wanted::isolated;
     result.targets = line.take_members();
     read_window(line, result);
   } else {

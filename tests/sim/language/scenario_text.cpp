@@ -57,6 +57,13 @@ std::string settings_text(const scenario& from) {
   return text;
 }
 
+std::string suffix_of(const misconfiguration& mistake) {
+  using wrong = misconfiguration::kind;
+  if (mistake.what == wrong::name) return " as " + std::to_string(mistake.namesake);
+  if (mistake.what == wrong::transport) return " misconfigured transport";
+  return mistake ? " misconfigured" : "";
+}
+
 }  // namespace
 
 std::string to_text(const scenario_action& from) {
@@ -110,8 +117,7 @@ std::string to_text(const scenario_action& from) {
     case kind::start:
     case kind::restart:
       text.append(from.what == kind::start ? "start " : "restart ").append(targets);
-      return text.append(from.flag ? " moved" : "")
-          .append(from.is_misconfigured ? " misconfigured" : "");
+      return text.append(from.flag ? " moved" : "").append(suffix_of(from.mistake));
     case kind::readdress:
       return text.append("readdress ").append(targets).append(from.flag ? " unnoticed" : "");
     case kind::stale_flows:
@@ -194,6 +200,8 @@ std::string to_text(const expectation& from) {
       return text.append("at most ").append(limit).append(" health").append(after(from));
     case wanted::dampings_at_most:
       return text.append("at most ").append(limit).append(" flap dampings");
+    case wanted::ready:
+      return text.append("ready ").append(targets).append(window(from));
     case wanted::isolated:
       return text.append("isolated ").append(targets).append(window(from));
   }

@@ -89,8 +89,8 @@ void cluster::start_formed() {
   }
 }
 
-void cluster::start(member_id which, bool moved, bool misconfigured) {
-  if (misconfigured) misconfigured_.insert(which);
+void cluster::start(member_id which, bool moved, misconfiguration mistake) {
+  if (mistake) misconfigured_[which] = mistake;
   boot(which, moved, 0);
   members_[which]->attach();
   notify(&observer::on_started, which);
@@ -105,11 +105,11 @@ void cluster::boot(member_id which, bool moved, std::uint64_t epoch) {
   settings.serve_alone = config.serve_alone;
   settings.take_all_when_isolated = config.take_all_when_isolated;
   settings.intern = [this](swim::record_ptr given) { return pool.intern(given).value; };
-  if (is_misconfigured(which) && config.keys) {
-    config.keys = keyring_of(which);
-  } else if (is_misconfigured(which)) {
-    settings.placement += which;
-  }
+  using wrong = misconfiguration::kind;
+  const misconfiguration mistake = mistake_of(which);
+  if (mistake.what == wrong::settings && config.keys) config.keys = keyring_of(1);
+  if (mistake.what == wrong::settings && !config.keys) ++settings.placement;
+  if (mistake.what == wrong::name) config.name = name_of(mistake.namesake);
   members_[which]->start(std::move(config), std::move(settings), epoch,
                          derived(options_.seed, for_machines, which, hosts.process_number(which)));
   trace.note(which, began, hosts.process_number(which));

@@ -6,7 +6,6 @@
 #include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
-#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -14,6 +13,7 @@
 #include "base/rng.hpp"
 #include "sim/checks/trace.hpp"
 #include "sim/checks/violations.hpp"
+#include "sim/language/misconfiguration.hpp"
 #include "sim/language/profile.hpp"
 #include "sim/world/faults.hpp"
 #include "sim/world/hosts.hpp"
@@ -72,9 +72,11 @@ class cluster final : private stream_user {
   /// Every member starts with a full view; nobody joins.
   void start_formed();
   /// Starts a process, which joins the seeds. A restart is a new process with the same name.
-  /// A `misconfigured` one has an encryption key of its own, or else another placement.
-  void start(member_id which, bool moved = false, bool misconfigured = false);
-  bool is_misconfigured(member_id which) const { return misconfigured_.contains(which); }
+  void start(member_id which, bool moved = false, misconfiguration mistake = {});
+  /// The misconfiguration of this member's running process.
+  misconfiguration mistake_of(member_id which) const {
+    return misconfigured_.contains(which) ? misconfigured_.at(which) : misconfiguration{};
+  }
   bool has_misconfigured() const noexcept { return !misconfigured_.empty(); }
   /// Kills the process. `refusing`: its host refuses packets; `silent`: the host is gone too.
   void stop(member_id which, presence left_behind);
@@ -139,7 +141,7 @@ class cluster final : private stream_user {
 
   cluster_options options_;
   base::rng random_;
-  std::set<member_id> misconfigured_;  // Only running members.
+  std::map<member_id, misconfiguration> misconfigured_;  // Only running members.
   std::map<member_id, time_point> throttled_until_;
   std::vector<std::unique_ptr<simulated_member>> members_;  // By member_id; slot 0 is empty.
   std::vector<lifering::options> initial_;

@@ -80,6 +80,8 @@ class faults {
   /// When calm() last became true: `never` while it is false, and long ago if it always was true.
   base::time_point calm_since() const noexcept { return calm() ? last_end_ : base::never; }
 
+  bool has_been_faultless() const noexcept { return calm_since() == base::time_point{}; }
+
   /// Counts a mishap that takes no time, such as a change of address, as a fault of this member.
   void disturb(base::time_point now, member_id member);
 

@@ -11,7 +11,9 @@ namespace lifering::sim {
 member_wire::member_wire(cluster& around, member_id id, std::shared_ptr<const keyring> keys)
     : cluster_(around),
       id_(id),
-      codec_("simulated", std::move(keys)),
+      // Only the flag of the other transport is simulated, which is what makes peers reject it.
+      codec_("simulated", std::move(keys),
+             around.mistake_of(id).what == misconfiguration::kind::transport),
       handshake_(codec_, around.options().profile.machine.limits.datagram),
       encoded_(around.buffers.encoded) {}
 
@@ -58,7 +60,7 @@ void member_wire::on_datagram(const endpoint& from, bytes_view bytes) {
   const auto error = codec_.decode(bytes, content);
   if (error == wire::decode_error::cannot_decrypt)
     return member.handle(swim::packet_undecryptable{from});
-  if (error == wire::decode_error::repeated) return;
+  if (error == wire::decode_error::repeated || error == wire::decode_error::wrong_transport) return;
   if (error != wire::decode_error::none) return report(error);
   const time_point now = cluster_.world.now();
   const auto verdict = handshake_.receive(content, from, now);
@@ -132,7 +134,10 @@ void member_wire::on_frame(swim::stream_id stream, bytes_view bytes) {
   stream_state& state = found->second;
   swim::packet& content = cluster_.buffers.received;
   const auto error = codec_.decode_frame(bytes, content);
-  if (error == wire::decode_error::cannot_decrypt) return on_key_mismatch(stream, bytes);
+  if (error == wire::decode_error::cannot_decrypt)
+    return on_mismatch(stream, bytes, errc::wrong_key);
+  if (error == wire::decode_error::wrong_transport)
+    return on_mismatch(stream, bytes, errc::wrong_transport);
   if (error != wire::decode_error::none) return report(error);
   using step = wire::stream_handshake::step;
   switch (state.handshake.receive(codec_, content)) {
@@ -154,17 +159,16 @@ void member_wire::on_frame(swim::stream_id stream, bytes_view bytes) {
   }
 }
 
-void member_wire::on_key_mismatch(swim::stream_id stream, bytes_view frame) {
+void member_wire::on_mismatch(swim::stream_id stream, bytes_view frame, std::error_code error) {
   simulated_member& member = cluster_.at(id_);
   if (swim::is_accepted(stream)) {
     encoded_.clear();
-    codec_.encode_key_mismatch(member.machine().cluster_age_ms(cluster_.world.now()), encoded_);
+    codec_.encode_key_mismatch(member.machine().cluster_rank(cluster_.world.now()), encoded_);
     send_encoded(stream);
   }
   close(stream);
-  member.handle(swim::stream_ended{.stream = stream,
-                                   .error = errc::wrong_key,
-                                   .peer_cluster_age_ms = wire::cluster_age_in(frame)});
+  member.handle(
+      swim::stream_ended{.stream = stream, .error = error, .peer_rank = wire::rank_in(frame)});
 }
 
 void member_wire::end(swim::stream_id stream, std::error_code error) {

@@ -50,7 +50,7 @@ class member_wire {
   void send_handshake(swim::stream_id stream, const wire::handshake_numbers& numbers);
   void send_encoded(swim::stream_id stream);
   /// Ends a stream whose frame can't be decrypted.
-  void on_key_mismatch(swim::stream_id stream, bytes_view frame);
+  void on_mismatch(swim::stream_id stream, bytes_view frame, std::error_code error);
   void end(swim::stream_id stream, std::error_code error);
   /// Reports a violation if `encoded_` is too large for its content or for `limit`.
   void check_size(const swim::packet& content, std::size_t limit);

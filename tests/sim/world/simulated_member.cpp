@@ -61,6 +61,7 @@ void simulated_member::start(lifering::options config, swim::config settings, st
   self.address = cluster_.hosts.address(id_);
   self.zone = own.options.zone;
   const auto first = own.life.prepare(swim::make_record(self), !own.options.seeds.empty(), clock());
+  settings.expects_join = !own.options.seeds.empty();
   own.machine.emplace(std::move(settings), swim::fields_of(*first), random, clock());
 }
 

@@ -38,7 +38,7 @@ class digest {
     add(now.queued_leaves, now.queued_failures, now.queued_suspicions, now.queued_refutations,
         now.queued_joins, now.queued_metadata, now.queued_broadcasts, now.suspicions,
         now.exchanges_awaited, now.round_trip, now.round_trip_deviation, now.probe_timeout);
-    add(of.connectivity(), of.out_of_ring(), of.awaits_seed(), of.rejection(), of.local_health(),
+    add(of.connectivity(), of.out_of_ring(), of.is_established(), of.rejection(), of.local_health(),
         of.tombstones(), of.unreplaced().size(), of.updates_within(200));
     add(of.direct_payload_max(), of.broadcast_payload_max(), of.query_payload_max());
     of.for_each_member([this](const auto&... fields) { add(fields...); });
@@ -112,7 +112,7 @@ class digest {
   }
   void add_fields(const sender& x) {
     add(x.name, x.epoch, x.ring_incarnation, x.placement, x.view_digest, x.ring_fingerprint,
-        x.known_members, x.addressee);
+        x.known_members, x.addressee, x.is_starting);
   }
   void add_fields(const update& x) {
     add(x.kind, x.subject, x.incarnation, x.accuser, x.accuser_epoch, x.refused, x.unreachable,

@@ -1,0 +1,191 @@
+#include "swim/membership/bootstrapper.hpp"
+
+#include <algorithm>
+#include <lifering/error.hpp>
+#include <utility>
+
+namespace lifering::swim {
+namespace {
+
+/// Whether the two sides merely differ, so that either of them may be the misconfigured one.
+bool is_conflict(std::error_code error) noexcept {
+  return error == errc::wrong_placement || error == errc::wrong_key ||
+         error == errc::wrong_transport || error == errc::name_in_use;
+}
+
+bool resolves_to(const seed_lookups& all, const endpoint& address) noexcept {
+  return std::ranges::any_of(
+      all, [&address](const auto& seed) { return std::ranges::count(seed.second, address) > 0; });
+}
+
+}  // namespace
+
+bool is_refusal(const stream_outcome& outcome) noexcept {
+  const std::error_code error = outcome.error;
+  return !outcome.met_ourselves &&
+         (is_conflict(error) || error == errc::wrong_version || error == errc::too_many_members ||
+          (error == errc::invalid_address && !outcome.detail.empty()));
+}
+
+bootstrapper::bootstrapper(shared_state& shared, stream_handler& streams)
+    : shared_(shared), streams_(streams) {
+  if (awaits_bootstrap()) return;
+  shared_.seniority.claim(shared_.now);
+  deadline_ = shared_.now + max_wait;
+  if (!expects_join_) shared_.seniority.establish();
+}
+
+// What the seeds say.
+
+void bootstrapper::on_join(const std::vector<std::string>& seeds) {
+  expects_join_ = false;
+  if (!shared_.seniority.is_established()) unresolved_.insert(seeds.begin(), seeds.end());
+}
+
+void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
+  unresolved_.erase(seed);
+  if (shared_.seniority.is_confirmed()) return;
+  has_news_ = true;
+  std::erase_if(seeds_, [&all](const seed_state& each) { return !resolves_to(all, each.address); });
+  for (const auto& [name, addresses] : all) {
+    for (const endpoint& address : addresses) {
+      if (seeds_.size() < max_seeds && address != shared_.self->address &&
+          std::ranges::count(seeds_, address, &seed_state::address) == 0)
+        seeds_.push_back({address});
+    }
+  }
+}
+
+conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_outcome& outcome) {
+  conflict_result result = conflict_result::won;
+  if (is_refusal(outcome)) {
+    // Any process can tell that our address is unreachable, whether or not it has ever served.
+    const rank peer{outcome.peer_rank.is_starting && is_conflict(outcome.error),
+                    outcome.peer_rank.age_ms};
+    result = shared_.seniority.compare_with_seed(peer, outcome.opened, shared_.now, shared_.random);
+  }
+  if (result == conflict_result::lost) {
+    rejection_ = {outcome.error, address};
+    shared_.seniority.withdraw();
+    is_only_seed_ = false;
+    deadline_ = base::never;
+  } else if (address == rejection_.seed) {
+    rejection_.is_current = false;
+    if (!outcome.is_silence() || outcome.ended_unanswered()) doubt_rejection();
+  }
+  const auto seed = std::ranges::find(seeds_, address, &seed_state::address);
+  if (seed == seeds_.end()) return result;
+  has_news_ = true;
+  seed->is_contested = result == conflict_result::undecided;
+  if (result == conflict_result::won && !outcome.is_silence())
+    seed->cleared_at = outcome.met_ourselves ? base::never : outcome.opened;
+  return result;
+}
+
+void bootstrapper::on_seed_absent(const endpoint& address) {
+  on_exchange(address, {.error = errc::unreachable, .opened = shared_.now});
+}
+
+// Rejections.
+
+void bootstrapper::check_rejecting_seed(const seed_lookups& all) noexcept {
+  if (rejection_.error && !resolves_to(all, rejection_.seed)) doubt_rejection();
+}
+
+void bootstrapper::doubt_rejection() noexcept {
+  if (++rejection_.doubts == doubts_needed) rejection_ = {};
+}
+
+void bootstrapper::overrule_rejection() noexcept {
+  if (!rejection_.error || rejection_.is_current) return;
+  rejection_ = {};
+  deadline_ = shared_.now;
+}
+
+// The stages.
+
+bool bootstrapper::awaits_bootstrap() const noexcept {
+  return !is_bootstrapped_ &&
+         (!shared_.settings.serve_alone || shared_.settings.bootstrap_expect > 0);
+}
+
+bool bootstrapper::has_serving_peer() const noexcept {
+  return shared_.seniority.has_met_established_peer() &&
+         std::ranges::any_of(shared_.table.others(), [this](row_id id) {
+           const record& peer = shared_.record_of(id);
+           return !peer.weight.owns_nothing() && peer.phase != member_phase::joining;
+         });
+}
+
+bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
+  const bool has_joined = shared_.connectivity == connectivity::joined;
+  const unsigned expected = shared_.settings.bootstrap_expect;
+  if (expected == 0) return is_only_seed_ || (has_joined && !is_searching);
+  // Members with weight 0 (observers) do not count towards the option `bootstrap_expect`.
+  std::size_t counted = shared_.self->weight.owns_nothing() ? 0 : 1;
+  if (has_joined) {
+    for (const row_id id : shared_.table.others())
+      if (!shared_.record_of(id).weight.owns_nothing()) ++counted;
+  }
+  return counted >= expected || (has_joined && has_serving_peer());
+}
+
+void bootstrapper::update(bool is_joining, bool is_searching) {
+  seniority& own = shared_.seniority;
+  if ((own.is_confirmed() && is_bootstrapped_) || !shared_.running()) return;
+  if (!own.is_confirmed() && own.has_met_established_peer() &&
+      shared_.connectivity == connectivity::joined) {
+    own.confirm(shared_.now);
+    rejection_ = {};
+    seeds_ = {};
+  }
+  if (own.is_waiting() && !rejection_.error &&
+      (!awaits_bootstrap() || may_own_keys(is_searching))) {
+    own.claim(shared_.now);
+    deadline_ = std::min(deadline_, shared_.now + max_wait);
+    next_request_ = shared_.now;
+  }
+  if (own.is_claiming()) advance_claim(is_joining);
+  // A confirmed member may still lack the members that `bootstrap_expect` requires.
+  const bool may_serve = own.is_confirmed() ? may_own_keys(is_searching) : own.is_established();
+  if (may_serve && !std::exchange(is_bootstrapped_, true))
+    shared_.emit(bootstrapped{!has_serving_peer()});
+}
+
+void bootstrapper::advance_claim(bool is_joining) {
+  const bool is_overdue = shared_.now >= deadline_;
+  if (is_joining && !is_overdue) {  // The joiner is asking the seeds.
+    next_request_ = deadline_;
+    has_news_ = true;
+    return;
+  }
+  const bool is_request_due = shared_.now >= next_request_;
+  if (!std::exchange(has_news_, false) && !is_request_due) return;
+  std::vector<endpoint> unheard;
+  bool is_contested = false;
+  for (const seed_state& seed : seeds_) {
+    const bool has_had_say = seed.cleared_at >= shared_.seniority.claimed_at();
+    if (has_had_say || shared_.table.find_address(seed.address) != no_row) continue;
+    unheard.push_back(seed.address);
+    is_contested = is_contested || seed.is_contested;
+  }
+  const bool is_complete = unheard.empty() && unresolved_.empty() && !expects_join_;
+  if (is_complete || (is_overdue && !is_contested)) return shared_.seniority.establish();
+  const base::time_point next = shared_.now + shared_.paced(shared_.probe_interval());
+  next_request_ = is_request_due ? next : std::min(next_request_, next);
+  if (!is_overdue) next_request_ = std::min(next_request_, deadline_);
+  if (!is_request_due) return;
+  for (const endpoint& address : unheard) {
+    if (streams_.has_exchange_with(address)) continue;
+    streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
+      on_exchange(address, outcome);
+    });
+  }
+}
+
+base::time_point bootstrapper::next_deadline() const noexcept {
+  if (!shared_.seniority.is_claiming() || !shared_.running()) return base::never;
+  return next_request_;
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,111 @@
+// Decides when a new process may serve, and whether its seeds have rejected it. It takes the
+// process through the stages of state/seniority.hpp.
+//
+// A process that joins an established cluster serves at once. Any other process is about to found
+// (bootstrap) a cluster, which is harmful if one is running already. So it first makes a claim,
+// when one of these conditions holds:
+//
+//   - `serve_alone` is set, and `bootstrap_expect` is not.
+//   - With `bootstrap_expect`: that many members with a weight are present.
+//   - Without it: we have met another member, or the joiner has found that we are the only seed.
+//
+// It then asks every seed that is not a peer. The claim stands unless a seed with more seniority
+// rejects it. A seed that is unresponsive for `max_wait` has no say.
+#pragma once
+
+#include <chrono>
+#include <set>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "swim/membership/stream_handler.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+/// Whether a member of our own cluster, as far as we can tell, has decided not to admit us.
+bool is_refusal(const stream_outcome& outcome) noexcept;
+
+class bootstrapper {
+ public:
+  /// How long a claim waits for unresponsive seeds.
+  static constexpr base::duration max_wait = std::chrono::seconds(10);
+
+  bootstrapper(shared_state& shared, stream_handler& streams);
+
+  /// The application has begun to join through these seeds.
+  void on_join(const std::vector<std::string>& seeds);
+  /// The lookup of `seed` has ended, and `all` has the addresses of all seeds.
+  void on_lookup(const std::string& seed, const seed_lookups& all);
+  /// An exchange with a seed has ended. If the seed has refused us, returns who wins that conflict.
+  conflict_result on_exchange(const endpoint& address, const stream_outcome& outcome);
+  /// Nothing listens at this seed address.
+  void on_seed_absent(const endpoint& address);
+  /// All seeds have led only to ourselves, or to processes that can't reject us.
+  void on_only_seed() noexcept { is_only_seed_ = true; }
+
+  /// Takes every step that is possible. Called after each input. `is_joining` says that the joiner
+  /// is contacting the seeds, and `is_searching` that it looks for a cluster behind a load
+  /// balancer.
+  void update(bool is_joining, bool is_searching);
+  base::time_point next_deadline() const noexcept;
+
+  /// Whether this member owns no keys yet because it has neither joined nor bootstrapped a cluster.
+  bool awaits_bootstrap() const noexcept;
+  /// Whether we are in an established cluster in which another member has started to own keys.
+  bool has_serving_peer() const noexcept;
+
+  /// The error with which a seed has rejected us, such as wrong_key. Neither silence nor a restart
+  /// of that seed ends a rejection. It ends when five attempts in a row show that the seed is gone
+  /// or no longer serves, or when we join an established cluster.
+  ///
+  /// Evidence: the scenarios wrong-key-outage and good-member-restarts.
+  std::error_code rejection() const noexcept { return rejection_.error; }
+  /// Counts an attempt if no seed name resolves to the rejecting seed any more.
+  void check_rejecting_seed(const seed_lookups& all) noexcept;
+  /// Forgets a rejection, unless the last attempt at that seed has repeated it.
+  void overrule_rejection() noexcept;
+
+ private:
+  /// A seed address that must have its say before our claim stands.
+  struct seed_state {
+    endpoint address;
+    /// When we sent the latest request to which the address has responded without an objection.
+    base::time_point cleared_at = base::time_point::min();
+    bool is_contested = false;  ///< The seed has a rival claim that we must wait for.
+  };
+
+  struct seed_rejection {
+    std::error_code error{};
+    endpoint seed{};
+    bool is_current = true;  ///< The last attempt at `seed` was rejected.
+    unsigned doubts = 0;     ///< How many attempts since then have found `seed` gone.
+  };
+
+  /// Whether the options allow this member to own keys; see the top of this file.
+  bool may_own_keys(bool is_searching) const noexcept;
+  /// Establishes this member if no seed can object any more, and otherwise asks the seeds again.
+  void advance_claim(bool is_joining);
+  void doubt_rejection() noexcept;
+
+  shared_state& shared_;
+  stream_handler& streams_;
+  std::vector<seed_state> seeds_;
+  std::set<std::string> unresolved_;  ///< The seeds whose first lookup has not ended.
+  /// The application is going to join, but has not told us its seeds yet.
+  bool expects_join_ = shared_.settings.expects_join;
+  bool is_only_seed_ = false;
+  bool is_bootstrapped_ = false;  ///< We have emitted `bootstrapped`.
+  /// Until when our claim waits for unresponsive seeds. `never` before it has a deadline.
+  base::time_point deadline_ = base::never;
+  base::time_point next_request_{};  ///< When we next ask the seeds that have not had their say.
+  bool has_news_ = false;            ///< Something has happened that may decide our claim.
+  seed_rejection rejection_;
+
+  /// The most seed addresses that are asked. In a larger cluster, they are a sample.
+  static constexpr std::size_t max_seeds = 32;
+  static constexpr unsigned doubts_needed = 5;  ///< See rejection().
+};
+
+}  // namespace lifering::swim

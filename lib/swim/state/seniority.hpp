@@ -1,0 +1,84 @@
+// Seniority is the one rule for conflicts between processes that can't be in the same cluster,
+// because their encryption keys, transports or placements differ, or because they have the same
+// name: the side that has been serving longer wins, and a process that has never served can't
+// reject anybody.
+//
+// A process passes through four stages:
+//
+//   waiting      It may not serve yet, because of `serve_alone` or `bootstrap_expect`, or because
+//                it has lost a conflict.
+//   claiming     It is about to serve, and asks its seeds whether they object. Of two claims the
+//                older one wins, so a cold start with mixed settings yields one cluster.
+//   established  No seed has objected, so it serves. It still yields to an older cluster, which it
+//                may have been unable to reach.
+//   confirmed    It has been in an established cluster with a peer, and no seed can reject it any
+//                more. Otherwise a stranger at a seed's address could stop a whole cluster.
+//
+// Evidence: the scenarios in tests/sim/scenarios/conflict.
+#pragma once
+
+#include <cstdint>
+
+#include "base/rng.hpp"
+#include "base/time.hpp"
+#include "swim/values/message.hpp"
+
+namespace lifering::swim {
+
+enum class conflict_result : std::uint8_t {
+  won,
+  undecided,  ///< The peer must be asked again later.
+  lost,
+};
+
+/// This process's stage, and for how long it and its cluster have been serving.
+class seniority {
+ public:
+  bool is_waiting() const noexcept { return stage_ == stage::waiting; }
+  bool is_claiming() const noexcept { return stage_ == stage::claiming; }
+  /// Whether this process is established or confirmed.
+  bool is_established() const noexcept { return stage_ >= stage::established; }
+  bool is_confirmed() const noexcept { return stage_ == stage::confirmed; }
+  /// When this process began to claim, or `never` while it waits.
+  base::time_point claimed_at() const noexcept { return claimed_at_; }
+
+  // The transitions between the stages.
+  void claim(base::time_point now) noexcept;
+  void establish() noexcept;
+  void confirm(base::time_point now) noexcept;
+  void withdraw() noexcept { *this = {}; }
+
+  /// A peer that we list as a member has reported this rank. The age of a cluster is passed on from
+  /// member to member, so it survives their restarts.
+  void on_peer(rank peer, base::time_point now) noexcept;
+  bool has_met_established_peer() const noexcept { return has_met_established_peer_; }
+
+  /// What we report to a process that conflicts with our cluster.
+  rank cluster_rank(base::time_point now) const noexcept;
+  /// What we report to a process with our name: our own age, or 0 unless we are established.
+  std::uint64_t own_age_ms(base::time_point now) const noexcept {
+    return is_established() ? age_ms(now) : 0;
+  }
+
+  /// Decides a conflict with a seed that has responded with `peer` to a request sent at `asked_at`.
+  conflict_result compare_with_seed(rank peer, base::time_point asked_at, base::time_point now,
+                                    base::rng& random) noexcept;
+  /// Decides a conflict with a process that has our name and has responded with its own_age_ms().
+  conflict_result compare_with_namesake(std::uint64_t peer_age_ms, base::time_point asked_at,
+                                        base::time_point now, base::rng& random) noexcept;
+
+ private:
+  enum class stage : std::uint8_t { waiting, claiming, established, confirmed };
+
+  /// The age of our claim at that time, which is at least 1, or 0 if we had none.
+  std::uint64_t age_ms(base::time_point at) const noexcept;
+  conflict_result compare_ages(std::uint64_t peer_age_ms, base::time_point asked_at,
+                               base::time_point now, base::rng& random) noexcept;
+
+  stage stage_ = stage::waiting;
+  bool has_met_established_peer_ = false;
+  base::time_point claimed_at_ = base::never;
+  base::time_point cluster_claimed_at_ = base::never;  ///< The earliest claim in our cluster.
+};
+
+}  // namespace lifering::swim
