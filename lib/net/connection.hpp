@@ -50,8 +50,9 @@ class connection {
   virtual std::size_t try_write(std::span<const std::uint8_t>) { return 0; }
 
   /// Asks the system to buffer only about `bytes` for sending, and to fail the connection if they
-  /// stay unacknowledged for `timeout`. Call it after the connection is established.
-  virtual void limit_backlog(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
+  /// stay unacknowledged for `timeout`, and to send keepalives. Call it after a long-lived
+  /// connection is established.
+  virtual void tune_for_pool(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
 
   /// After a failed read or write, and before close(): see transport_stream::rejection().
   virtual std::string rejection() const { return {}; }

@@ -63,7 +63,7 @@ class datagram_pool::link final : public connection_user,
     if (phase_ == phase::closed) return;
     if (error) return connect_failed(io::to_standard(error));
     phase_ = phase::open;
-    connection_->limit_backlog(max_backlog, pool_.stall_timeout_);
+    connection_->tune_for_pool(max_backlog, pool_.stall_timeout_);
     connection_->read_some(ignored_, shared_from_this());
     write_queued();
   }

@@ -88,6 +88,7 @@ driver::driver(asio::any_io_executor executor, driver_options options, batch_han
   LIFERING_CHECK(config.limits.datagram > overhead);
   config.datagram_budget = config.limits.datagram - overhead;
   config.vouching_room = options_.keys ? wire::vouchers_size_max : 0;
+  config.has_only_streams = has_only_streams(options_);
   config.allows = [this](const endpoint& address) { return options_.allow.allows(address); };
   if (options_.custom_transport) config.transport_name = options_.custom_transport->traits().name;
 }
@@ -422,10 +423,15 @@ void driver::keep_if_trusted(stream& via, const swim::packet& received) {
                               : is_verified && !protocol_->find_member(received.from.name, known);
   if (!is_trusted) return;
   streams_->keep(via);
+  const auto is_local = [this](const endpoint& address) {
+    return address.is_loopback() || address.bytes == own_address_->get().bytes;
+  };
+  if (is_local(via.peer()) && !is_local(from)) has_sidecar_ = true;
   if (std::holds_alternative<swim::ack>(received.body)) pool_->ack_received(from);
 }
 
 void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) {
+  if (has_sidecar_) return;
   if (!quote || sent_datagrams_.contains(peer, *quote)) {
     deferred_.emplace_back(swim::peer_refused{peer});
     return;
@@ -519,6 +525,8 @@ void driver::stream_accepted(swim::stream_id id, const endpoint& from) {
 }
 
 void driver::stream_ended(swim::stream_id id, std::error_code error) {
+  // The stream set also counts the streams that are still closing, so it can be full first.
+  if (error == errc::busy) return apply(swim::stream_ended{id, error, swim::too_many_streams});
   const bool had_no_route = error == std::errc::host_unreachable;
   apply(swim::stream_ended{id, had_no_route ? errc::unreachable : error, {}, had_no_route});
 }

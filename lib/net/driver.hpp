@@ -224,6 +224,9 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   sent_datagrams sent_datagrams_{wire::envelope_prefix_size + options_.cluster.size()};
   /// The earliest time at which an unverifiable ICMP error may trigger another probe.
   base::time_point next_icmp_probe_{};
+  /// A remote member has connected from our own host, so a sidecar carries our connections. It
+  /// accepts them even for a crashed peer, so a refused connection only shows that it is down.
+  bool has_sidecar_ = false;
   // How many more bytes we may send in reply to the current datagram. Replies to an unknown sender
   // must not exceed its request, or an attacker could use us to amplify a flood.
   std::size_t reply_budget_ = 0;

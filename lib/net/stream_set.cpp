@@ -1,7 +1,7 @@
 #include "net/stream_set.hpp"
 
 #include <algorithm>
-#include <asio/error.hpp>
+#include <lifering/error.hpp>
 #include <utility>
 
 #include "base/check.hpp"
@@ -22,7 +22,7 @@ stream_set::stream_set(io::executor executor, settings limits, carrier& network,
 stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration deadline) {
   LIFERING_CHECK(!swim::is_accepted(id) && !streams_.contains(id));
   std::unique_ptr<connection> made;
-  std::error_code error = asio::error::no_descriptors;
+  std::error_code error = errc::busy;
   if (streams_.size() < settings_.streams_max) {
     made = carrier_.make_connection(to, error);
   } else {

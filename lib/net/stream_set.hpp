@@ -63,7 +63,8 @@ class stream_set {
   stream_set(io::executor executor, settings limits, carrier& network, pending_operations& pending,
              stream_handler& handler, counters& count);
 
-  /// Opens a stream. Every failure, the stream limit included, is reported by stream_ended().
+  /// Opens a stream. Every failure is reported by stream_ended(), and the stream limit as
+  /// errc::busy.
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
 
   /// Takes an incoming connection, or closes it if one of these limits is reached:

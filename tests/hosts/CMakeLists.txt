@@ -23,6 +23,15 @@ lifering_add_test(hosts
   LABELS process long
   PROPERTIES RUN_SERIAL ON SKIP_RETURN_CODE 77)
 
+if(TARGET lifering-cli AND LIFERING_PYTHON)
+  foreach(case IN ITEMS firewall_forgets sidecar_stops)
+    lifering_add_test(hosts.${case}
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/middleboxes_test.py
+        $<TARGET_FILE:lifering-agent> $<TARGET_FILE:lifering-cli> ${case}
+      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  endforeach()
+endif()
+
 # Floods on loopback, one after the other: each wants the processors for itself.
 add_executable(flooder connections.cpp flood.cpp flooder.cpp pace.cpp)
 target_include_directories(flooder PRIVATE ${PROJECT_SOURCE_DIR}/tests)

@@ -86,7 +86,7 @@ TEST_CASE("A quarter of the stream limit is reserved for outgoing streams, and t
   server.streams->open(stream_id{2}, peer.address, 20s);
   REQUIRE(run_until(context, [&] { return server.ended.size() == 1; }));
   CHECK(server.ended[0].first == stream_id{2});
-  CHECK(server.ended[0].second == std::errc::too_many_files_open);
+  CHECK(server.ended[0].second == errc::busy);
 
   // A stream that ends makes room for another.
   crowd.front().close();

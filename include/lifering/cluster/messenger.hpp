@@ -53,7 +53,9 @@ class LIFERING_API messenger {
   /// Sends up to 1 MiB over TCP, and waits until the receiver has queued it. After an error it may
   /// still have arrived, but never twice.
   ///
-  /// Errors: busy; not_listening; unreachable; timed_out after `protocol.stream_timeout`.
+  /// Errors: not_listening; unreachable; timed_out after `protocol.stream_timeout`; busy if the
+  /// receiver's queue is full, or if too many messages are in flight. The messages to one peer may
+  /// use at most a third of `limits.streams`.
   result<> send_reliably(std::string_view to, std::string payload) const;
   pending_call send_reliably(std::string_view to, std::string payload,
                              callback<result<>> done) const;

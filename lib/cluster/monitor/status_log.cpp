@@ -148,11 +148,12 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
       blocked = transport;
       symptom = is_udp ? "only on new connections" : "only on established connections";
     }
-    log_(log_level::warning, "Member " + name_and_address(peer->name(), peer->address) +
-                                 " responds " + symptom + "; check that firewalls allow " +
-                                 blocked + " port " + std::to_string(peer->address.port) +
-                                 " on the remote host and port " + std::to_string(self.port) +
-                                 " on the local host.");
+    log_(log_level::warning,
+         "Member " + name_and_address(peer->name(), peer->address) + " responds " + symptom +
+             "; check that firewalls allow " + blocked + " port " +
+             std::to_string(peer->address.port) + " on the remote host and port " +
+             std::to_string(self.port) + " on the local host" +
+             (is_udp && !transport.empty() ? ", and that they keep idle connections." : "."));
   }
 }
 

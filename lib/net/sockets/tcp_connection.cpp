@@ -150,12 +150,18 @@ std::size_t tcp_connection::try_write(std::span<const std::uint8_t> bytes) {
   return sent < 0 ? 0 : static_cast<std::size_t>(sent);
 }
 
-void tcp_connection::limit_backlog(std::size_t bytes, std::chrono::milliseconds timeout) {
+void tcp_connection::tune_for_pool(std::size_t bytes, std::chrono::milliseconds timeout) {
   const int size = static_cast<int>(bytes / 2);  // Linux doubles the value.
   ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_SNDBUF, &size, sizeof size);
   const auto timeout_ms = static_cast<unsigned>(timeout.count());
   ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms,
                sizeof timeout_ms);
+  // Firewalls and NAT gateways forget idle connections, some after only 30 s.
+  constexpr int enabled = 1;
+  constexpr int idle_seconds = 20;
+  ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_KEEPALIVE, &enabled, sizeof enabled);
+  ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPIDLE, &idle_seconds,
+               sizeof idle_seconds);
 }
 
 void tcp_connection::end_sending() {

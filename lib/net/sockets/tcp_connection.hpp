@@ -35,7 +35,7 @@ class tcp_connection final : public connection {
   void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) override;
   void write(std::span<const std::uint8_t> bytes, std::shared_ptr<connection_user> user) override;
   std::size_t try_write(std::span<const std::uint8_t> bytes) override;
-  void limit_backlog(std::size_t bytes, std::chrono::milliseconds timeout) override;
+  void tune_for_pool(std::size_t bytes, std::chrono::milliseconds timeout) override;
   void end_sending() override;
   void close() override;
 

@@ -45,6 +45,13 @@ void inspector::open_stream(std::uint64_t sequence, attempt& pending) {
         ended.found.detail = "the peer uses placement " + reply->placement +
                              "; this member uses placement " + shared_.settings.placement_name;
       ended.found.join_problem = reply->join_problem;
+      // Datagrams take the same path then. If they are lost, a pooled connection has gone stale,
+      // and is about to be replaced.
+      if (shared_.settings.has_only_streams) {
+        ended.found.udp.clear();
+        ended.found.udp_arrived = true;
+        ended.next_try = base::never;
+      }
     }
     // A process that cannot read our frames cannot read our datagrams either.
     if (outcome.error == errc::wrong_key || outcome.error == errc::wrong_cluster ||

@@ -69,6 +69,15 @@ bool stream_handler::send_ping(const record& target, std::uint64_t sequence, pur
 }
 
 bool stream_handler::deliver(const record& to, const std::string& payload, completion done) {
+  // The messages to one peer may hold only half as many streams as are still free, so unresponsive
+  // peers can't use up all streams (dynamic thresholds; Choudhury and Hahne, 1998).
+  //
+  // Evidence: the test "messages to unresponsive peers leave streams for the healthy peers".
+  const auto in_use =
+      static_cast<std::size_t>(std::ranges::count_if(streams_, [&to](const stream_state& each) {
+        return each.kind == purpose::deliver && each.peer == to.address;
+      }));
+  if (streams_.size() + 2 * in_use >= shared_.settings.limits.streams) return false;
   stream_state* created = open(to.address, purpose::deliver, std::move(done));
   if (created == nullptr) return false;
   created->sequence = hash_bytes(to.name());
@@ -103,7 +112,7 @@ void stream_handler::on_accepted(stream_id stream, const endpoint& from) {
   streams_.push_back({stream, purpose::serve, from});
   if (has_room && shared_.active()) return;
   ++shared_.counters.dropped_stream_limit;
-  refuse(streams_.back(), {refusal_reason::busy, "too many open TCP connections"});
+  refuse(streams_.back(), {refusal_reason::busy, too_many_streams});
 }
 
 // Frames.

@@ -27,6 +27,8 @@ struct config {
 
   /// The transport's name, for error messages. Empty for the default, UDP and TCP.
   std::string transport_name;
+  /// Whether the transport sends datagrams on pooled connections.
+  bool has_only_streams = false;
 
   /// Bytes that a packet may take in a datagram: the datagram limit less the codec's overhead.
   std::size_t datagram_budget = 1400;

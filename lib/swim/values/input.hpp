@@ -66,6 +66,9 @@ struct stream_received {
   const packet& content;
 };
 
+/// The detail of errc::busy when `limits.streams` is reached.
+inline constexpr char too_many_streams[] = "too many open TCP connections";
+
 /// The stream is over: closed by the peer (no error), failed, timed out, or its bytes were not of
 /// our cluster or version (errc::wrong_cluster, errc::wrong_version).
 struct stream_ended {

@@ -119,23 +119,38 @@ TEST_CASE("a message to nobody, to oneself or to a member that is gone is refuse
     CHECK(done.error == errc::unknown_member);
 }
 
-TEST_CASE("more reliable messages at once than there are streams are refused as busy", "[swim]") {
+TEST_CASE("reliable messages beyond a peer's share of the streams fail as busy", "[swim]") {
   config settings;
-  settings.limits.streams = 5;
+  settings.limits.streams = 12;
   test_cluster cluster(2, settings);
   cluster.form();
   cluster.at(0).done.clear();
   for (std::uint64_t i = 0; i < 8; ++i)
     send(cluster, 0, "m2", true, "hello", 900 + i);
-  CHECK(cluster.at(0).done.size() == 3);
+  CHECK(cluster.at(0).done.size() == 4);
   cluster.run_for(1s);
   std::size_t busy = 0;
   for (const auto& done : cluster.at(0).done)
     busy += done.error == errc::busy;
-  // Four of the receiver's five streams are for incoming connections.
   CHECK(busy == 4);
   CHECK(cluster.at(0).done.size() == 8);
   CHECK(cluster.at(1).messages.size() == 4);
+}
+
+TEST_CASE("messages to unresponsive peers leave streams for the healthy peers", "[swim]") {
+  const std::size_t unresponsive = GENERATE(1u, 6u);
+  test_cluster cluster(8);
+  cluster.form();
+  std::uint64_t id = 900;
+  for (std::size_t peer = 2; peer < 2 + unresponsive; ++peer) {
+    cluster.freeze(peer);
+    for (int i = 0; i < 200; ++i)
+      send(cluster, 0, cluster.name(peer), true, "hello", ++id);
+  }
+  for (int i = 0; i < 5; ++i)
+    send(cluster, 0, "m2", true, "hello", ++id);
+  cluster.run_for(100ms);
+  CHECK(cluster.at(1).messages.size() == 5);
 }
 
 TEST_CASE("a message reports whether it came by datagram or by stream", "[swim]") {

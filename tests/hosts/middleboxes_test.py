@@ -1,0 +1,75 @@
+"""Agents with the TCP transport behind sidecars and stateful firewalls.
+
+    middleboxes_test.py AGENT CLI CASE
+
+It needs root and nftables, and is skipped without them.
+"""
+import contextlib
+import json
+import pathlib
+import subprocess
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import namespaces
+import servers
+from servers import eventually, wait_until
+from sidecar import Sidecar
+
+
+class Member:
+    def __init__(self, number):
+        self.host, self.name = namespaces.Host(number, f"10.9.0.{number}"), f"m{number}"
+        self.output, self.control = pathlib.Path(f"/run/output{number}"), f"/run/control{number}.sock"
+
+    def start(self, *options):
+        words = f"--name {self.name} --cluster test --advertise {self.host.ip} --transport tcp --control {self.control} --join 10.9.0.1"
+        servers.start(cleanup, self.host.inside(sys.argv[1], *words.split(), *options), stdin=subprocess.PIPE, stdout=self.output.open("w"))
+
+    def events(self, kind):
+        lines = self.output.read_text().split("\n")[:-1]
+        return [event for event in map(json.loads, lines) if event.get("event") == kind]
+
+    def status(self):
+        return subprocess.run([sys.argv[2], "--at", self.control, "status"], capture_output=True, text=True).stdout
+
+
+def wait_until_healthy(members):
+    for each in members:
+        eventually(lambda: f"Healthy: all {len(members)} members" in each.status(), each.status)
+
+
+def sidecar_stops():
+    """A member's own sidecar refuses all of its connections. That must not look like the crash of all peers."""
+    members = [Member(number) for number in (1, 2, 3)]
+    sidecars = [Sidecar(each.host, [7946]) for each in members]
+    for each, sidecar in zip(members, sidecars):
+        cleanup.callback(sidecar.stop)
+        each.start()
+    wait_until_healthy(members)
+    sidecars[2].stop()
+    wait_until(lambda: members[2].events("isolated") or members[2].events("failed"), "the member has noticed the outage")
+    assert not members[2].events("failed"), "it has declared its healthy peers failed"
+    sidecars[2].start()
+    wait_until_healthy(members)
+
+
+def firewall_forgets():
+    """A firewall drops the packets of connections that have been idle for 2 s. New connections work, so nothing is blocked."""
+    members = [Member(number) for number in (1, 2, 3, 4)]
+    for each in members:
+        cleanup.enter_context(each.host.firewall("ct state invalid drop"))
+        each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_loose", "0")
+        each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established", "2")
+        each.start("--probe-interval", "5000")
+    wait_until_healthy(members)
+    time.sleep(3)  # For the firewalls to forget.
+    status = members[0].status()
+    assert "blocked" not in status, status
+
+
+namespaces.isolate("nft")
+namespaces.make_bridge()
+with contextlib.ExitStack() as cleanup:
+    globals()[sys.argv[3]]()
