@@ -1,8 +1,9 @@
 # How tests are built and registered with ctest. tests/README.md explains the labels.
 
-# The programs that the tests run: all tests, and those without the label `long`.
-add_custom_target(all_tests)
+# The programs that each suite of tests/run.sh runs.
 add_custom_target(short_tests)
+add_custom_target(all_tests)
+add_custom_target(release_tests)
 
 # lifering_test_program(<target> SOURCES <file>... [LAYERS <layer>...] [LINKS <target>...] [OPTIMIZED])
 #
@@ -74,9 +75,10 @@ endfunction()
 
 # lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
 #
-# A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its folder is one more label, and the label `long` keeps it out of the
-# short run. It occupies a processor unless it mostly WAITS; tests/run.sh says how many of either kind run at once. In a
-# tree with sanitizers its name and its labels say so, since one ctest run may cover several trees.
+# A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its folder is one more label. The label `long` keeps it
+# out of the short suite, and the label `release` also keeps it out of the full suite. It occupies a processor unless it
+# mostly WAITS; tests/run.sh says how many of either kind run at once. In a tree with sanitizers its name and its labels
+# say so, since one ctest run may cover several trees.
 function(lifering_add_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "TIMEOUT" "COMMAND;LABELS;PROPERTIES")
   if(NOT arg_TIMEOUT AND LIFERING_SANITIZE)
@@ -90,6 +92,14 @@ function(lifering_add_test name)
   endif()
   cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
   list(APPEND arg_LABELS ${folder})
+  if("release" IN_LIST arg_LABELS)
+    list(APPEND arg_LABELS long)
+    set(suites release_tests)
+  elseif("long" IN_LIST arg_LABELS)
+    set(suites all_tests)
+  else()
+    set(suites all_tests short_tests)
+  endif()
   if(LIFERING_SANITIZE MATCHES "^(address|thread)")
     string(SUBSTRING ${LIFERING_SANITIZE} 0 1 letter)
     string(PREPEND name "${letter}san.")
@@ -108,10 +118,9 @@ function(lifering_add_test name)
   list(TRANSFORM mentioned REPLACE ".*:" "")
   foreach(program IN LISTS programs mentioned)
     if(TARGET ${program})
-      add_dependencies(all_tests ${program})
-      if(NOT "long" IN_LIST arg_LABELS)
-        add_dependencies(short_tests ${program})
-      endif()
+      foreach(suite IN LISTS suites)
+        add_dependencies(${suite} ${program})
+      endforeach()
     endif()
   endforeach()
 endfunction()

@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Makes the container images and the Debian packages from nothing, and tries them. A warning of the compiler stops that, since some are
-# found only with the -O3 of these builds. Then it runs ARM and x86 members in one cluster, the README's two commands on a fresh
-# Debian 13, and the short tests with the oldest versions that we support, and builds a program through Conan, vcpkg and Bazel. The last
-# two steps need micromamba. Run it as root before a release.
+# Runs the checks that an ordinary change rarely breaks. Run it as root before a release; a scheduled workflow runs it every week.
+#
+#   - The tests with the label `release`: packaging, other compilers and library versions, cross builds and the formal models.
+#   - The container images and the Debian packages, built from nothing. Warnings are errors, since some need the -O3 of these builds.
+#   - A cluster of ARM and x86 members, and the README's two commands on a fresh Debian 13.
+#   - Programs built through Conan, vcpkg and Bazel, and the short tests with the oldest supported versions. These need micromamba.
 #
 #   bash tests/release.sh
 #
@@ -42,6 +44,9 @@ build_image() {
 
 heading "Tools"
 bash cmake/install-deps.sh build release
+
+heading "The tests with the label release"
+bash tests/run.sh release
 
 base=${LIFERING_BASE:-lifering-base}
 if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/null; then

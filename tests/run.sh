@@ -3,10 +3,12 @@
 #
 #   bash tests/run.sh [ctest argument...]             short suite: safety properties and every library (a few minutes)
 #   bash tests/run.sh all [ctest argument...]         full suite, including sanitizer builds
+#   bash tests/run.sh release [ctest argument...]     packaging, other versions and processors, and the formal models
+#   bash tests/run.sh sanitized [ctest argument...]   short suite under AddressSanitizer and UndefinedBehaviorSanitizer
 #   bash tests/run.sh coverage [ctest argument...]    line and branch coverage of lib/
 #
-# CMakePresets.json defines each build configuration. With `all`, compiler warnings are errors. tests/README.md
-# describes the tests and how long they take.
+# CMakePresets.json defines each build configuration. Compiler warnings are errors, except in the short suite and in
+# coverage runs. tests/README.md describes the tests and how long they take.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -68,7 +70,17 @@ case ${1:-} in
     build asan all_tests -D LIFERING_COMPARE_WITH="$root/build/dev"
     build tsan all_tests
     build demo "lifering-agent counter" # So that the demo's test doesn't build beside the other tests.
-    run_tests "dev asan tsan" "${@:2}"
+    run_tests "dev asan tsan" --label-exclude '^release$' "${@:2}"
+    ;;
+  release)
+    install_packages build test all
+    build dev "all release_tests"
+    run_tests dev --label-regex '^release$' "${@:2}"
+    ;;
+  sanitized)
+    install_packages build test all
+    build asan short_tests
+    run_tests asan --label-exclude long "${@:2}"
     ;;
   coverage)
     install_packages build test all
@@ -78,7 +90,7 @@ case ${1:-} in
     run_tests coverage --label-exclude long "${@:2}" || status=$?
     count_coverage short
     # Builds for other processors count nothing, and the simulators' sweeps repeat the same lines for many minutes.
-    run_tests coverage --label-regex long --label-exclude '^(cross|sim)$' --exclude-regex '_machine[.]long$' "${@:2}" || status=$?
+    run_tests coverage --label-regex long --label-exclude '^(release|sim)$' --exclude-regex '_machine[.]long$' "${@:2}" || status=$?
     mkdir -p build/coverage/report
     count_coverage all --html-details build/coverage/report/index.html
     heading "Coverage summary; the full report is in build/coverage/report/index.html"

@@ -1,11 +1,14 @@
 # Each push to a pull request or to main gets the two commands of the README on each system that examples/guide/building.md names.
-# main also gets the whole test run on Debian 12. Start the workflow by hand to get that for a branch, and to check the images and packages.
+# A pull request also gets the short suite with sanitizers and -Werror, and main gets the full suite. The release checks run every week.
+# Start the workflow by hand to get all of these for a branch.
 name: tests
 
 on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "17 3 * * 1"
   workflow_dispatch:
 
 permissions:
@@ -33,6 +36,19 @@ jobs:
       - run: bash examples/demo.sh
       - run: bash tests/run.sh
 
+  sanitized:
+    if: github.event_name == 'pull_request'
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: bash tests/run.sh sanitized
+
   all:
     if: github.event_name != 'pull_request'
     runs-on: ubuntu-latest
@@ -58,9 +74,9 @@ jobs:
       - run: bash tests/run.sh all
 
   release:
-    if: github.event_name == 'workflow_dispatch'
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with:

@@ -9,7 +9,7 @@ endif()
 function(lifering_model_test name expected)
   lifering_add_test(model.${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check.sh ${CMAKE_CURRENT_SOURCE_DIR}/${model} ${expected} ${ARGN}
-    LABELS long PROPERTIES SKIP_RETURN_CODE 77)
+    LABELS release PROPERTIES SKIP_RETURN_CODE 77)
 endfunction()
 
 set(model publication.pml)

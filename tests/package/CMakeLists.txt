@@ -58,15 +58,15 @@ set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIF
 foreach(kind static shared)
   set(prefix ${scratch}/${kind}/prefix)
 
-  lifering_add_test(package.install_${kind} LABELS long TIMEOUT 2400
+  lifering_add_test(package.install_${kind} LABELS release TIMEOUT 2400
     COMMAND nice ${CMAKE_COMMAND} -D SOURCE=${PROJECT_SOURCE_DIR} -D BUILD=${${kind}_build} -D SCRATCH=${scratch}/${kind}
       "-D OPTIONS=${${kind}_options}" -P ${here}/install_copy.cmake
     PROPERTIES FIXTURES_SETUP installed_${kind})
 
   consumer_test(find_package_${kind} OPTIONS -D CMAKE_PREFIX_PATH=${prefix}
-    LABELS long PROPERTIES FIXTURES_REQUIRED installed_${kind})
+    LABELS release PROPERTIES FIXTURES_REQUIRED installed_${kind})
 
-  lifering_add_test(package.pkg_config_${kind} LABELS long
+  lifering_add_test(package.pkg_config_${kind} LABELS release
     COMMAND bash ${here}/pkg_config.sh ${prefix} ${CMAKE_CXX_COMPILER} ${here}/consumer/consumer.cpp ${scratch}
       -I ${other_asio} -idirafter ${LIFERING_ASIO_INCLUDE_DIR} -D ASIO_DISABLE_STD_ALIGNED_ALLOC
     PROPERTIES FIXTURES_REQUIRED installed_${kind})
@@ -79,36 +79,36 @@ endif()
 # The same consumer as a parent project, with link-time optimisation.
 consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
-  LABELS long)
+  LABELS release)
 
-lifering_add_test(package.parents_libraries_are_taken LABELS long
+lifering_add_test(package.parents_libraries_are_taken LABELS release
   COMMAND bash ${here}/parents_libraries.sh ${PROJECT_SOURCE_DIR} ${scratch}/parents_libraries)
 
-lifering_add_test(package.cross_build_runs_the_named_protoc LABELS long
+lifering_add_test(package.cross_build_runs_the_named_protoc LABELS release
   COMMAND bash ${here}/cross_protoc.sh ${PROJECT_SOURCE_DIR} ${scratch}/cross_protoc)
 
-lifering_add_test(package.from_cpp17 LABELS long
+lifering_add_test(package.from_cpp17 LABELS release
   COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${PROJECT_SOURCE_DIR}/examples/basics/from_cpp17 ${scratch}/from_cpp17
     --build-generator ${CMAKE_GENERATOR} --build-options -D CMAKE_PREFIX_PATH=${scratch}/static/prefix --test-command service
   PROPERTIES FIXTURES_REQUIRED installed_static PASS_REGULAR_EXPRESSION "acme belongs to shop-1")
 
 set(with_versions nice bash ${here}/with_versions.sh)
-lifering_add_test(package.oldest_versions LABELS long TIMEOUT 2400
+lifering_add_test(package.oldest_versions LABELS release TIMEOUT 2400
   COMMAND ${with_versions} oldest ${scratch}/oldest bash ${here}/check_syntax.sh ${scratch}/oldest/syntax
   PROPERTIES SKIP_RETURN_CODE 77)
-lifering_add_test(package.newest_versions LABELS long TIMEOUT 2400
+lifering_add_test(package.newest_versions LABELS release TIMEOUT 2400
   COMMAND ${with_versions} newest ${scratch}/newest bash ${here}/newest_dependencies.sh ${scratch}/newest
   PROPERTIES SKIP_RETURN_CODE 77)
 
 if(LIFERING_CACHE)
-  lifering_add_test(package.missing_component_leaves_the_core LABELS long
+  lifering_add_test(package.missing_component_leaves_the_core LABELS release
     COMMAND bash ${here}/missing_component.sh ${scratch}/static/prefix ${scratch}/missing_component
     PROPERTIES FIXTURES_REQUIRED installed_static)
 endif()
 
 # Until 1.0 the next minor version is another interface, so asking for it must not find this one.
 math(EXPR next_minor "${PROJECT_VERSION_MINOR} + 1")
-lifering_add_test(package.next_minor_version_is_refused LABELS long
+lifering_add_test(package.next_minor_version_is_refused LABELS release
   COMMAND ${CMAKE_COMMAND} -S ${here}/consumer -B ${scratch}/next_minor -G ${CMAKE_GENERATOR}
     -D CMAKE_PREFIX_PATH=${scratch}/static/prefix -D LIFERING_VERSION=${PROJECT_VERSION_MAJOR}.${next_minor}
   PROPERTIES
@@ -124,7 +124,7 @@ function(program_test name kind source)
   if(arg_SAYS)
     list(APPEND properties PASS_REGULAR_EXPRESSION "${arg_SAYS}")
   endif()
-  lifering_add_test(package.${name}_${kind} LABELS long
+  lifering_add_test(package.${name}_${kind} LABELS release
     COMMAND bash ${here}/pkg_config.sh ${scratch}/${kind}/prefix ${CMAKE_CXX_COMPILER} ${here}/${source} ${scratch}
       ${arg_ARGUMENTS}
     PROPERTIES ${properties})
@@ -151,27 +151,27 @@ endif()
 if(TARGET lifering-agent)
   set(version_test bash ${here}/version_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_VERSION} $<TARGET_FILE:lifering-agent>)
   lifering_add_test(package.version_is_one LABELS long COMMAND ${version_test})
-  lifering_add_test(package.soname_is_of_the_version LABELS long
+  lifering_add_test(package.soname_is_of_the_version LABELS release
     COMMAND ${version_test} ${scratch}/shared/prefix
     PROPERTIES FIXTURES_REQUIRED installed_shared)
 endif()
 
 # --- The symbols ---
 
-lifering_add_test(package.archives_have_no_symbol_of_asio LABELS long
+lifering_add_test(package.archives_have_no_symbol_of_asio LABELS release
   COMMAND bash ${here}/check_private_asio.sh ${scratch}/static/prefix
   PROPERTIES FIXTURES_REQUIRED installed_static)
 
-lifering_add_test(package.symbols_are_the_public_ones LABELS long
+lifering_add_test(package.symbols_are_the_public_ones LABELS release
   COMMAND bash ${here}/check_symbols.sh ${scratch}/shared/prefix/${CMAKE_INSTALL_LIBDIR}/liblifering.so
   PROPERTIES FIXTURES_REQUIRED installed_shared)
 
 add_library(leaky_library SHARED leaky_library.cpp)
 target_compile_features(leaky_library PRIVATE cxx_std_20)
-lifering_add_test(package.symbol_check_can_fail LABELS long
+lifering_add_test(package.symbol_check_can_fail LABELS release
   COMMAND bash ${here}/check_symbols.sh $<TARGET_FILE:leaky_library>
   PROPERTIES PASS_REGULAR_EXPRESSION "must not export stray_leak.*must not export lifering::swim::leak")
-lifering_add_test(package.asio_check_can_fail LABELS long
+lifering_add_test(package.asio_check_can_fail LABELS release
   COMMAND bash ${here}/check_private_asio.sh $<TARGET_FILE:leaky_library>
   PROPERTIES PASS_REGULAR_EXPRESSION "_ZN4asio4leak.*_ZN9asio_leak4leak.*asio_thread_leak")
 

@@ -44,6 +44,6 @@ if(NOT LIFERING_SANITIZE)
   foreach(arch aarch64 s390x i686)
     lifering_add_test(ring.${arch}
       COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cross_test.sh ${arch} ${CMAKE_CURRENT_BINARY_DIR}/${arch}
-      LABELS cross long TIMEOUT 900 PROPERTIES SKIP_RETURN_CODE 77)
+      LABELS release TIMEOUT 900 PROPERTIES SKIP_RETURN_CODE 77)
   endforeach()
 endif()

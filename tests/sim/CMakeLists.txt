@@ -83,165 +83,43 @@ if(NOT LIFERING_SANITIZE)
   lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
 endif()
 
-# What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
-# manual runs.
-set(scenarios
-  alone
-  blocked
-  broadcast
-  broadcast-early
-  cpu-quota
-  cpu-quota-long-period
-  crash
-  crash-10-of-1000
-  deaf
-  everything
-  few-cut-long
-  few-survivors
-  flapping-partition
-  flip-flop
-  forget-restart
-  form-5
-  idle-1000
-  isolated
-  jerky-all
-  jerky-survivor
-  join-100
-  join-50
-  join-large-view
-  join-lossy-20
-  join-lossy-40
-  join-overloaded
-  join-stalled
-  join-refused-streams
-  join-slow-seed
-  join-slow-seed-lossy
-  join-stalled-seed
-  late-seed
-  leave
-  leave-lossy
-  leave-unheard
-  link-delayed
-  link-narrow
-  lone-survivor
-  loss-20
-  lossy-receiver
-  lossy-senders
-  metadata-lossy
-  moved-twice
-  newcomer-reached-by-one
-  no-datagrams
-  no-datagrams-restart
-  observers-only
-  one-change-1000
-  one-way
-  outage
-  outage-long
-  partition-half
-  partition-short
-  partition-three
-  pause
-  pause-most
-  reached-by-one
-  readdress
-  readdress-50
-  readiness
-  refused-by-some
-  refused-streams
-  replaced-container
-  restart-after-failure
-  restart-all
-  restart-during-leave
-  restart-fast
-  restart-founder
-  restart-in-both-parts
-  restart-moved
-  restart-rolling
-  restart-seeds-meet-first
-  roles
-  seed-moves-during-isolation
-  seeds-die
-  seeds-move
-  seeds-move-again
-  three
-  three-cut
-  troubled
-  two
-  two-cut
-  two-cut-long
-  two-regions
-  vanish
-  vanish-after-mass-start
-  vanish-far
-  vanish-lossy
-  vanish-quick
-  weight
-  zone-restarts)
-if(LIFERING_SANITIZE)
-  # These check measurements; other scenarios cover the same code.
-  list(REMOVE_ITEM scenarios blocked crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled loss-20 lossy-receiver
-    lossy-senders one-change-1000 partition-half partition-three vanish-after-mass-start)
-endif()
+# What clusters do: each file in scenarios/ is a test. Any change to the protocol has the effect of a new seed, so an
+# expectation must hold for all seeds, and a scenario runs with as many as its cost allows.
 
-# The scenarios are sorted into folders by topic, and their names are unique.
-file(GLOB_RECURSE scenario_files scenarios/*.scenario)
+# These have a thousand members or last an hour, and are left to manual runs.
+set(manual_scenarios bootstrap-2000 hour-loss-20 hour-loss-5 hour-lossy-receiver join-1000 leave-4000
+  lossy-senders-1000 one-change-10000 random random64)
+# These take seconds, and run with one seed.
+set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy
+  lossy-receiver lossy-senders one-change-1000 partition-half partition-three troubled vanish-after-mass-start)
+# These take milliseconds, and reproduce bugs that only one seed in many has shown.
+set(rare_scenarios leave-after-two-admissions leave-during-merge leave-through-a-leaver leave-while-finding-seed
+  leaver-suspects-its-peer witness-too-early)
+
+file(GLOB_RECURSE scenario_files CONFIGURE_DEPENDS scenarios/*.scenario)
 foreach(file IN LISTS scenario_files)
   cmake_path(GET file STEM scenario)
-  set(file_of_${scenario} ${file})
-endforeach()
-
-set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy loss-20 lossy-receiver lossy-senders
-  one-change-1000 partition-half partition-three troubled vanish-after-mass-start)
-foreach(scenario IN LISTS scenarios)
-  set(labels "")
-  if(scenario IN_LIST long_scenarios)
-    set(labels long)
+  set(sweep lifering-sim sweep ${file} --jobs 1 --seeds)
+  if(LIFERING_SANITIZE OR scenario IN_LIST manual_scenarios)
+    continue()  # The random scenarios below show the same code to the sanitizers.
+  elseif(scenario IN_LIST long_scenarios)
+    lifering_add_test(sim.${scenario} COMMAND ${sweep} 1..1 LABELS long)
+    continue()
   endif()
-  lifering_add_test(sim.${scenario} COMMAND lifering-sim run ${file_of_${scenario}} LABELS ${labels})
-endforeach()
-
-if(NOT LIFERING_SANITIZE)
-  # Regressions that at most one seed in ten showed.
-  lifering_add_test(sim.jerky-waking
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-waking.scenario --seeds 1..40 --jobs 1
-    LABELS long)
-  foreach(scenario leave-after-two-admissions leave-during-merge leave-through-a-leaver leave-while-finding-seed
-      leaver-suspects-its-peer witness-too-early)
-    lifering_add_test(sim.${scenario}
-      COMMAND lifering-sim sweep ${file_of_${scenario}} --seeds 1..500 --jobs 1
-      LABELS long)
-  endforeach()
-
-  # A regression that every seed showed before the local profile allowed for it.
-  lifering_add_test(sim.jerky-local
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-local.scenario --seeds 1..20 --jobs 1
-    LABELS long)
-
-  # Members that remember higher epochs than those of the running processes.
-  foreach(scenario few-survivors leave-unheard lone-survivor seeds-move-again zone-restarts)
-    lifering_add_test(sim.${scenario}.sweep
-      COMMAND lifering-sim sweep ${file_of_${scenario}} --seeds 2..21 --jobs 1
-      LABELS long)
-  endforeach()
-endif()
-
-# Each of these has violated a guarantee, some only with one seed in many. Sanitizers make a step an order of magnitude
-# slower, so fewer seeds have to do there.
-file(GLOB guarantee_files scenarios/guarantees/*.scenario scenarios/conflict/*.scenario)
-foreach(file IN LISTS guarantee_files)
-  cmake_path(GET file STEM scenario)
-  if(LIFERING_SANITIZE)
-    lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..1 --jobs 1)
-  else()
-    lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..3 --jobs 1)
-    lifering_add_test(sim.${scenario}.long COMMAND lifering-sim sweep ${file} --seeds 4..50 --jobs 1 LABELS long)
+  set(last_seed 20)
+  if(scenario IN_LIST rare_scenarios)
+    set(last_seed 500)
+  elseif(file MATCHES "/(guarantees|conflict)/[^/]*$" OR scenario STREQUAL jerky-waking)
+    set(last_seed 50)
   endif()
+  lifering_add_test(sim.${scenario} COMMAND ${sweep} 1..1)
+  lifering_add_test(sim.${scenario}.long COMMAND ${sweep} 2..${last_seed} LABELS long)
 endforeach()
 
 # Random scenarios.
 set(random_sweep lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --jobs 1)
 if(LIFERING_SANITIZE)
-  lifering_add_test(sim.sweep COMMAND ${random_sweep} --seeds 1..30)
+  lifering_add_test(sim.sweep COMMAND ${random_sweep} --seeds 1..60)
 else()
   lifering_add_test(sim.sweep COMMAND ${random_sweep} --seeds 1..200)
   lifering_add_test(sim.sweep.long COMMAND ${random_sweep} --seeds 201..3000 LABELS long)
