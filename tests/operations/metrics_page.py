@@ -115,6 +115,7 @@ def start_members(cleanup, all_parts, lifering_cache):
         for name, meaning, kind in re.findall(r"^# HELP (\w+) (.*)\n# TYPE \w+ (\w+)$", text, re.M):
             metrics.setdefault(name, Metric(kind, meaning))
         for name, labels in re.findall(r"^(\w+)\{(.*)\}", text, re.M):
+            name = name if name in metrics else name.rpartition("_")[0]  # A series of a histogram has a suffix.
             metrics[name].labels |= label_names(labels)
         return text
 

@@ -240,12 +240,15 @@ std::string_view metric::label(std::string_view key) const noexcept {
 
 std::string to_prometheus(std::span<const metric> metrics, std::string_view labels) {
   std::string text;
-  std::string_view previous;
+  std::string previous;
   for (const metric& row : metrics) {
-    const std::string name = "lifering_" + row.name + (row.counter ? "_total" : "");
-    if (std::exchange(previous, row.name) != row.name) {
-      text += "# HELP " + name + ' ' + escaped(row.help, false) + '\n';
-      text += "# TYPE " + name + (row.counter ? " counter\n" : " gauge\n");
+    const std::string name =
+        "lifering_" + row.name + (row.counter && !row.histogram ? "_total" : "");
+    const std::string family = row.histogram ? name.substr(0, name.rfind('_')) : name;
+    if (std::exchange(previous, family) != family) {
+      const char* const type = row.histogram ? "histogram" : row.counter ? "counter" : "gauge";
+      text += "# HELP " + family + ' ' + escaped(row.help, false) + '\n';
+      text += "# TYPE " + family + ' ' + type + '\n';
     }
     text += name + labels_and_value(row, labels) + '\n';
   }
