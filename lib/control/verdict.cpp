@@ -174,6 +174,15 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
       " are migrating data or cannot serve requests");
 }
 
+/// Quotes the first member that reports a warning. Others usually report the same problem.
+std::string first_warning(const verdict& health, const survey& responses) {
+  for (const auto& [name, condition] : responses.conditions) {
+    if (condition.has_warning && health.members.find(name))
+      return base::quoted(name) + " reports " + base::in_one_line(condition.component_reports);
+  }
+  return "";
+}
+
 /// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
 /// network path. Members that have gone since the survey are ignored.
 void add_disagreements(verdict& health, const survey& responses) {
@@ -204,6 +213,9 @@ void write_summary(verdict& health, const survey& responses) {
     const std::string heard = std::to_string(health.members.size() - health.unheard.size());
     health.headline = "No faults found on " + heard + " of " + count + " members.";
     text = health.headline + " No health report from: " + base::name_list(health.unheard) + '.';
+  } else if (!health.warning.empty()) {
+    health.headline = "A component reports a warning.";
+    text = "Warning (" + count + " members present): " + health.warning + '.';
   } else {
     health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
     text = "Healthy: all " + count + " members respond and agree on the ring";
@@ -281,6 +293,7 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
         !health.unhealthy.contains(each.name))
       health.unheard.push_back(each.name);
   }
+  health.warning = first_warning(health, responses);
   write_summary(health, responses);
   return health;
 }

@@ -38,6 +38,8 @@ struct verdict {
   std::string ring;         ///< The name of the default ring.
   std::string fingerprint;  ///< The checksum of that ring.
   std::vector<std::string> advice;  ///< Suggestions for better settings. They are not faults.
+  /// The report of a member whose component has a warning, or empty. It is not a fault.
+  std::string warning;
 
   /// The members that have a fault with that cause.
   member_names members_with(std::string_view cause) const;

@@ -94,6 +94,8 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
        R"(UDP is blocked between "b" and "c".)", unhealthy + R"(UDP is blocked between "b" and "c".)", "b blocked c blocked "},
       {[](evidence& e) { e.answers.blocked = {"b", "gone", "UDP"}; }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.report("a", "#?!", "outdated"); }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.answers.conditions["b"] = {.component_reports = "x", .has_warning = true}; },
+       "A component reports a warning.", R"(Warning (5 members present): "b" reports x.)"},
       {[](evidence& e) { e.report("b", "#", ""); },
        R"("b" is out of file descriptors (increase the limit or restart it).)",
        unhealthy + R"("b" is out of file descriptors (increase the limit or restart it).)", "b exhausted "},

@@ -32,6 +32,7 @@ member_condition condition_of(engine& impl) {
   for (const auto& [name, report] : impl.components().reports()) {
     condition.is_rebalancing |= !report.available || report.settled_in != phase;
     condition.is_degraded |= report.degraded;
+    condition.has_warning |= report.warning;
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
     if (!report.available) text += ", not serving";
@@ -66,6 +67,7 @@ std::string member_condition::encode() const {
   out.set_is_unhealthy(is_unhealthy);
   out.set_is_stalled(is_stalled);
   out.set_component_reports(component_reports);
+  out.set_has_warning(has_warning);
   if (flap_damping_left)
     out.set_flap_damping_seconds_left(static_cast<std::uint32_t>(flap_damping_left->count()));
   return out.SerializeAsString();
@@ -75,7 +77,8 @@ std::optional<member_condition> member_condition::decode(std::string_view bytes)
   cluster_detail::pb::Condition in;
   if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
   member_condition condition{in.is_rebalancing(), in.is_degraded(), in.is_out_of_descriptors(),
-                             in.is_unhealthy(),   in.is_stalled(),  in.component_reports()};
+                             in.is_unhealthy(),   in.is_stalled(),  in.component_reports(),
+                             in.has_warning()};
   if (in.has_flap_damping_seconds_left())
     condition.flap_damping_left = std::chrono::seconds(in.flap_damping_seconds_left());
   return condition;
