@@ -98,6 +98,12 @@ void key_machine::enter(request_id id, std::string_view key, time_point now, tim
   advance_key(state, now);
 }
 
+bool key_machine::is_served_here(std::string_view key) {
+  shard_state& shard = shards_[hash_of(key) >> (32 - settings_.shard_bits)];
+  const base::unique_lock lock(shard.mutex);
+  return shard.is_served() && !shard.holder;
+}
+
 void key_machine::refuse(request_id id, const result<>& reason, time_point now) {
   const auto found = requests_.find(id);
   if (found == requests_.end()) return;

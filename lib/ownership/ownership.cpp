@@ -1,5 +1,6 @@
 // The public classes of <lifering/ownership.hpp>. They check arguments, and call the I/O driver.
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/ownership_extension.hpp>
 #include <lifering/ownership.hpp>
 
 #include "base/option_checks.hpp"
@@ -168,6 +169,25 @@ pending_call ownership::wait_balanced(std::chrono::milliseconds timeout, callbac
 
 ownership_status ownership::status() const {
   return shell_->status();
+}
+
+ownership_extension::ownership_extension(ownership& keys) noexcept
+    : shell_(ownership_detail::access::shell_of(keys)) {}
+
+entry ownership_extension::try_enter(std::string_view key) const {
+  entry found;
+  shell_->try_enter(key, found);
+  return found;
+}
+
+bool ownership_extension::is_served_here(std::string_view key) const {
+  return shell_->is_served_here(key);
+}
+
+void ownership_extension::enter(
+    std::string_view key, std::chrono::milliseconds timeout,
+    std::shared_ptr<async_detail::completion<result<entry>>> done) const {
+  shell_->enter(key, timeout, std::move(done));
 }
 
 }  // namespace lifering
