@@ -17,7 +17,7 @@ sys.path.insert(0, str(ROOT / "tests/support"))
 import servers
 
 PROGRAM, KIND = os.path.abspath(sys.argv[1]), sys.argv[2]
-unused = {section.partition("\n")[0]: [text for kinds, text in re.findall(r"```sql\n-- (.*?)\n(.*?)```", section, re.S) if KIND in kinds]
+unused = {section.partition("\n")[0]: [text for kinds, text in re.findall(r"```(?:sql\n--|sh\n#) (.*?)\n(.*?)```", section, re.S) if KIND in kinds]
           for section in (ROOT / "examples/guide/tenant-data.md").read_text().split("\n## ")}
 BACK_UP, RESTORE, REPAIR = (unused[heading].pop(0) for heading in ("Back up", "Restore", "Repair"))
 ACME, ODD = '{"balance": 5}', '{"balance": 7, "note": "\\"ü\\", \\\\"}'
@@ -25,6 +25,11 @@ ACME, ODD = '{"balance": 5}', '{"balance": 7, "note": "\\"ü\\", \\\\"}'
 
 def run(statements):
     return subprocess.check_output(client, input=statements, text=True, timeout=servers.PATIENCE)
+
+
+def shell(commands, **variables):
+    """Returns whether they succeed."""
+    return subprocess.run(["sh", "-c", commands], env={**os.environ, **variables}, stdout=subprocess.DEVNULL, timeout=servers.PATIENCE).returncode == 0
 
 
 def follow(heading):
@@ -71,6 +76,7 @@ with contextlib.ExitStack() as cleanup:
         server = servers.Postgres(cleanup)
         connect_to(server.address)
         os.environ["PATH"] = f"{server.programs}:{os.environ['PATH']}"
+        run("CREATE SCHEMA AUTHORIZATION CURRENT_USER")  # The tables are created in it, and a new database lacks it.
     elif shutil.which("sqlite3"):
         connect_to(os.path.abspath("tenants.db"))
     else:
@@ -92,16 +98,16 @@ with contextlib.ExitStack() as cleanup:
         run("INSERT INTO lifering_tenants (tenant_group, key, state) VALUES ('ballast', " +
             ("'k', repeat('x', 30000000)::bytea)" if KIND == "PostgreSQL" else "x'00', zeroblob(30000000))"))
         with steady_writes(comes_to):
-            run(BACK_UP)
-        # A backup that fails, here because of a file size limit, preserves the previous one.
-        backup = pathlib.Path("backup.sql" if KIND == "PostgreSQL" else "backup.db")
+            assert shell(BACK_UP)
+        # A backup that fails, because of a file size limit or a wrong address, preserves the previous one.
+        backup = pathlib.Path("backup.dump" if KIND == "PostgreSQL" else "backup.db")
         written_at = backup.stat().st_mtime_ns
-        subprocess.run(["sh", "-c", 'trap "" XFSZ; ulimit -f 1000; exec "$@"', "sh", *(each for each in client if each != "-bail")],
-                       input=BACK_UP, text=True, capture_output=True, timeout=servers.PATIENCE)
+        assert not shell('trap "" XFSZ; ulimit -f 10; ' + BACK_UP)
+        assert not shell(BACK_UP, DATABASE=address + (" dbname=missing" if KIND == "PostgreSQL" else ".missing"))
         assert backup.stat().st_mtime_ns == written_at
         run("DELETE FROM lifering_tenants WHERE tenant_group = 'ballast'")
         comes_to("erase busy", "")
-        run(BACK_UP)
+        assert shell(BACK_UP)
 
         # The import meets a changed tenant, an erased one, and one that is in memory as new.
         set_state("acme", "{}")
@@ -120,19 +126,28 @@ with contextlib.ExitStack() as cleanup:
         run(REPAIR)
         has("acme", '{"balance": 0}')
 
+        # A restore from an incomplete file fails, and changes nothing.
+        complete = backup.read_bytes()
+        for size in 0, len(complete) - 100 if KIND == "PostgreSQL" else 100:
+            backup.write_bytes(complete[:size])
+            assert not shell(RESTORE)
+            assert run("SELECT count(*) FROM lifering_tenants WHERE length(key) = 3") == "1\n"
+        backup.write_bytes(complete)
+
+        run("CREATE VIEW sizes AS SELECT key, length(state) FROM lifering_tenants")
         with steady_writes(comes_to):
             # PostgreSQL may choose the restore as the victim of a deadlock. The page says to run it again.
-            servers.wait_until(lambda: run(RESTORE + "SELECT count(*) FROM lifering_tenants WHERE length(key) = 3;").split()[-1] == "0", "the restore has succeeded")
+            servers.wait_until(lambda: shell(RESTORE), "the restore has succeeded")
         comes_to("erase busy", "")
         has("acme", ACME)
         has("new", "")
 
         # A restore undoes an edit, although no write of the member is lost. The edition must not repeat.
-        run(BACK_UP)
+        assert shell(BACK_UP)
         run(REPAIR)
         has("acme", '{"balance": 0}')
         edition = run("SELECT edition FROM lifering_tenants_groups")
-        run(RESTORE)
+        assert shell(RESTORE)
         assert run("SELECT edition FROM lifering_tenants_groups") != edition
         has("acme", ACME)
         set_state("new", "{1}")
@@ -148,10 +163,12 @@ with contextlib.ExitStack() as cleanup:
     if KIND == "PostgreSQL":
         run("CREATE DATABASE moved")
     connect_to(address + " dbname=moved" if KIND == "PostgreSQL" else os.path.abspath("moved.db"))
-    run(RESTORE)
+    assert shell(RESTORE)
     if KIND == "PostgreSQL":
         run("CREATE ROLE shop LOGIN")
         follow("Database schema")
+        schema = run("SELECT current_schema").strip()
+        run(f"GRANT USAGE ON SCHEMA {schema} TO shop; ALTER ROLE shop SET search_path = {schema}")
         address += " user=shop"
     with member("new-name") as comes_to:
         comes_to("read acme", '.*belong to cluster "shop".*')
