@@ -142,7 +142,7 @@ def _ownership():
         _part(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
 
 def _tenants():
-    machine = ["lib/tenants/caller.cpp", "lib/tenants/format.cpp", "lib/tenants/holder.cpp", "lib/tenants/scheduler.cpp", "lib/tenants/send_buffer.cpp"]
+    machine = ["lib/tenants/%s.cpp" % name for name in ["caller", "format", "health", "holder", "request_stats", "scheduler", "send_buffer"]]
     layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
     _part("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
     _part("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")

@@ -10,6 +10,7 @@
 // On SIGTERM or SIGINT, the member hands off its counters, leaves the cluster and exits.
 #include <httplib.h>
 
+#include <charconv>
 #include <chrono>
 #include <csignal>
 #include <iostream>
@@ -20,6 +21,7 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <thread>
 #include <utility>
 
@@ -29,15 +31,22 @@ class counter final : public lifering::tenant {
  public:
   // `stored` is the last result of encode(). It is empty for a new counter.
   counter(std::string holder_name, std::string_view stored) : holder_name_(std::move(holder_name)) {
-    if (!stored.empty()) count_ = std::stol(std::string(stored));
+    if (stored.empty()) return;
+    // Decode all of it. A field that a newer version has added would be deleted by our next save.
+    const auto [end, error] = std::from_chars(stored.data(), stored.data() + stored.size(), count_);
+    if (error != std::errc() || end != stored.data() + stored.size())
+      throw std::runtime_error("expected a number and nothing else");
   }
 
-  std::string change(std::string_view /*request*/) override {
+  lifering::result<std::string> change(std::string_view request) override {
+    if (request != "increment") return reject(std::errc::not_supported, "unknown request");
     ++count_;
-    return std::to_string(count_) + ' ' + holder_name_;
+    return {{}, std::to_string(count_) + ' ' + holder_name_};
   }
 
-  std::string read(std::string_view /*request*/) const override { return std::to_string(count_); }
+  lifering::result<std::string> read(std::string_view /*request*/) const override {
+    return {{}, std::to_string(count_)};
+  }
 
   std::string encode() const override { return std::to_string(count_); }
 
@@ -50,7 +59,7 @@ void respond(httplib::Response& response, const lifering::result<std::string>& r
   if (result) {
     response.set_content(result.value + '\n', "text/plain");
   } else {
-    response.status = 503;
+    response.status = lifering::tenants::is_rejection(result.error) ? 400 : 503;
     response.set_content(result.message + '\n', "text/plain");
   }
 }

@@ -41,18 +41,22 @@ class cart final : public lifering::tenant {
   }
 
   // "PRODUCT QUANTITY" sets a quantity, and "PRODUCT" adds one.
-  std::string change(std::string_view request) override {
+  lifering::result<std::string> change(std::string_view request) override {
     const std::size_t space = request.find(' ');
     const std::string product(request.substr(0, space));
     if (space == std::string_view::npos) {
       ++quantities_[product];
-      return "added";
+      return {{}, "added"};
     }
-    quantities_[product] = std::stol(std::string(request.substr(space + 1)));
-    return "ok";
+    std::istringstream number{std::string(request.substr(space + 1))};
+    if (!(number >> quantities_[product]))
+      return reject(std::errc::invalid_argument, "the quantity is out of range");
+    return {{}, "ok"};
   }
 
-  std::string read(std::string_view) const override { return title_ + encode(); }
+  lifering::result<std::string> read(std::string_view) const override {
+    return {{}, title_ + encode()};
+  }
 
   std::string encode() const override {
     std::string lines;
@@ -136,7 +140,7 @@ int main() try {
     const lifering::request_options options{.idempotency_key = idempotency_key};
     const auto done =
         co_await lifering::async_change(carts, tenant, command, options, use_awaitable);
-    if (done.error == std::errc::invalid_argument ||
+    if (lifering::tenants::is_rejection(done.error) ||
         done.error == lifering::errc::idempotency_key_reused ||
         done.error == lifering::errc::message_too_large)
       co_return text_response(done.message, web::status::bad_request);

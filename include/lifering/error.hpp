@@ -86,6 +86,10 @@ enum class errc {
 
   // Transports.
   wrong_transport,  ///< The peer uses a different transport, or the transport rejected it.
+
+  // Failures of a tenant's own code.
+  internal_error,     ///< A tenant's function threw an exception.
+  undecodable_state,  ///< The tenant's stored state could not be decoded.
 };
 
 /// The category of errc, named "lifering".

@@ -13,7 +13,8 @@
 //
 // Guarantees:
 //   1. A change that succeeds was applied exactly once, and was stored before its response. A
-//      change that fails was applied either once or not at all.
+//      change that fails was applied either once or not at all. A change that the tenant rejects,
+//      or that fails with errc::busy, is never applied.
 //   2. The requests of one tenant are linearizable.
 //   3. Neither guarantee depends on the network, which may drop, delay, duplicate, reorder or
 //      corrupt messages. Guarantee 1 doesn't depend on leases or on the members' clocks either. It
@@ -21,6 +22,9 @@
 //
 // Guarantee 1 has two requirements. The state store must not lose acknowledged writes. After data
 // has expired, the state store's clock must not be set back to a time before that expiry.
+//
+// A member that is overloaded keeps serving at its full capacity. A request that is unlikely to
+// finish within its timeout fails immediately with errc::busy; see request_options::timeout.
 //
 // The state is stored exactly as your encode() returned it, so you can query it with SQL. See
 // "Managing tenant data" in the guide.
@@ -45,8 +49,6 @@
 //   - If a member can't read the state store while its peers can, it hands off its tenants after
 //     about 5 s, or 15 s if its calls hang. A member that can read but not write reports the error
 //     and keeps its tenants.
-//   - A callback that blocks delays requests for tenants that are not yet in memory, because these
-//     tenants are admitted on the thread that runs callbacks; see <lifering/callback.hpp>.
 //   - Without `options::keys`, anyone with network access to the tenants port can read and change
 //     any tenant. With encryption keys, messages are encrypted and authenticated, and the keyring's
 //     mode and key rotation apply to them.
@@ -63,6 +65,9 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
 
 namespace lifering {
 
@@ -75,10 +80,12 @@ class shell;  ///< The implementation of `tenants`.
 /// can run more than once: if its result was not stored, the change is applied again to a fresh
 /// object. Requests, responses and states are arbitrary bytes.
 ///
+/// An exception from these functions is an internal error. The request fails with
+/// errc::internal_error, whatever the function has changed is undone, and the member logs the
+/// exception. No other request is affected.
+///
 /// These functions, the destructor and the factory must not make a request to any `tenants` object,
-/// not even a read. Such a request fails immediately with errc::would_deadlock. If your function
-/// then throws, for example from or_throw(), the request that it was handling fails with
-/// std::errc::invalid_argument and the message of the would_deadlock error.
+/// not even a read. Such a request fails immediately with errc::would_deadlock.
 ///
 /// To use data from two tenants, read one of them first, and pass the result in the request to the
 /// other:
@@ -91,23 +98,35 @@ class LIFERING_API tenant {
  public:
   /// Runs when the tenant is unloaded, and before it is loaded again.
   virtual ~tenant() = default;
-  /// Applies a request, and returns the response. To reject the request, throw: whatever the
-  /// function has changed is undone, and no other request is affected.
-  virtual std::string change(std::string_view request) = 0;
-  /// Handles a request without changing anything. It may run inside tenants::read().
-  virtual std::string read(std::string_view request) const = 0;
+  /// Applies a request. Write `return {{}, response};` for a success, and `return reject(code,
+  /// message);` to reject the request. A rejection undoes whatever the function has changed.
+  virtual result<std::string> change(std::string_view request) = 0;
+  /// Handles or rejects a request without changing anything. It may run inside tenants::read().
+  virtual result<std::string> read(std::string_view request) const = 0;
   /// Returns the bytes from which the `tenant_factory` recreates this object. If the result is
   /// empty, the tenant is treated as new, and its record expires.
   virtual std::string encode() const = 0;
+
+ protected:
+  /// The result that rejects a request. The caller receives the code and the message, and
+  /// tenants::is_rejection() is true for that code. `code` must not be zero. If it has your own
+  /// category, list that in tenants_options::error_categories.
+  static result<std::string> reject(std::error_code code, std::string message) {
+    return {{code, std::move(message)}, {}};
+  }
+  /// Rejects a request with a standard code, such as std::errc::invalid_argument.
+  static result<std::string> reject(std::errc code, std::string message) {
+    return reject(std::make_error_code(code), std::move(message));
+  }
 };
 
 /// Creates a tenant from the result of encode(), or from an empty string if the tenant is new or
 /// was erased. The factory is called concurrently on several threads.
 ///
-/// Throw if the bytes can't be decoded. The stored record then remains unchanged, and only
-/// tenants::erase() can modify it, because erase() never calls the factory. To change your state
-/// format safely, first roll out a version that can read the new format, and then a version that
-/// writes it.
+/// Throw or return null unless you can decode all of the bytes. If you ignored a field that a newer
+/// version has stored, the next change would delete it. The stored record then remains unchanged,
+/// and only tenants::erase() can modify it, because erase() never calls the factory. See "Upgrade a
+/// tenant's class" in the guide.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
@@ -136,6 +155,12 @@ struct LIFERING_API tenants_options {
   /// If you use the balancer, call balancer::count() in this function.
   std::function<void(const std::string& key)> on_request{};
 
+  /// The categories of your own error codes, with which tenants reject requests. A code is
+  /// transmitted as its value and its category's name, so the names must be unique. The standard
+  /// categories need not be listed. A code of any other category, including lifering's own, reaches
+  /// the caller with its value and message, but in the category "lifering.rejection".
+  std::vector<const std::error_category*> error_categories{};
+
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
   /// UTF-8. Services that share a state store need different names. Each `tenants` object adds
   /// entries to member::services, which count against its size limit: about 180 bytes plus five
@@ -147,14 +172,19 @@ struct LIFERING_API tenants_options {
   /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
   /// If the loaded tenants use more than this many bytes, the least recently used tenants are
-  /// unloaded. At least 1 KiB, with no upper limit. The total is checked four times a second.
+  /// unloaded. At least 1 KiB, with no upper limit.
   ///
   /// A tenant's memory use is estimated as 2 x its encoded state + 4 x its key + 3 KiB. A tenant
   /// that was only read and has no state counts too.
+  ///
+  /// Further loads wait while the tenants that are being loaded use half of this limit, or
+  /// `store_threads` times `max_state_size` if that is more. Until its size is known, each load
+  /// counts as `max_state_size` for that purpose, so the defaults allow 64 concurrent loads.
   std::size_t max_memory = 128 << 20;
-  /// The size limit of the worker pool that runs your functions, 1 to 10,000. The pool grows on
-  /// demand, and no other threads are added under load. A function that hangs continues to occupy
-  /// its worker. After 30 s, the log and status() report the affected tenant.
+  /// The size limit of the worker pool that runs your functions, 1 to 10,000. The pool has about
+  /// one thread for each CPU that the process may use, plus one for each function that is blocked.
+  /// No other threads are added under load. A function that hangs continues to occupy its worker.
+  /// After 10 s, the log and status() report the affected tenant.
   unsigned max_threads = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days.
@@ -163,8 +193,10 @@ struct LIFERING_API tenants_options {
   /// normally removed within seconds, or within minutes if there is a large backlog.
   std::chrono::milliseconds idempotency_time = std::chrono::hours{24};
 
-  std::size_t max_request_size = 64 << 10;  ///< The largest request, or response to a change.
-  std::size_t max_state_size = 1 << 20;     ///< No change may make encode() grow beyond this.
+  /// The largest request, or response to a change. The response to a read may be larger by
+  /// `max_state_size`, so that it can contain the whole state.
+  std::size_t max_request_size = 64 << 10;
+  std::size_t max_state_size = 1 << 20;  ///< No change may make encode() grow beyond this.
   /// The maximum total size of the requests queued for one tenant. Each request counts as its size
   /// plus 1 KiB. The limit for all requests made through one member is 64 times this value.
   std::size_t max_queue_size = 4 << 20;
@@ -186,34 +218,45 @@ struct request_options {
   /// through any member, it is not applied again and returns the original response. Reads ignore
   /// the key.
   ///
-  /// A rejection by tenant::change() is also stored as a response, so a corrected request requires
-  /// a new key. erase() deletes the tenant's stored responses. After erase(), a retry of an earlier
-  /// change is still not applied again, but it fails with errc::not_found.
+  /// Only a change that was applied uses up its key. After a rejection or another error, the next
+  /// call with that key is evaluated again. So is an earlier call with that key that is still in
+  /// progress, for example on a member that the client has given up on.
+  ///
+  /// erase() deletes the tenant's stored responses. After erase(), a retry of an earlier change is
+  /// still not applied again, but it fails with errc::not_found.
   std::string idempotency_key{};
-  /// The request's time limit, from 1 ms to 1 h. The default is enough for a failed member's
-  /// tenants to move.
+  /// The request's time limit. The default is enough for a failed member's tenants to move. If it
+  /// is zero or negative, the request fails with errc::timed_out and is not sent. More than 1 h,
+  /// such as `milliseconds::max()`, counts as 1 h.
+  ///
+  /// The timeout also limits queueing. A request fails immediately with errc::busy if the queues
+  /// ahead of it are expected to take more than two thirds of its remaining time. Queues whose
+  /// oldest entry has waited for less than an eighth of that time count as a burst, and reject
+  /// nothing. A request that is still queued after seven eighths of its time fails with errc::busy
+  /// too. Waiting for a handoff is not queueing, and causes no rejection.
   std::chrono::milliseconds timeout{15000};
 };
 
 /// The state of a `tenants` object, and its counters since it was constructed. The control address
 /// shows the same in `lifering status` and in /metrics.
 ///
-/// An overloaded member is reported as unhealthy until 10 s after the overload was last detected. A
-/// member is overloaded in either of these cases:
-///   - A request has waited for 1 s while all `max_threads` workers are busy.
-///   - More than 5% of the recent requests made through this member have timed out, and there were
-///     at least three timeouts. The counts are reset after a minute without timeouts, and exclude
-///     reads that run on the calling thread.
+/// A member is reported as unhealthy while more than 5% of the requests that were made through it
+/// in the last 10 s have failed with errc::busy, errc::timed_out or errc::unreachable. At least
+/// three must have failed. The tenant with the most failures is not counted. A single tenant that
+/// is flooded, hangs, throws or can't be decoded is reported by name, as a warning.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
   std::string error_message{};   ///< An error from the last 10 s, or empty.
+  /// The requests that are queued or running for the tenants that this member holds.
+  std::size_t queued_requests = 0;
 
   std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
   std::uint64_t conflicts = 0;     ///< Saves rejected because the stored record had changed.
   std::uint64_t store_errors = 0;  ///< Loads and saves that have failed.
   std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
   std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
-  std::uint64_t timeouts = 0;      ///< Requests through this member that have timed out.
+  std::uint64_t busy = 0;      ///< Requests through this member that have failed with errc::busy.
+  std::uint64_t timeouts = 0;  ///< Requests through this member that have timed out.
   std::uint64_t bad_messages = 0;  ///< Connections closed because of an invalid message.
 };
 
@@ -222,20 +265,23 @@ struct tenants_status {
 /// provides functions that take a completion token. After fork(), the child may only destroy the
 /// object.
 ///
-/// A tenant's key has 1 to 1024 bytes. After these errors a request has not been applied:
-///   - std::errc::invalid_argument: your function threw, and the message is its what().
+/// A tenant's key has 1 to 1024 bytes. After these errors, the call has not been applied and never
+/// will be:
+///   - Any code for which is_rejection() is true: the tenant has rejected the request.
+///   - errc::internal_error: your function threw, and the message includes its what().
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
-///   - errc::invalid_option: the timeout is out of range.
-///   - errc::busy: the requests made through this member have reached `max_queue_size`.
+///   - errc::busy: the request was unlikely to finish in time, or `max_queue_size` was reached.
+///     lifering does not retry it. If you do, back off first.
 ///
 /// After the following errors, the request may have been applied, so retry a change only with its
 /// idempotency key:
 ///   - errc::timed_out, with the reason in the message.
-///   - errc::unreachable: the request was sent to two holders in turn, and neither responded. It
-///     may have crashed them, so it is not sent to a third.
-///   - std::errc::bad_message: the tenant's record can't be decoded.
+///   - errc::unreachable: an attempt had no response, and lifering stopped retrying. Either the
+///     holder or its connection is overloaded, or the request was sent to two holders in turn and
+///     may have crashed them.
+///   - errc::undecodable_state: the tenant's record can't be decoded.
 ///   - errc::not_found: the response is gone, because the tenant was erased, or the state store's
 ///     clock has jumped ahead.
 ///   - errc::canceled and errc::stopped.
@@ -259,6 +305,10 @@ class LIFERING_API tenants {
   /// of your functions. Any data that these callbacks and functions use must therefore outlive this
   /// object.
   ///
+  /// The destructor stops waiting for a tenant's function once that has run for 10 s, so that a
+  /// hung tenant can't keep the process from exiting. If the function returns later, its batch is
+  /// discarded and the tenant is destroyed on the worker thread.
+  ///
   /// No change is lost if the process exits without leaving the cluster. However, call
   /// cluster::leave() first, so that requests do not have to wait for this member's lease to
   /// expire. A callback may destroy this object only after the member has terminated.
@@ -280,10 +330,6 @@ class LIFERING_API tenants {
   /// Calls tenant::read() on the member that holds the key. For a tenant in memory, the state store
   /// is not called. However, a read waits for any save that is in progress. If a save has failed,
   /// the read waits until the state has been reloaded.
-  ///
-  /// If another member holds the tenant, the response must fit into that member's send buffer:
-  /// 64 MiB plus four times the larger of `max_request_size` and `max_state_size`, so 68 MiB by
-  /// default. A larger response fails with errc::message_too_large.
   result<std::string> read(std::string_view key, std::string_view request,
                            const request_options& options = {});
   pending_call read(std::string_view key, std::string_view request,
@@ -305,6 +351,11 @@ class LIFERING_API tenants {
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);
+
+  /// Whether `error` is a tenant's rejection of a request, rather than a success or an `errc`.
+  static bool is_rejection(std::error_code error) noexcept {
+    return error && error.category() != error_category();
+  }
 
   /// The current state and the counters.
   tenants_status status() const;

@@ -2,7 +2,8 @@
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
 lifering_messages(messages tenants tenants)
-lifering_layer(tenants_machine SOURCES caller.cpp format.cpp holder.cpp scheduler.cpp send_buffer.cpp ${messages} LINKS lifering::protobuf)
+lifering_layer(tenants_machine SOURCES caller.cpp format.cpp health.cpp holder.cpp request_stats.cpp scheduler.cpp send_buffer.cpp ${messages}
+  LINKS lifering::protobuf)
 
 lifering_layer(tenants SOURCES links.cpp shell.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
 

@@ -1,8 +1,8 @@
 #include "tenants/caller.hpp"
 
 #include <algorithm>
-#include <array>
 
+#include "base/check.hpp"
 #include "base/text.hpp"
 
 namespace lifering::tenants_detail {
@@ -24,37 +24,71 @@ constexpr milliseconds expiry_margin{30'000};
 /// A request that crashes its holder would crash each next one. But one repeat is needed, so that
 /// the other requests of that holder outlast the crash.
 constexpr std::size_t silent_holders_max = 2;
-/// Timeouts that are this far apart are unrelated; see caller::has_frequent_timeouts().
-constexpr milliseconds unrelated_timeouts_gap{60'000};
+
+/// Stands in for the category of a rejection's code, if the application has not listed that.
+class unlisted_category final : public std::error_category {
+ public:
+  const char* name() const noexcept override { return "lifering.rejection"; }
+  std::string message(int value) const override {
+    return "the tenant rejected the request with code " + std::to_string(value);
+  }
+};
+
+/// Never returns lifering's own category, so a rejection can't be taken for one of our errors.
+std::error_code rejection_code(const portable_code& code,
+                               std::span<const std::error_category* const> categories) {
+  const int value = code.value != 0 ? code.value : -1;  // Zero would mean success.
+  for (const std::error_category* each : {&std::generic_category(), &std::system_category()}) {
+    if (code.category == each->name()) return {value, *each};
+  }
+  for (const std::error_category* each : categories) {
+    if (code.category == each->name()) return {value, *each};
+  }
+  static const unlisted_category unlisted;
+  return {value, unlisted};
+}
+
+result<std::string> failure(errc code, const request& asked, const std::string& what) {
+  return {{code, "request for tenant " + base::quoted(asked.key) + ' ' + what}, {}};
+}
 
 }  // namespace
 
-result<std::string> result_of(reply last) {
-  if (last.type == reply_type::succeeded) return {{}, std::move(last.text)};
-  const std::array<std::error_code, 5> codes{
-      make_error_code(std::errc::invalid_argument), errc::message_too_large,
-      make_error_code(std::errc::bad_message), errc::not_found, errc::idempotency_key_reused};
-  const auto index =
-      static_cast<std::size_t>(last.type) - static_cast<std::size_t>(reply_type::rejected);
-  return {{codes.at(index), std::move(last.text)}, {}};
+result<std::string> result_of(reply last, std::span<const std::error_category* const> categories) {
+  const auto error = [&](std::error_code code) {
+    return result<std::string>{{code, std::move(last.text)}, {}};
+  };
+  switch (last.type) {
+    case reply_type::succeeded:
+      return {{}, std::move(last.text)};
+    case reply_type::rejected:
+      return error(rejection_code(last.code, categories));
+    case reply_type::too_large:
+      return error(errc::message_too_large);
+    case reply_type::undecodable:
+      return error(errc::undecodable_state);
+    case reply_type::forgotten:
+      return error(errc::not_found);
+    case reply_type::key_reused:
+      return error(errc::idempotency_key_reused);
+    default:
+      LIFERING_CHECK(last.type == reply_type::threw);
+      return error(errc::internal_error);
+  }
 }
 
 std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now) {
   const std::uint64_t number = ++last_number_;
-  const auto waiting = queued_bytes_.find(asked.key);
-  const bool is_queue_full =
-      waiting != queued_bytes_.end() && waiting->second + queued_size_of(asked) > queue_max_;
-  if (is_queue_full || pending_bytes_ >= full_queues_max * queue_max_) {
-    const std::string subject =
-        is_queue_full ? "tenant " + base::quoted(asked.key) : "all tenants combined";
-    out_.results.push_back(
-        {number,
-         {{errc::busy, "too many pending requests for " + subject + " (max_queue_size is " +
-                           std::to_string(queue_max_) + " bytes); retry later"},
-          {}}});
+  const result<> allowed =
+      timeout > milliseconds::zero()
+          ? check_room(asked)
+          : failure(errc::timed_out, asked, "timed out: its timeout had expired before the call");
+  if (!allowed) {
+    out_.results.push_back({number, asked.type, std::move(asked.key), {}, {allowed, {}}});
     return number;
   }
 
+  timeout = std::min(timeout, max_timeout);
   queued_bytes_[asked.key] += queued_size_of(asked);
   pending_bytes_ += queued_size_of(asked);
   asked.caller = id_;
@@ -63,6 +97,17 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
       calls_.emplace(number, call{std::move(asked), now + timeout, timeout}).first->second;
   make_attempt(pending, now);
   return number;
+}
+
+result<> caller::check_room(const request& asked) const {
+  const auto waiting = queued_bytes_.find(asked.key);
+  const bool is_queue_full = waiting != queued_bytes_.end() &&
+                             waiting->second + queued_size_of(asked) > options_.max_queue_size;
+  if (!is_queue_full && pending_bytes_ < full_queues_max * options_.max_queue_size) return {};
+  const std::string subject =
+      is_queue_full ? "tenant " + base::quoted(asked.key) : "all tenants combined";
+  return {errc::busy, "too many pending requests for " + subject + " (max_queue_size is " +
+                          std::to_string(options_.max_queue_size) + " bytes); retry later"};
 }
 
 void caller::take_ticket(const std::string& address, const ticket& given, time_point now) {
@@ -93,7 +138,7 @@ void caller::use_ticket(call& pending, time_point now) {
   asked.deadline = given.steady + static_cast<std::uint64_t>(left - left / 64);
   if (asked.expires == store_time{})
     asked.expires = given.store + milliseconds(left) + expiry_margin;
-  asked.is_repeat = pending.may_be_executed || !pending.silent_holders.empty();
+  asked.is_repeat = pending.may_be_applied || pending.open_attempts > 0;
   if (std::ranges::count(pending.silent_holders, given.member) == 0)
     pending.silent_holders.push_back(given.member);
 }
@@ -103,6 +148,7 @@ void caller::make_attempt(call& pending, time_point now) {
   // A live connection loses nothing. Resending on it would only add to an overload.
   if (std::ranges::count(pending.awaited, pending.address) == 0) {
     use_ticket(pending, now);
+    ++pending.open_attempts;
     request& sent =
         out_.attempts.emplace_back(attempt{pending.address, pending.asked, pending.deadline}).asked;
     if (sent.holder == 0) sent.body.clear();  // Without a ticket, the request can't be executed.
@@ -128,35 +174,60 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   if (found == calls_.end()) return;
   call& pending = found->second;
   std::erase(pending.awaited, address);
+  if (pending.open_attempts > 0) --pending.open_attempts;
   // A reply from another member must carry our caller id and this request's number. If it doesn't,
   // ignore its content and retry.
   if (!address.empty() && (got.caller != id_ || got.number != number))
-    got = {reply_type::retry, address + " sent a response for a different request"};
+    got = {.text = address + " sent a response for a different request", .may_be_applied = true};
   take_ticket(address, got.new_ticket, now);
 
-  if (is_final(got.type)) return end(number, result_of(std::move(got)));
+  if (is_final(got.type))
+    return end(number, result_of(std::move(got), options_.error_categories), now);
+  if (got.type == reply_type::stopped && address.empty())
+    return end(number, {{errc::stopped, std::move(got.text)}, {}}, now);
+  pending.may_be_applied |= got.may_be_applied;
+  if (got.type == reply_type::busy) pending.overload = got.text;
+  pending.overload ? give_up(pending, now) : retry(pending, address, got, now);
+}
+
+/// errc::busy promises that the request is never applied, so it must hold for every attempt.
+void caller::give_up(call& pending, time_point now) {
+  const request& asked = pending.asked;
+  const bool is_read = asked.type == operation::read;
+  if (!is_read && pending.open_attempts > 0) return schedule(pending, pending.deadline, "");
+  end(asked.number,
+      !is_read && pending.may_be_applied
+          ? failure(errc::unreachable, asked,
+                    "may have been applied, but was not retried because " + *pending.overload)
+          : failure(errc::busy, asked, "was rejected because " + *pending.overload),
+      now);
+}
+
+void caller::retry(call& pending, const std::string& address, const reply& got, time_point now) {
   if (got.type == reply_type::needs_ticket && must_spare(pending, got.new_ticket.member)) {
-    return end(number, {{errc::unreachable, "not retrying the request for tenant " +
-                                                base::quoted(pending.asked.key) +
-                                                " because it may be causing crashes: two members "
-                                                "became unresponsive while handling it"},
-                        {}});
+    return end(pending.asked.number,
+               {{errc::unreachable, "not retrying the request for tenant " +
+                                        base::quoted(pending.asked.key) +
+                                        " because it may be causing crashes: two members "
+                                        "became unresponsive while handling it"},
+                {}},
+               now);
   }
   const bool had_ticket = std::erase(pending.silent_holders, got.new_ticket.member) != 0;
-  pending.may_be_executed |= got.type == reply_type::retry || pending.asked.is_repeat;
   // A request expires at its holder slightly before our deadline; see use_ticket(). Resending it
   // for the remaining time would only add to the overload that has delayed it.
   if (got.type == reply_type::needs_ticket && had_ticket &&
       now >= pending.deadline - pending.timeout / 32)
     return schedule(pending, pending.deadline, "");
-  if (got.type != reply_type::retry && ++pending.hops <= hops_max) {
+  const bool is_error = got.type != reply_type::redirect && got.type != reply_type::needs_ticket;
+  if (!is_error && ++pending.hops <= hops_max) {
     schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
     // An attempt at this member is left to advance(), or the driver could recurse without end.
     if (!pending.address.empty() && now < pending.deadline) make_attempt(pending, now);
     return;
   }
 
-  if (got.type == reply_type::retry) pending.last_error = got.text;
+  if (is_error) pending.last_error = got.text;
   if (got.type == reply_type::redirect)
     pending.last_error = "members disagree about which member holds the tenant";
   const milliseconds pause = std::min(first_pause * ++pending.failures, longest_pause);
@@ -164,23 +235,26 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
 }
 
 void caller::handle_failure(std::uint64_t number, const std::string& address,
-                            const std::string& reason, time_point now) {
-  const std::string text = "cannot reach the tenant's holder at " + address + ": " + reason;
-  handle_reply(number, address, {reply_type::retry, text, {}, id_, number}, now);
+                            const std::string& reason, bool may_be_delivered, time_point now) {
+  handle_reply(number, address,
+               {.text = "cannot reach the tenant's holder at " + address + ": " + reason,
+                .caller = id_,
+                .number = number,
+                .may_be_applied = may_be_delivered},
+               now);
 }
 
-void caller::end(std::uint64_t number, result<std::string> outcome) {
-  const auto ended = calls_.extract(number);
-  if (!ended) return;
-  const request& asked = ended.mapped().asked;
-  due_.erase({ended.mapped().due, number});
+void caller::end(std::uint64_t number, result<std::string> outcome, time_point now) {
+  const auto removed = calls_.extract(number);
+  if (!removed) return;
+  call& ended = removed.mapped();
+  request& asked = ended.asked;
+  due_.erase({ended.due, number});
   pending_bytes_ -= queued_size_of(asked);
   if ((queued_bytes_.at(asked.key) -= queued_size_of(asked)) == 0) queued_bytes_.erase(asked.key);
-  if (outcome.error == errc::timed_out)
-    timeout_score_ = std::min(timeout_score_ + score_per_timeout, 5 * score_per_timeout);
-  else if (timeout_score_ > 0)
-    --timeout_score_;
-  out_.results.emplace_back(number, std::move(outcome));
+  const time_point began = ended.deadline - ended.timeout;
+  out_.results.push_back(
+      {number, asked.type, std::move(asked.key), now - began, std::move(outcome)});
 }
 
 void caller::advance(time_point now) {
@@ -190,14 +264,10 @@ void caller::advance(time_point now) {
       make_attempt(pending, now);
       continue;
     }
-    if (now >= std::exchange(last_timeout_, now) + unrelated_timeouts_gap) timeout_score_ = 0;
     const std::string why = pending.last_error.empty()
                                 ? "the tenant is busy or is moving to another member"
                                 : pending.last_error;
-    end(pending.asked.number,
-        {{errc::timed_out,
-          "request for tenant " + base::quoted(pending.asked.key) + " timed out: " + why},
-         {}});
+    end(pending.asked.number, failure(errc::timed_out, pending.asked, "timed out: " + why), now);
   }
 }
 

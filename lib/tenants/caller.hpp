@@ -6,9 +6,11 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/error.hpp>
+#include <lifering/tenants.hpp>
 #include <map>
+#include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <unordered_map>
 #include <utility>
@@ -25,11 +27,12 @@ using std::chrono::milliseconds;
 /// How often a caller checks whether the tenant of a pending request has moved to another holder.
 inline constexpr milliseconds holder_check_interval{1000};
 
-/// The upper limit of request_options::timeout.
-inline constexpr milliseconds timeout_max = std::chrono::hours{1};
+/// A longer request_options::timeout counts as this one, because responses are stored for as long.
+inline constexpr milliseconds max_timeout = std::chrono::hours{1};
 
-/// Converts the final reply to a request into the result for the application.
-result<std::string> result_of(reply last);
+/// Converts the final reply to a request into the result for the application. `categories` is
+/// tenants_options::error_categories.
+result<std::string> result_of(reply last, std::span<const std::error_category* const> categories);
 
 /// Sends the application's requests to their tenants' holders, and retries until the deadline.
 class caller {
@@ -42,37 +45,40 @@ class caller {
     request asked;
     time_point deadline;  ///< When the request times out.
   };
+  /// A request that has ended.
+  struct ended_call {
+    std::uint64_t number;
+    operation type;
+    std::string key;
+    base::duration latency;
+    result<std::string> outcome;
+  };
   /// The I/O driver sends these attempts and delivers these results, and then clears them.
   struct effects {
     std::vector<attempt> attempts;
-    /// The requests that have ended, by their numbers.
-    std::vector<std::pair<std::uint64_t, result<std::string>>> results;
+    std::vector<ended_call> results;
   };
 
-  /// No other caller may ever have the same `id`.
-  caller(std::uint64_t id, std::size_t max_queue_size) : id_(id), queue_max_(max_queue_size) {}
+  /// No other caller may ever have the same `id`. The options must outlive this object.
+  caller(std::uint64_t id, const tenants_options& options) : id_(id), options_(options) {}
 
-  /// Returns the request's number, and makes its first attempt, which goes to this member. The
-  /// timeout must be positive, and at most `timeout_max`.
+  /// Returns the request's number, and makes its first attempt, which goes to this member.
   std::uint64_t begin(request asked, milliseconds timeout, time_point now);
   /// Handles a reply from `address` to any attempt of that request, however late.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
   /// Reports that `address` won't reply to that request, because the connection has failed. The
-  /// driver must end each attempt with a reply or a failure, or the request times out.
+  /// driver must end each attempt with exactly one reply or failure, or the request times out.
   void handle_failure(std::uint64_t number, const std::string& address, const std::string& reason,
-                      time_point now);
+                      bool may_be_delivered, time_point now);
   /// Takes a ticket of the member at `address`, which is empty for this member.
   void take_ticket(const std::string& address, const ticket& given, time_point now);
   /// Ends the request, unless it has ended.
-  void end(std::uint64_t number, result<std::string> outcome);
+  void end(std::uint64_t number, result<std::string> outcome, time_point now);
   /// Makes the attempts that are due, and ends the requests whose time is over.
   void advance(time_point now);
 
   time_point next_deadline() const { return due_.empty() ? base::never : due_.begin()->first; }
   effects& out() { return out_; }
-  /// Whether at least three of the recent requests, and more than one in 20, have timed out. A
-  /// timeout that follows a minute without timeouts restarts the count.
-  bool has_frequent_timeouts() const { return timeout_score_ > 2 * score_per_timeout; }
 
  private:
   /// A member's ticket, and when we received it.
@@ -96,11 +102,18 @@ class caller {
     std::vector<std::string> awaited{};
     /// The members that have been allowed to execute the request, and have not given it back.
     std::vector<std::uint64_t> silent_holders{};
-    bool may_be_executed = false;  ///< An attempt may have been executed.
+    unsigned open_attempts = 0;   ///< The attempts that still lack a reply or a failure.
+    bool may_be_applied = false;  ///< One of the other attempts may have been applied.
+    /// The text of a reply_type::busy. Once it is set, there are no further attempts.
+    std::optional<std::string> overload{};
   };
 
-  static constexpr unsigned score_per_timeout = 20;
-
+  /// Returns the error if there is no room for another pending request.
+  result<> check_room(const request& asked) const;
+  /// Ends a request that was rejected as `busy`, as soon as we know what to report.
+  void give_up(call& pending, time_point now);
+  /// Schedules the next attempt after a reply that is not final.
+  void retry(call& pending, const std::string& address, const reply& got, time_point now);
   void make_attempt(call& pending, time_point now);
   /// Sets when the request's next attempt is made, and the address to which it goes.
   void schedule(call& pending, time_point due, std::string address);
@@ -109,13 +122,10 @@ class caller {
   /// Whether that member must not get the request, because it may have crashed two others.
   static bool must_spare(const call& pending, std::uint64_t member);
 
-  const std::uint64_t id_;           ///< Identifies this caller in its requests.
-  const std::size_t queue_max_;      ///< The most bytes of pending requests for one tenant.
-  std::uint64_t last_number_ = 0;    ///< The number that our latest request got.
-  std::uint64_t pending_bytes_ = 0;  ///< The size of all pending requests.
-  /// Each timeout adds `score_per_timeout`, up to a limit, and each other result subtracts one.
-  unsigned timeout_score_ = 0;
-  time_point last_timeout_{};
+  const std::uint64_t id_;  ///< Identifies this caller in its requests.
+  const tenants_options& options_;
+  std::uint64_t last_number_ = 0;        ///< The number that our latest request got.
+  std::uint64_t pending_bytes_ = 0;      ///< The size of all pending requests.
   std::map<std::uint64_t, call> calls_;  ///< The pending requests, by number.
   /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;

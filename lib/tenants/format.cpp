@@ -9,7 +9,7 @@ namespace lifering::tenants_detail {
 namespace {
 
 static_assert(static_cast<int>(operation::erase) == pb::Request::Operation_MAX);
-static_assert(static_cast<int>(reply_type::retry) == pb::Outcome_MAX);
+static_assert(static_cast<int>(reply_type::stopped) == pb::Outcome_MAX);
 
 bool parse(std::string_view bytes, google::protobuf::MessageLite& into) {
   return bytes.size() <= INT_MAX &&
@@ -23,6 +23,20 @@ std::uint64_t to_number(store_time time) {
 /// Limits the time to the year 4199, so that no sum overflows and every store can keep it.
 store_time to_time(std::uint64_t number) {
   return store_time(std::chrono::milliseconds(std::min(number, std::uint64_t{1} << 46)));
+}
+
+bool is_known(pb::Outcome outcome) {
+  return outcome != pb::NO_OUTCOME && pb::Outcome_IsValid(outcome);
+}
+
+void set_code(const portable_code& code, auto& message) {
+  if (code == portable_code{}) return;
+  message.mutable_code()->set_value(code.value);
+  message.mutable_code()->set_category(code.category);
+}
+
+portable_code code_of(const auto& message) {
+  return {message.code().value(), std::string(message.code().category())};
 }
 
 }  // namespace
@@ -70,23 +84,28 @@ std::string encode(const reply& value) {
   out.set_member(value.new_ticket.member);
   out.set_steady_ms(value.new_ticket.steady);
   out.set_store_ms(to_number(value.new_ticket.store));
-  for (const std::uint64_t number : value.other_numbers)
-    out.add_other_numbers(number);
+  set_code(value.code, out);
+  out.set_may_be_applied(value.may_be_applied);
   return out.SerializeAsString();
 }
 
 bool decode(std::string_view bytes, reply& value) {
   pb::Reply in;
   if (!parse(bytes, in)) return false;
-  const bool is_known = in.outcome() != pb::NO_OUTCOME && pb::Outcome_IsValid(in.outcome());
-  value = {is_known ? static_cast<reply_type>(in.outcome()) : reply_type::retry,
-           is_known ? std::string(in.text())
-                    : "unrecognized response type; the member that holds the tenant runs a newer "
-                      "version of lifering",
+  value = {static_cast<reply_type>(in.outcome()),
+           std::string(in.text()),
            {in.member(), in.steady_ms(), to_time(in.store_ms())},
            in.caller(),
            in.number()};
-  value.other_numbers.assign(in.other_numbers().begin(), in.other_numbers().end());
+  value.code = code_of(in);
+  value.may_be_applied = in.may_be_applied();
+  if (!is_known(in.outcome())) {
+    value.type = reply_type::retry;
+    value.text =
+        "unrecognized response type; the member that holds the tenant runs a newer version of "
+        "lifering";
+    value.may_be_applied = true;
+  }
   return true;
 }
 
@@ -95,6 +114,7 @@ std::string encode(const response& value) {
   out.set_outcome(static_cast<pb::Outcome>(value.type));
   out.set_text(value.text);
   out.set_request_hash(value.request_hash);
+  set_code(value.code, out);
   return out.SerializeAsString();
 }
 
@@ -103,10 +123,12 @@ response decode_response(std::string_view bytes) {
     return {reply_type::forgotten,
             "duplicate request: the original response was deleted when the tenant was erased"};
   pb::Response in;
-  if (!parse(bytes, in) || in.outcome() < pb::SUCCEEDED || in.outcome() > pb::KEY_REUSED)
+  if (!parse(bytes, in) || !is_known(in.outcome()) ||
+      !is_final(static_cast<reply_type>(in.outcome())))
     return {reply_type::forgotten,
             "the stored response is corrupt or was written by a newer version of lifering"};
-  return {static_cast<reply_type>(in.outcome()), std::string(in.text()), in.request_hash()};
+  return {static_cast<reply_type>(in.outcome()), std::string(in.text()), in.request_hash(),
+          code_of(in)};
 }
 
 std::string encode(const sealed_message& value) {

@@ -2,13 +2,12 @@
 // defines their encoding.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <lifering/tenants/state_store.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <utility>
-#include <vector>
 
 #include "base/time.hpp"
 
@@ -27,6 +26,13 @@ struct ticket {
 /// Converts a time of this member to ticket::steady.
 inline std::uint64_t steady_of(base::time_point time) {
   return base::to_milliseconds(time.time_since_epoch());
+}
+
+/// The time that is left until a deadline by ticket::steady. It is at most a day, so that no
+/// deadline from a peer can cause an overflow.
+inline base::duration time_until(std::uint64_t deadline, base::time_point now) {
+  const std::uint64_t left = deadline - std::min(deadline, steady_of(now));
+  return std::chrono::milliseconds(std::min<std::uint64_t>(left, 24 * 3600'000));
 }
 
 /// The values are those of tenants.proto. `unknown` stands for the operations of later versions.
@@ -55,7 +61,7 @@ struct request {
 enum class reply_type : std::uint8_t {
   // These end the request. reply::text is the response, or the error message.
   succeeded = 1,
-  rejected,
+  rejected,  ///< By the tenant, with reply::code.
   too_large,
   undecodable,
   forgotten,
@@ -63,12 +69,25 @@ enum class reply_type : std::uint8_t {
   // These lead to another attempt.
   needs_ticket,
   redirect,  ///< The text is the holder's address.
-  retry      ///< The text is the reason.
+  retry,     ///< The text is the reason.
+
+  threw,    ///< Ends the request, because the tenant's function has thrown.
+  busy,     ///< The request must not be sent again; see admission.hpp. The text is the reason.
+  stopped,  ///< The member has left. Like `retry`, unless that member is the caller itself.
 };
 
+/// Whether the reply is the request's result, whatever happens to its other attempts.
 inline bool is_final(reply_type type) {
-  return type < reply_type::needs_ticket;
+  return type < reply_type::needs_ticket || type == reply_type::threw;
 }
+
+/// A std::error_code in a form that another process can read.
+struct portable_code {
+  int value = 0;
+  std::string category{};  ///< The result of std::error_category::name().
+
+  friend bool operator==(const portable_code&, const portable_code&) = default;
+};
 
 struct reply {
   reply_type type = reply_type::retry;
@@ -79,20 +98,19 @@ struct reply {
   std::uint64_t number = 0;
   /// The request::deadline, after which the reply is not worth sending. It is not transmitted.
   std::uint64_t deadline = UINT64_MAX;
-  /// Further requests of the same caller that get this reply. See for_each_reply().
-  std::vector<std::uint64_t> other_numbers{};
+  portable_code code{};
+  /// Whether this attempt may have been applied, although the reply is not final.
+  bool may_be_applied = false;
 
   friend bool operator==(const reply&, const reply&) = default;
 };
 
-/// Calls `deliver` with a separate reply for each request that `combined` answers.
-void for_each_reply(reply combined, auto deliver) {
-  for (const std::uint64_t number : std::exchange(combined.other_numbers, {})) {
-    reply copy = combined;
-    copy.number = number;
-    deliver(std::move(copy));
-  }
-  deliver(std::move(combined));
+/// Makes `made` the reply to `asked`.
+inline reply addressed_to(const request& asked, reply made) {
+  made.caller = asked.caller;
+  made.number = asked.number;
+  made.deadline = asked.deadline;
+  return made;
 }
 
 /// The content of a stored_response.
@@ -100,6 +118,7 @@ struct response {
   reply_type type = reply_type::succeeded;
   std::string text{};
   std::uint64_t request_hash = 0;  ///< Reveals an idempotency key that is used for two requests.
+  portable_code code{};
 
   friend bool operator==(const response&, const response&) = default;
 };

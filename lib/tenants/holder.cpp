@@ -14,6 +14,8 @@ namespace {
 /// have created and erased the tenant meanwhile, and its empty record must still be there. The
 /// other half of that record's time is a margin for a slow call of the store.
 constexpr auto creation_time = state_store::empty_record_time / 2;
+/// The text of an exception is cut off after this many bytes.
+constexpr std::size_t max_exception_size = 1000;
 constexpr const char* lease_ended_text = "the member that held the tenant lost its lease";
 
 std::uint64_t hash_of_body(const request& asked) {
@@ -25,6 +27,10 @@ reply too_large(const std::string& subject, std::size_t size, const char* option
                 std::size_t limit) {
   return {reply_type::too_large, subject + " is too large: " + std::to_string(size) +
                                      " bytes, but " + option + " is " + std::to_string(limit)};
+}
+
+reply reply_from(response stored) {
+  return {.type = stored.type, .text = std::move(stored.text), .code = std::move(stored.code)};
 }
 
 /// See record_version::kept_until, for a record that had this state at `time`.
@@ -43,7 +49,7 @@ std::optional<reply> holder::read_at_once(std::string_view body, const member_sn
 
 holder::need holder::begin(std::vector<request> batch, const member_snapshot& now) {
   batch_ = std::move(batch);
-  if (!now.is_held) return refuse_all(lease_ended_text);
+  if (!now.is_held) return retry_all(lease_ended_text);
   reloads_at_begin_ = now.reloads;
   // A record that can't be decoded is loaded for each batch, so that a repair takes effect.
   if (reloads_ != now.reloads || !decoding_error_.empty()) is_loaded_ = false;
@@ -73,7 +79,7 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
     notices_.push_back({notice::kind::store_error, "state store request failed for tenant " +
                                                        base::quoted(known_.key) + ": " +
                                                        found.message});
-    return refuse_all(notices_.back().text);
+    return retry_all(notices_.back().text);
   }
   state_record& record = found.value;
   if (known_.is_lost_in(record)) notices_.push_back({notice::kind::rollback, "", reloads_});
@@ -90,7 +96,7 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
   time_ = record.time;
   for (stored_response& each : record.responses)
     found_responses_.emplace(each.name, each);
-  return now.is_held ? run_batch(now) : refuse_all(lease_ended_text);
+  return now.is_held ? run_batch(now) : retry_all(lease_ended_text);
 }
 
 void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
@@ -107,8 +113,14 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
     notices_.push_back({notice::kind::saved});
     // If our lease has ended, tell the callers to retry although the save has succeeded. The next
     // holder may have loaded the tenant before this save, and so may not have these changes.
-    now.is_held ? finish_batch() : refuse_all(lease_ended_text);
+    now.is_held ? finish_batch() : retry_all(lease_ended_text, true);
   }
+}
+
+void holder::abandon(const reply& to_all) {
+  if (!new_responses_.empty()) is_loaded_ = false;  // The object has changes that won't be saved.
+  replies_.assign(batch_.size(), to_all);
+  finish_batch();
 }
 
 // --- A batch ---
@@ -125,6 +137,7 @@ holder::need holder::run_batch(const member_snapshot& now) {
     run(careful);
   }
   if (new_responses_.empty()) return finish_batch();
+  if (unsaved_ == stored_) unsaved_.reset();
   // The random part keeps this version from being one that a restore has undone.
   const std::int64_t microseconds = time_.time_since_epoch().count() * 1000;
   new_version_ = std::clamp<std::int64_t>(known_.version, microseconds, INT64_MAX - 500) + 1 +
@@ -158,16 +171,15 @@ reply holder::serve(const request& asked, pass& current) {
   if (const auto own = find_response(own_response_name(asked))) {
     // Only a later erasure blanks this response. So the tenant was erased during this request.
     if (asked.type == operation::erase && own->bytes.empty()) return {reply_type::succeeded};
-    response earlier = decode_response(own->bytes);
-    return {earlier.type, std::move(earlier.text)};
+    return reply_from(decode_response(own->bytes));
   }
   if (asked.expires <= time_)
     return {reply_type::forgotten,
             "the write request has expired; an earlier attempt may or may not have been applied"};
 
   if (const auto first = has_key ? find_response(response_name(asked)) : std::nullopt) {
-    response earlier = decode_response(first->bytes);
-    reply made{earlier.type, std::move(earlier.text)};
+    const response earlier = decode_response(first->bytes);
+    reply made = reply_from(earlier);
     if (made.type != reply_type::forgotten && earlier.request_hash != hash_of_body(asked)) {
       made = {reply_type::key_reused, "the idempotency key " + base::quoted(asked.idempotency_key) +
                                           " was already used for a different request"};
@@ -180,11 +192,14 @@ reply holder::serve(const request& asked, pass& current) {
 
   const reply made = asked.type == operation::erase ? erase(current) : change(asked, current);
   if (made.type == reply_type::undecodable) return made;
-  // Store the response even if it is an error. Otherwise a repeat of the request might succeed
-  // after the caller was told that it has failed.
-  keep_response(
-      response_name(asked), asked, made,
-      has_key ? std::max(asked.expires, time_ + options_.idempotency_time) : asked.expires);
+  // Only a change that was applied uses up its idempotency key. But an error is stored too, under
+  // the request's own name. Otherwise a delayed duplicate might succeed after the caller was told
+  // that the request has failed.
+  if (has_key && made.type == reply_type::succeeded)
+    keep_response(response_name(asked), asked, made,
+                  std::max(asked.expires, time_ + options_.idempotency_time));
+  else
+    keep_response(own_response_name(asked), asked, made, asked.expires);
   return made;
 }
 
@@ -198,34 +213,63 @@ std::optional<stored_response> holder::find_response(const std::string& name) co
 
 void holder::keep_response(std::string name, const request& asked, const reply& made,
                            store_time expires) {
-  new_responses_.push_back(
-      {std::move(name), encode(response{made.type, made.text, hash_of_body(asked)}), expires});
+  new_responses_.push_back({std::move(name),
+                            encode(response{made.type, made.text, hash_of_body(asked), made.code}),
+                            expires});
   deadline_ = std::min(deadline_, asked.expires);
+}
+
+reply holder::call_tenant(const auto& function, std::size_t max_size, const char* limit_name) {
+  result<std::string> got;
+  const result<> ran = base::run_catching([&] { got = function(); });
+  if (!ran) return exception_reply(ran.message);
+  if (!got) {
+    return {.type = reply_type::rejected,
+            .text = got.message.substr(0, options_.max_request_size),
+            .code = {got.error.value(), got.error.category().name()}};
+  }
+  if (got.value.size() > max_size)
+    return too_large("the response", got.value.size(), limit_name, max_size);
+  return {reply_type::succeeded, std::move(got.value)};
+}
+
+reply holder::exception_reply(const std::string& what) {
+  const std::string text = "a method of tenant " + base::quoted(known_.key) +
+                           " threw an exception: " + what.substr(0, max_exception_size);
+  notices_.push_back({notice::kind::tenant_error, text});
+  return {reply_type::threw, text};
 }
 
 reply holder::read(std::string_view body) {
   if (!ensure_object()) return {reply_type::undecodable, decoding_error_};
-  reply made{reply_type::succeeded};
-  const result<> ran = base::run_catching([&] { made.text = object_->read(body); });
-  return ran ? made : reply{reply_type::rejected, ran.message};
+  // A state that exceeds a lowered limit must remain readable.
+  const std::size_t max_size =
+      std::max(options_.max_state_size, state().size()) + options_.max_request_size;
+  return call_tenant([&] { return object_->read(body); }, max_size,
+                     "max_state_size plus max_request_size");
 }
 
 reply holder::change(const request& asked, pass& current) {
   if (!ensure_object()) return {reply_type::undecodable, decoding_error_};
-  reply made{reply_type::succeeded};
-  const result<> ran = base::run_catching([&] { made.text = object_->change(asked.body); });
-  if (!ran) made = {reply_type::rejected, ran.message.substr(0, options_.max_request_size)};
-  if (made.text.size() > options_.max_request_size)
-    made =
-        too_large("the response", made.text.size(), "max_request_size", options_.max_request_size);
-  current.has_changes = !current.is_careful;
+  reply made = call_tenant([&] { return object_->change(asked.body); }, options_.max_request_size,
+                           "max_request_size");
   if (made.type == reply_type::succeeded && current.is_careful)
     made = encode_state(current).value_or(made);
 
-  if (made.type == reply_type::succeeded) return made;
-  current.must_rerun = !current.is_careful;
-  if (current.is_careful) discard_object();
+  if (made.type == reply_type::succeeded) {
+    current.has_changes = !current.is_careful;
+  } else if (current.has_changes) {
+    current.must_rerun = true;
+  } else if (made.type != reply_type::rejected || !is_object_unchanged()) {
+    discard_object();
+  }
   return made;
+}
+
+/// Most rejections come before any modification, and encoding is cheaper than a new object.
+bool holder::is_object_unchanged() const {
+  bool is_same = false;
+  return base::run_catching([&] { is_same = object_->encode() == state(); }) && is_same;
 }
 
 reply holder::erase(pass& current) {
@@ -243,7 +287,7 @@ reply holder::erase(pass& current) {
 std::optional<reply> holder::encode_state(pass& current) {
   std::string encoded;
   const result<> ran = base::run_catching([&] { encoded = object_->encode(); });
-  if (!ran) return reply{reply_type::rejected, ran.message.substr(0, options_.max_request_size)};
+  if (!ran) return exception_reply(ran.message);
   // Refuse a state above `max_state_size` only if it has grown. A member with a higher limit may
   // have stored a larger state, and changes that shrink it must still work.
   if (encoded.size() > std::max(options_.max_state_size, state().size()))
@@ -277,17 +321,17 @@ holder::need holder::finish_batch() {
   return need::nothing;
 }
 
-holder::need holder::refuse_all(const std::string& text) {
-  replies_.assign(batch_.size(), {reply_type::retry, text});
+holder::need holder::retry_all(const std::string& text, bool may_be_applied) {
+  replies_.assign(batch_.size(), {.text = text, .may_be_applied = may_be_applied});
   return finish_batch();
 }
 
 /// Fails the batch. The memory may now differ from the store, so the next batch loads again.
-holder::need holder::fail_and_unload(notice::kind why, const std::string& text) {
+void holder::fail_and_unload(notice::kind why, const std::string& text) {
   is_loaded_ = false;
   notices_.push_back(
       {why, "state store request failed for tenant " + base::quoted(known_.key) + ": " + text});
-  return refuse_all(notices_.back().text);
+  retry_all(notices_.back().text, why == notice::kind::store_error);
 }
 
 }  // namespace lifering::tenants_detail

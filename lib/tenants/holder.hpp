@@ -56,7 +56,15 @@ class holder {
 
   /// An event for the log and the counters.
   struct notice {
-    enum class kind { loaded, saved, conflict, store_error, undecodable, rollback, count_ } type;
+    enum class kind {
+      loaded,
+      saved,
+      conflict,
+      store_error,
+      tenant_error,
+      undecodable,
+      rollback
+    } type;
     std::string text{};
     /// For `rollback`: member_snapshot::reloads from when this tenant was loaded. It keeps several
     /// tenants from counting the same rollback.
@@ -83,9 +91,14 @@ class holder {
   /// Reports whether the store has accepted write(), and ends the batch.
   void saved(const result<bool>& was_made, const member_snapshot& now);
 
+  /// Ends the batch with this reply to each request, instead of the load or the save that it needs.
+  void abandon(const reply& to_all);
+
   /// Destroys the application's object. It is created again when a request needs it.
   void discard_object();
   bool has_object() const { return object_ != nullptr; }
+  /// Whether the state is in memory, so that a load normally returns only responses.
+  bool is_loaded() const { return is_loaded_; }
 
   /// What has to be loaded. It is valid until loaded().
   state_query query() const {
@@ -93,8 +106,14 @@ class holder {
   }
   /// What has to be saved. It is valid until saved().
   state_write write() const {
-    return {known_.key,     known_.version, new_version_, state(),
-            new_responses_, has_erased_,    deadline_};
+    return {.key = known_.key,
+            .old_version = known_.version,
+            .new_version = new_version_,
+            .state = state(),
+            .responses = new_responses_,
+            .blanks_responses = has_erased_,
+            .deadline = deadline_,
+            .is_state_unchanged = !unsaved_ && !stored_.empty()};
   }
   /// The record that was loaded or saved last.
   const record_version& known() const { return known_; }
@@ -133,6 +152,12 @@ class holder {
   reply read(std::string_view body);
   reply change(const request& asked, pass& current);
   reply erase(pass& current);
+  /// Calls change() or read() of the tenant object. Its response may have `max_size` bytes.
+  reply call_tenant(const auto& function, std::size_t max_size, const char* limit_name);
+  /// Reports an exception of the application's code, and returns the reply.
+  reply exception_reply(const std::string& what);
+  /// Whether the tenant object still encodes to state().
+  bool is_object_unchanged() const;
   /// Encodes the tenant object into `unsaved_`. If that fails, returns the error reply.
   std::optional<reply> encode_state(pass& current);
   /// Creates the application's tenant object from state(), unless it exists. Returns false if the
@@ -140,9 +165,9 @@ class holder {
   bool ensure_object();
   need finish_batch();
   /// Ends the batch by telling all its callers to try again.
-  need refuse_all(const std::string& text);
+  need retry_all(const std::string& text, bool may_be_applied = false);
   /// Fails all requests of the batch, and makes the next batch load the tenant again.
-  need fail_and_unload(notice::kind why, const std::string& text);
+  void fail_and_unload(notice::kind why, const std::string& text);
 
   const tenants_options& options_;
   const tenant_factory& factory_;

@@ -24,11 +24,11 @@ using namespace std::chrono_literals;
 constexpr int default_port_offset = 2000;
 /// The limit for accepted connections. A further one evicts the one that was quiet for longest.
 constexpr std::size_t accepted_max = 4096;
-/// Each connection may buffer this many bytes in each direction. More has to fit into that
-/// direction's limit for all connections, which is `shared_bytes_min` plus a few of the largest
-/// messages.
+/// Each connection may buffer this many received bytes. More has to fit into the limit for all
+/// connections, which is `shared_bytes_min` plus a few of the largest messages.
 constexpr std::size_t own_bytes_max = 64 << 10;
 constexpr std::size_t shared_bytes_min = 64 << 20;
+constexpr send_buffer::limits send_limits{.write = 64 << 10, .queue = 1 << 20, .total = 64 << 20};
 
 constexpr base::duration check_interval = 1s;
 /// For how long a peer may leave what we have sent unconfirmed.
@@ -141,11 +141,18 @@ class links::driver {
       if (is_closed) return;
       if (error) return owner.close(*this, error.message());
       is_connected = true;
-      read();
-      write();
+      write_and_read();
     }
 
-    void read() { stream->read_some(as_bytes(input), shared_from_this()); }
+    /// While a caller doesn't take its replies, we don't read its requests, so TCP slows it down. A
+    /// dialer always reads, or both sides could wait for each other.
+    void write_and_read() {
+      write();
+      if (is_reading || !is_connected || is_closed) return;
+      if (!is_dialed() && owner.is_send_queue_full(*this)) return;
+      is_reading = true;
+      stream->read_some(as_bytes(input), shared_from_this());
+    }
 
     void read_completed(std::error_code error, std::size_t size) override {
       if (is_closed) return;
@@ -157,8 +164,8 @@ class links::driver {
       if (is_closed) return;
       if (size == input.size() && protocol.is_authenticated())
         input.resize(std::min(4 * size, own_bytes_max / 2));
-      write();
-      read();
+      is_reading = false;
+      write_and_read();
     }
 
     /// Writes everything that is queued. Only the first batch is written synchronously. Otherwise a
@@ -190,7 +197,7 @@ class links::driver {
       if (!error && !is_closed && written < in_flight.size()) return write_chunk();
       recycle(in_flight);
       writing_since = base::never;
-      error ? owner.close(*this, "the connection was closed") : write();
+      error ? owner.close(*this, "the connection was closed") : write_and_read();
     }
 
     static void recycle(std::string& buffer) {
@@ -205,6 +212,7 @@ class links::driver {
     channel protocol;
     bool is_connected = !is_dialed();
     bool is_closed = false;
+    bool is_reading = false;
     bool owes_receipt = false;  ///< We have read bytes that we have yet to confirm.
     const base::time_point began = base::boot_time();
     base::time_point heard_at = began;
@@ -237,7 +245,7 @@ class links::driver {
     }
     const auto made = std::make_shared<link>(*this, std::move(accepted), ++last_id_, "");
     accepted_.emplace(made->id, made);
-    made->read();
+    made->write_and_read();
   }
 
   /// Passes the messages that these bytes complete to the listener.
@@ -256,16 +264,23 @@ class links::driver {
     if (from.is_dialed()) {
       reply got;
       if (!decode(message, got)) return false;
-      for_each_reply(std::move(got), [&](reply each) {
-        from.unanswered.erase(each.number);
-        events_.on_reply(from.address, std::move(each));
-      });
+      deliver(from, std::move(got));
     } else {
       request asked;
       if (!decode(message, asked)) return false;
       events_.on_request(from.id, std::move(asked));
     }
     return true;
+  }
+
+  void deliver(link& from, reply got) {
+    from.unanswered.erase(got.number);
+    events_.on_reply(from.address, std::move(got));
+  }
+
+  bool is_send_queue_full(const link& checked) const {
+    const base::unique_lock lock(mutex_);
+    return unsent_.is_full(checked.id);
   }
 
   void reject(link& from, const std::string& reason) {
@@ -304,7 +319,7 @@ class links::driver {
       if (to && std::ranges::count(used, to) == 0) used.push_back(to);
     }
     for (const link_ptr& each : used)
-      each->write();
+      each->write_and_read();
     report_dropped_requests();
   }
 
@@ -313,7 +328,7 @@ class links::driver {
     auto& [address, asked, deadline] = message;
     const link_ptr to = find_or_dial(address);
     if (!to) {
-      events_.on_failure(address, asked.number, failures_[address].reason);
+      events_.on_failure(address, asked.number, failures_[address].reason, false);
       return nullptr;
     }
     to->unanswered.insert(asked.number);
@@ -334,13 +349,11 @@ class links::driver {
 
   void report_dropped_requests() {
     base::unique_lock lock(mutex_);
-    const std::vector<send_buffer::failure> failed = std::exchange(unsent_.failures(), {});
+    const auto replies = std::exchange(unsent_.unsent_requests(), {});
     lock.unlock();
-    for (const send_buffer::failure& dropped : failed) {
+    for (const auto& [id, made] : replies) {
       for (const auto& [address, each] : dialed_) {
-        if (each->id != dropped.connection) continue;
-        each->unanswered.erase(dropped.number);
-        events_.on_failure(address, dropped.number, dropped.reason);
+        if (each->id == id) deliver(*each, made);
       }
     }
   }
@@ -380,7 +393,7 @@ class links::driver {
   }
 
   /// Why the connection must be closed at `time`, or null.
-  const char* expiry_of(const link& checked, base::time_point time) const {
+  static const char* expiry_of(const link& checked, base::time_point time) {
     using port = net::stream_port;
     const bool is_unresponsive =
         (checked.is_connected ? time - silence_max >= checked.awaited_since
@@ -390,10 +403,7 @@ class links::driver {
         time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
     if (is_unresponsive)
       return "the peer is unresponsive; it may be suspended, partitioned or blocked by a firewall";
-    // A write that makes progress may finish, or two large ones would keep evicting each other.
-    base::unique_lock lock(mutex_);
-    const auto limit = unsent_.is_blocking_others(checked.id) ? silence_max : write_time_max;
-    return time - limit >= checked.writing_since ? "the connection is too slow" : nullptr;
+    return time - write_time_max >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
 
   /// Sends heartbeats, and closes the connections that have expired. That is judged by the time of
@@ -412,7 +422,7 @@ class links::driver {
       if ((must_probe || must_confirm) && each->protocol.is_authenticated() &&
           !each->is_writing()) {
         each->protocol.send("");
-        each->write();
+        each->write_and_read();
       }
     }
     std::erase_if(failures_,
@@ -435,7 +445,7 @@ class links::driver {
     if (ending.unanswered.empty() || is_closing_) return;
     note_failure(ending.address, reason);
     for (const std::uint64_t number : ending.unanswered)
-      events_.on_failure(ending.address, number, reason);
+      events_.on_failure(ending.address, number, reason, ending.protocol.is_authenticated());
   }
 
   void close_port_by(base::time_point deadline) {
@@ -468,7 +478,7 @@ class links::driver {
   bool is_closing_ = false;
 
   mutable base::mutex mutex_;
-  send_buffer unsent_ LIFERING_GUARDED_BY(mutex_){shared_bytes_max_, own_bytes_max};
+  send_buffer unsent_ LIFERING_GUARDED_BY(mutex_){send_limits};
   /// These wait for the thread, because only it may dial. Their senders limit their number.
   std::vector<outgoing_request> new_requests_ LIFERING_GUARDED_BY(mutex_);
   std::set<link_id> links_with_new_replies_ LIFERING_GUARDED_BY(mutex_);

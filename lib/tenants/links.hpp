@@ -33,7 +33,7 @@ class links {
     virtual void on_reply(const std::string& address, reply got) = 0;
     /// No reply will come to that request.
     virtual void on_failure(const std::string& address, std::uint64_t number,
-                            const std::string& reason) = 0;
+                            const std::string& reason, bool may_be_delivered) = 0;
     /// Connections to that address have been failing for some seconds.
     virtual void on_unreachable(const std::string& address, const std::string& reason) = 0;
     /// Connections to our own port fail.
@@ -57,11 +57,10 @@ class links {
   /// Gives the last replies a moment, closes everything, and ends the thread.
   void stop();
 
-  /// Ends with listener::on_reply() or listener::on_failure(). The request fails if the connection
-  /// is too slow to send it before `deadline`.
+  /// Ends with listener::on_reply() or listener::on_failure(). If the connection is too slow to
+  /// send the request before `deadline`, the reply comes from our `send_buffer`.
   void send(std::string address, request asked, base::time_point deadline = base::never);
-  /// If the send buffer is too full or the connection too slow for the reply, the caller gets
-  /// reply_type::retry instead. See `send_buffer`.
+  /// If the connection is too slow for the reply, `send_buffer` replaces it.
   void respond(link_id to, reply made);
 
  private:

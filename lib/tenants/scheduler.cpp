@@ -7,7 +7,14 @@
 namespace lifering::tenants_detail {
 namespace {
 
+using namespace std::chrono_literals;
 using base::time_point;
+
+// The reasons for errc::busy. The runbook quotes them.
+constexpr const char* tenant_overloaded = "the tenant is overloaded or hung";
+constexpr const char* workers_overloaded = "the holder's worker threads are overloaded";
+constexpr const char* store_overloaded = "the state store is overloaded or unresponsive";
+constexpr const char* memory_exhausted = "too many tenants are being loaded for max_memory";
 
 /// The holder keeps the encoded state beside the application's object, which is taken to be as
 /// large.
@@ -16,10 +23,15 @@ std::size_t memory_of(const holder& machine) {
 }
 
 std::size_t size_of(const state_write& write) {
-  std::size_t bytes = write.state.size();
+  std::size_t bytes = write.is_state_unchanged ? 0 : write.state.size();
   for (const stored_response& each : write.responses)
     bytes += each.bytes.size();
   return bytes;
+}
+
+reply sweep_reply(bool is_returned, const char* bottleneck) {
+  return is_returned ? reply{reply_type::retry, "the tenant is moving to another member"}
+                     : reply{reply_type::busy, bottleneck};
 }
 
 /// The result of a store call, which also fails if it has the wrong number of values.
@@ -48,135 +60,227 @@ void resident::run(member_snapshot now) {
 // --- Tenures ---
 
 resident& scheduler::open(std::string key) {
-  resting_.push_back({holder(std::move(key), options_, factory_, base::rng(rng_.next()))});
-  resident& tenant = resting_.back();
-  tenant.position = std::prev(resting_.end());
+  idle_.push_back({holder(std::move(key), options_, factory_, base::rng(rng_.next()))});
+  resident& tenant = idle_.back();
+  tenant.list = &idle_;
+  tenant.position = std::prev(idle_.end());
   set_memory(tenant, memory_of(tenant.machine));
   return tenant;
 }
 
 void scheduler::close(resident& tenant, time_point now) {
-  LIFERING_CHECK(!tenant.is_busy);
+  LIFERING_CHECK(!is_busy(tenant));
   set_memory(tenant, 0);
   // While all workers are stuck, such tenants would otherwise accumulate without limit.
-  if (!tenant.machine.has_object()) return void(resting_.erase(tenant.position));
+  if (!tenant.machine.has_object()) return void(tenant.list->erase(tenant.position));
   tenant.is_closed = true;
   make_ready(tenant, now);  // The destructor is the application's code, so it needs a worker.
+}
+
+void scheduler::move_to(std::list<resident>& list, resident& tenant) {
+  list.splice(list.end(), *std::exchange(tenant.list, &list), tenant.position);
 }
 
 void scheduler::set_memory(resident& tenant, std::size_t bytes) {
   memory_ += bytes - std::exchange(tenant.memory, bytes);
 }
 
-void scheduler::clean_up(time_point now) {
-  std::erase_if(ready_, [&](resident* tenant) {
-    if (tenant->is_closed || tenant->loaded) return false;
-    drop_expired(*tenant, now);
-    set_busy(*tenant, !tenant->queue.empty());
-    return !tenant->is_busy;
-  });
-  for (resident& tenant : resting_) {
-    if (memory_ <= options_.max_memory) break;
-    if (tenant.is_busy || tenant.memory == 0) continue;
+void scheduler::set_reserved_memory(resident& tenant, std::size_t bytes) {
+  store_queue_.change_reservation(std::exchange(tenant.reserved_memory, bytes), bytes);
+}
+
+// --- Timers ---
+
+void scheduler::advance(time_point now) {
+  if (now >= next_sweep_) sweep(now);
+  add_worker_if_due(now);
+  while (memory_ > options_.max_memory && !idle_.empty()) {
+    resident& tenant = idle_.front();
     set_memory(tenant, 0);
+    move_to(unloading_, tenant);
     out_.keys_to_unload.push_back(tenant.machine.known().key);
   }
 }
 
-// --- Requests ---
+time_point scheduler::next_deadline() const {
+  // A small excess waits for the next sweep, because unloading many tenants together is cheaper.
+  const std::size_t excess = idle_.empty() ? 0 : memory_ - std::min(memory_, options_.max_memory);
+  if (excess > options_.max_memory / 16) return {};
+  return std::min(next_worker_at(), queued_requests_ > 0 || excess > 0 ? next_sweep_ : base::never);
+}
+
+void scheduler::stop(time_point now) {
+  is_stopped_ = true;
+  sweep(now);
+  add_worker_if_due(now);
+}
+
+// --- Admission ---
+
+bool scheduler::reject_early(const request& asked, origin_id from, time_point now) {
+  std::optional<reply> rejection = check(nullptr, asked, now);
+  if (rejection) out_.replies.emplace_back(from, addressed_to(asked, *std::move(rejection)));
+  return rejection.has_value();
+}
 
 void scheduler::admit(resident& tenant, request asked, origin_id from, std::unique_ptr<permit> held,
                       time_point now) {
-  const auto reject = [&](reply_type type, const char* text) {
-    out_.replies.emplace_back(from, reply{type, text, {}, asked.caller, asked.number});
-  };
-  if (asked.type == operation::unknown) {
-    reject(reply_type::retry,
-           "the member that holds the tenant runs an older version of lifering that does not "
-           "support this operation");
-  } else if (!has_valid_ticket(asked, member_, steady_of(now))) {
-    reject(reply_type::needs_ticket, "");
-  } else if (const auto first = tenant.origins.find({asked.caller, asked.number});
-             first != tenant.origins.end()) {
+  if (const auto first = tenant.origins.find({asked.caller, asked.number});
+      first != tenant.origins.end()) {
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
-    if (std::ranges::count(first->second, from) == 0) first->second.push_back(from);
-  } else if (tenant.queued_bytes >= options_.max_queue_size) {
-    reject(reply_type::retry, "the tenant's request queue is full (max_queue_size reached)");
+    first->second.push_back(from);
+  } else if (std::optional<reply> rejection = check(&tenant, asked, now)) {
+    out_.replies.emplace_back(from, addressed_to(asked, *std::move(rejection)));
   } else {
     tenant.origins[{asked.caller, asked.number}] = {from};
     tenant.queued_bytes += queued_size_of(asked);
-    tenant.queue.push_back({std::move(asked), std::move(held)});
-    if (!tenant.is_busy) make_ready(tenant, now);
-    return;
+    ++queued_requests_;
+    const time_point start_by = latest_start(now, time_until(asked.deadline, now));
+    tenant.queue.push_back({std::move(asked), std::move(held), now, start_by});
+    if (is_busy(tenant)) return;
+    tenant.drain.start(now);
+    return make_ready(tenant, now);
   }
   out_.ended_permits.push_back(std::move(held));
 }
 
+std::optional<reply> scheduler::check(const resident* tenant, const request& asked,
+                                      time_point now) {
+  if (asked.type == operation::unknown) {
+    return reply{reply_type::retry,
+                 "the member that holds the tenant runs an older version of lifering that does not "
+                 "support this operation"};
+  }
+  if (!has_valid_ticket(asked, member_, steady_of(now))) return reply{reply_type::needs_ticket};
+  if (tenant != nullptr && tenant->queued_bytes >= options_.max_queue_size)
+    return reply{reply_type::busy, "the tenant's request queue is full (max_queue_size reached)"};
+  const auto [ahead, bottleneck] = forecast_for(tenant, asked, now);
+  if (admits(ahead, time_until(asked.deadline, now))) return std::nullopt;
+  if (bottleneck != tenant_overloaded) last_overload_ = {ahead.delay, now};
+  return reply{reply_type::busy, bottleneck};
+}
+
+/// A tenant occupies at most one place in the shared queues, however many requests it has. So its
+/// own backlog counts only for its own requests.
+scheduler::forecast scheduler::forecast_for(const resident* tenant, const request& asked,
+                                            time_point now) const {
+  // As in CoDel, an overload that was just detected is not taken for a new burst whenever the
+  // queues have drained.
+  const bool is_overloaded = now < last_overload_.at + 1s;
+  const base::duration proven = is_overloaded ? last_overload_.delay : base::duration();
+  const bool needs_store = asked.type != operation::read || tenant == nullptr || !tenant->is_loaded;
+  backlog workers, store, own;
+  if (!ready_.empty())
+    workers = {now - ready_.front()->batch_began, ready_drain_.time_for(ready_.size(), now)};
+  if (needs_store && (is_overloaded || !store_queue_.keeps_up())) store = store_queue_.ahead(now);
+  const base::duration shared = workers.delay + store.delay;
+  base::duration delay = shared;
+  if (tenant != nullptr && !tenant->origins.empty()) {
+    const auto& oldest = tenant->batch.empty() ? tenant->queue.front() : tenant->batch.front();
+    const std::size_t capacity = tenant->batch_capacity != 0 ? tenant->batch_capacity : batch_max;
+    own = {now - oldest.arrived,
+           tenant->drain.time_for(1 + tenant->origins.size() / capacity, now)};
+    // A batch that has begun must finish its way through the shared queues before the next begins.
+    if (!tenant->batch.empty()) delay += shared - std::min(shared, now - tenant->batch_began);
+  }
+
+  // The tenant's batches wait in the shared queues too, so its own delay already includes theirs.
+  return {{std::max({workers.age, store.age, own.age, proven}), std::max(delay, own.delay)},
+          own.delay >= 2 * shared       ? tenant_overloaded
+          : store.delay > workers.delay ? store_bottleneck()
+                                        : workers_overloaded};
+}
+
+const char* scheduler::store_bottleneck() const {
+  return store_queue_.is_limited_by_memory() ? memory_exhausted : store_overloaded;
+}
+
+void scheduler::sweep(time_point now) {
+  next_sweep_ = now + sweep_interval;
+  for (std::list<resident>* busy : {&waiting_, &running_}) {
+    for (resident& tenant : *busy)
+      sweep_queue(tenant, now);
+  }
+
+  // A batch that has begun can be abandoned until its save is sent.
+  std::vector<std::pair<resident*, reply>> removed;
+  const auto remove = [&](resident* tenant, const char* reason) {
+    const auto& batch = tenant->batch;
+    const auto is_late = [&](const auto& each) { return now >= each.latest_start; };
+    const bool is_returned = !batch.empty() && must_return(batch.front());
+    const bool has_work = batch.empty() ? tenant->is_closed || !tenant->queue.empty()
+                                        : !is_returned && !std::ranges::all_of(batch, is_late);
+    if (!has_work) removed.emplace_back(tenant, sweep_reply(is_returned, reason));
+    return !has_work;
+  };
+  std::erase_if(ready_, [&](resident* each) { return remove(each, workers_overloaded); });
+  store_queue_.remove_if(
+      [&, reason = store_bottleneck()](resident* each) { return remove(each, reason); });
+  for (auto& [tenant, made] : removed) {
+    tenant->loaded.reset();
+    tenant->machine.abandon(made);
+    end_batch(*tenant, now);
+  }
+}
+
+void scheduler::sweep_queue(resident& tenant, time_point now) {
+  if (tenant.queue.empty()) return;
+  const bool is_returned = must_return(tenant.queue.front());
+  const char* const reason = forecast_for(&tenant, tenant.queue.front().asked, now).bottleneck;
+  for (resident::admitted_request& each : tenant.queue) {
+    if (!is_returned && now < each.latest_start) continue;
+    tenant.queued_bytes -= queued_size_of(each.asked);
+    end_request(tenant, each, sweep_reply(is_returned, reason));
+  }
+  std::erase_if(tenant.queue, [](const auto& each) { return each.held == nullptr; });
+}
+
+/// The queue of an overloaded member is seconds long, and a handoff must not wait for it.
+bool scheduler::must_return(const resident::admitted_request& waiting) const {
+  return is_stopped_ || waiting.held->is_recalled();
+}
+
+// --- Reads on the application's thread ---
+
 bool scheduler::begin_read(resident& tenant, time_point now) {
-  if (tenant.is_busy) return false;
-  set_busy(tenant, true);
+  if (is_busy(tenant)) return false;
+  tenant.drain.start(now);
   begin_running(tenant, now);
   return true;
 }
 
 void scheduler::end_read(resident& tenant, time_point now) {
-  resting_.splice(resting_.end(), running_, tenant.position);
+  report_notices(tenant);
   resume(tenant, now);
-}
-
-/// Nobody waits for an expired request any more. Dropping it before its tenant is loaded lets the
-/// backlog of an overload drain at almost no cost.
-void scheduler::drop_expired(resident& tenant, time_point now) {
-  for (auto& queue = tenant.queue;
-       !queue.empty() && !has_valid_ticket(queue.front().asked, member_, steady_of(now));
-       queue.pop_front()) {
-    tenant.queued_bytes -= queued_size_of(queue.front().asked);
-    end_request(tenant, queue.front(), {reply_type::needs_ticket});
-  }
-}
-
-void scheduler::end_request(resident& tenant, resident::admitted_request& ended, reply made) {
-  if (options_.on_request && is_final(made.type))
-    out_.served_keys.push_back(tenant.machine.known().key);
-  made.caller = ended.asked.caller;
-  made.number = ended.asked.number;
-  made.deadline = ended.asked.deadline;
-  const auto origins = std::move(tenant.origins.extract({made.caller, made.number}).mapped());
-  for (std::size_t i = 1; i < origins.size(); ++i)
-    out_.replies.emplace_back(origins[i], made);
-  out_.replies.emplace_back(origins.front(), std::move(made));
-  out_.ended_permits.push_back(std::move(ended.held));
 }
 
 // --- Workers ---
 
-void scheduler::set_busy(resident& tenant, bool is_busy) {
-  if (std::exchange(tenant.is_busy, is_busy) != is_busy)
-    is_busy ? ++busy_tenants_ : --busy_tenants_;
-}
-
 void scheduler::make_ready(resident& tenant, time_point now) {
-  set_busy(tenant, true);
+  move_to(waiting_, tenant);
   tenant.since = now;
+  if (!tenant.loaded) tenant.batch_began = now;
+  if (ready_.empty()) ready_drain_.start(now);
   ready_.push_back(&tenant);
   add_worker_if_due(now);
 }
 
 void scheduler::resume(resident& tenant, time_point now) {
-  tenant.queue.empty() ? set_busy(tenant, false) : make_ready(tenant, now);
+  if (!tenant.queue.empty()) return make_ready(tenant, now);
+  move_to(tenant.memory == 0 ? unloading_ : idle_, tenant);
 }
 
 void scheduler::begin_running(resident& tenant, time_point now) {
   tenant.since = now;
-  running_.splice(running_.end(), resting_, tenant.position);
+  move_to(running_, tenant);
 }
 
 /// A task must not wait for long behind one that may hang. But most take less time than waking a
 /// thread does, so a further worker starts only when a task has waited, and all others are running.
 time_point scheduler::next_worker_at() const {
-  if (ready_.empty() || running_tasks_ < workers_ || workers_ == options_.max_threads)
-    return base::never;
-  return workers_ == 0 ? ready_.front()->since : ready_.front()->since + worker_delay;
+  const unsigned limit = is_stopped_ ? options_.max_threads : worker_limit_;
+  if (ready_.empty() || running_tasks_ < workers_ || workers_ >= limit) return base::never;
+  return ready_.front()->since + (workers_ == 0 || is_stopped_ ? 0ms : worker_delay);
 }
 
 void scheduler::add_worker_if_due(time_point now) {
@@ -185,42 +289,59 @@ void scheduler::add_worker_if_due(time_point now) {
   ++out_.new_workers;
 }
 
-resident* scheduler::next_task(time_point now) {
-  while (!ready_.empty()) {
-    resident& tenant = *ready_.front();
-    ready_.pop_front();
-    if (!tenant.is_closed && !tenant.loaded) {
-      drop_expired(tenant, now);
-      for (; !tenant.queue.empty() && tenant.batch.size() < batch_max; tenant.queue.pop_front()) {
-        tenant.queued_bytes -= queued_size_of(tenant.queue.front().asked);
-        tenant.batch.push_back(std::move(tenant.queue.front()));
-      }
-      set_busy(tenant, !tenant.batch.empty());
-      if (!tenant.is_busy) continue;
-    }
-    begin_running(tenant, now);
-    ++running_tasks_;
-    add_worker_if_due(now);
-    return &tenant;
+time_point scheduler::next_worker_check_at() const {
+  if (ready_.empty() || workers_ < worker_limit_) return base::never;
+  return std::max(ready_.front()->since + worker_delay, next_worker_check_);
+}
+
+/// More computing tasks than CPUs add no throughput. They only make every task slow, and starve the
+/// threads that renew the lease. So, as in libdispatch, only a blocked task makes room for another.
+void scheduler::set_worker_limit(unsigned blocked_tasks, unsigned cpus, time_point now) {
+  // An endless loop must not stop the other tenants, so a long task makes room too. Each further
+  // one must be four times as old, or an overload would make all tasks long.
+  unsigned long_tasks = 0;
+  base::duration min_age = 250ms;
+  for (const resident& tenant : running_) {
+    if (now < tenant.since + min_age) break;
+    ++long_tasks;
+    min_age *= 4;
   }
-  --workers_;
-  return nullptr;
+  cpus_ = cpus;
+  worker_limit_ = std::min(cpus + blocked_tasks + long_tasks, options_.max_threads);
+  // The driver's check takes time for each task, so it is frequent only while the pool grows.
+  next_worker_check_ = now + (workers_ < worker_limit_ ? 0us : 10ms + 200us * running_tasks_);
+  next_worker_check_ += worker_delay;
+  add_worker_if_due(now);
+}
+
+resident* scheduler::next_task(time_point now) {
+  if (ready_.empty() || (workers_ > worker_limit_ && !is_stopped_)) {
+    --workers_;
+    worker_limit_ = std::min(worker_limit_, workers_ + cpus_);  // Its task is no longer blocked.
+    return nullptr;
+  }
+  resident& tenant = *ready_.front();
+  ready_.pop_front();
+  if (!tenant.loaded) {
+    for (; !tenant.queue.empty() && tenant.batch.size() < batch_max; tenant.queue.pop_front()) {
+      tenant.queued_bytes -= queued_size_of(tenant.queue.front().asked);
+      tenant.batch.push_back(std::move(tenant.queue.front()));
+    }
+  }
+  begin_running(tenant, now);
+  ++running_tasks_;
+  add_worker_if_due(now);
+  return &tenant;
 }
 
 void scheduler::finish_task(resident& tenant, time_point now) {
   --running_tasks_;
-  if (tenant.is_closed) {
-    set_busy(tenant, false);
-    running_.erase(tenant.position);
-    return;
-  }
-  resting_.splice(resting_.end(), running_, tenant.position);
+  // A task that only asks for a load takes no time, and another task follows it.
+  if (!ready_.empty() && (tenant.is_closed || tenant.next != holder::need::load))
+    ready_drain_.count(1, now);
+  if (tenant.is_closed) return void(running_.erase(tenant.position));
+  move_to(waiting_, tenant);
   proceed(tenant, tenant.next, now);
-}
-
-bool scheduler::are_workers_exhausted(time_point now) const {
-  return workers_ == options_.max_threads && !ready_.empty() &&
-         now >= ready_.front()->since + exhausted_after;
 }
 
 std::optional<std::string> scheduler::hung_tenant(time_point now) const {
@@ -228,21 +349,45 @@ std::optional<std::string> scheduler::hung_tenant(time_point now) const {
   return running_.front().machine.known().key;
 }
 
+bool scheduler::is_drained(time_point now) const {
+  const bool are_all_hung = running_.empty() || now >= running_.back().since + hung_after;
+  return are_all_hung && (waiting_.empty() || running_tasks_ == options_.max_threads);
+}
+
 // --- Batches and the store ---
 
-void scheduler::proceed(resident& tenant, holder::need next, time_point now) {
+void scheduler::report_notices(resident& tenant) {
   for (holder::notice& each : std::exchange(tenant.machine.notices(), {}))
     out_.notices.emplace_back(std::move(each), tenant.machine.known());
-  if (next == holder::need::load)
-    store_queue_.add(tenant, {false, tenant.has_load_failed}, 0, now);
-  else if (next == holder::need::save)
-    store_queue_.add(tenant, {true, tenant.has_save_failed}, size_of(tenant.machine.write()), now);
-  else
+}
+
+void scheduler::proceed(resident& tenant, holder::need next, time_point now) {
+  report_notices(tenant);
+  if (next == holder::need::load) {
+    const auto is_read = [](const request& each) { return each.type == operation::read; };
+    const bool is_final = std::ranges::all_of(tenant.machine.batch(), is_read);
+    store_queue_.add({&tenant, memory_for_load(tenant), is_final, tenant.batch_began, now},
+                     {false, tenant.has_load_failed});
+  } else if (next == holder::need::save) {
+    store_queue_.add({&tenant, size_of(tenant.machine.write()), true, tenant.batch_began, now},
+                     {true, tenant.has_save_failed});
+  } else {
+    const std::size_t served = tenant.machine.replies().size();
+    tenant.batch_capacity = served < tenant.batch.size() ? served : 0;
+    tenant.drain.count(1, now);
     end_batch(tenant, now);
+  }
+}
+
+/// The size of a state is unknown until it has been loaded.
+std::size_t scheduler::memory_for_load(const resident& tenant) const {
+  return tenant.machine.is_loaded() ? 0 : options_.max_state_size;
 }
 
 void scheduler::end_batch(resident& tenant, time_point now) {
+  set_reserved_memory(tenant, 0);
   if (tenant.memory != 0) set_memory(tenant, memory_of(tenant.machine));
+  tenant.is_loaded = tenant.machine.is_loaded();
   std::vector<resident::admitted_request> batch = std::exchange(tenant.batch, {});
   std::vector<request> requests = std::exchange(tenant.machine.batch(), {});
   std::vector<reply> replies = std::exchange(tenant.machine.replies(), {});
@@ -251,40 +396,52 @@ void scheduler::end_batch(resident& tenant, time_point now) {
   for (std::size_t i = 0; i < replies.size(); ++i)
     end_request(tenant, batch[i], std::move(replies[i]));
   // The batch has run out of time before these requests; see holder::batch_time_max.
+  const bool has_leftovers = batch.size() > replies.size();
   for (; batch.size() > replies.size(); batch.pop_back()) {
     tenant.queued_bytes += queued_size_of(batch.back().asked);
     tenant.queue.push_front(std::move(batch.back()));
   }
+  if (has_leftovers) sweep_queue(tenant, now);  // A sweep may never find them in the queue.
   resume(tenant, now);
 }
 
+void scheduler::end_request(resident& tenant, resident::admitted_request& ended, reply made) {
+  if (options_.on_request && is_final(made.type))
+    out_.served_keys.push_back(tenant.machine.known().key);
+  made = addressed_to(ended.asked, std::move(made));
+  const auto origins = std::move(tenant.origins.extract({made.caller, made.number}).mapped());
+  for (std::size_t i = 1; i < origins.size(); ++i)
+    out_.replies.emplace_back(origins[i], made);
+  out_.replies.emplace_back(origins.front(), std::move(made));
+  out_.ended_permits.push_back(std::move(ended.held));
+  --queued_requests_;
+}
+
 std::optional<scheduler::store_call> scheduler::next_call(time_point now) {
-  while (next_call_at() <= now) {
-    store_call call{store_queue_.begin_call(now)};
-    if (call.group.is_late) {
-      const result<> late{errc::unreachable,
-                          "the request was queued for longer than store_timeout because the state "
-                          "store is slow or unresponsive"};
-      call.group.lane.is_save ? saved(call, {late, {}}, {}, now) : loaded(call, {late, {}}, now);
-      continue;
+  if (now < next_call_at()) return std::nullopt;
+  store_call call{store_queue_.begin_call(now)};
+  for (resident* tenant : call.group.tenants) {
+    if (call.group.lane.is_save) {
+      call.writes.push_back(tenant->machine.write());
+    } else {
+      call.queries.push_back(tenant->machine.query());
+      tenant->reserved_memory = memory_for_load(*tenant);
     }
-    for (const resident* tenant : call.group.tenants) {
-      call.group.lane.is_save ? call.writes.push_back(tenant->machine.write())
-                              : call.queries.push_back(tenant->machine.query());
-    }
-    return call;
   }
-  return std::nullopt;
+  return call;
 }
 
 void scheduler::loaded(const store_call& call, result<std::vector<state_record>> found,
                        time_point now) {
   const std::vector<resident*>& tenants = call.group.tenants;
   const result<> outcome = outcome_of(found, tenants.size());
-  store_queue_.end_call(call.group, static_cast<bool>(outcome));
+  store_queue_.end_call(call.group, static_cast<bool>(outcome), now);
   found.value.resize(tenants.size());
   for (std::size_t i = 0; i < tenants.size(); ++i) {
     tenants[i]->has_load_failed = !outcome;
+    const std::size_t memory = 2 * found.value[i].state.size();
+    set_reserved_memory(*tenants[i], memory);
+    if (tenants[i]->memory != 0) set_memory(*tenants[i], std::max(tenants[i]->memory, memory));
     tenants[i]->loaded = {outcome, std::move(found.value[i])};
     make_ready(*tenants[i], now);
   }
@@ -294,7 +451,7 @@ void scheduler::saved(const store_call& call, const result<std::vector<bool>>& w
                       const member_snapshot& member, time_point now) {
   const std::vector<resident*>& tenants = call.group.tenants;
   const result<> outcome = outcome_of(were_made, tenants.size());
-  store_queue_.end_call(call.group, static_cast<bool>(outcome));
+  store_queue_.end_call(call.group, static_cast<bool>(outcome), now);
   for (std::size_t i = 0; i < tenants.size(); ++i) {
     resident& tenant = *tenants[i];
     member_snapshot seen = member;

@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "base/time.hpp"
+#include "tenants/admission.hpp"
 #include "tenants/holder.hpp"
 #include "tenants/store_queue.hpp"
 
@@ -33,6 +34,8 @@ class permit {
   virtual ~permit() = default;
   /// Whether this member still holds the tenant.
   virtual bool is_valid() const = 0;
+  /// Whether the tenant has to move or be unloaded, which waits for its permits.
+  virtual bool is_recalled() const = 0;
 };
 
 /// Identifies the connection on which a request has arrived.
@@ -49,9 +52,11 @@ struct resident {
   struct admitted_request {
     request asked;
     std::unique_ptr<permit> held;
+    base::time_point arrived;
+    base::time_point latest_start;
   };
 
-  // While the tenant is running, only the thread that runs it uses these.
+  // While the tenant is running, only the thread that runs it uses `machine` and changes these.
   holder machine;
   std::vector<admitted_request> batch{};         ///< The requests that share one save.
   std::optional<result<state_record>> loaded{};  ///< The input of the next task, if it resumes.
@@ -61,14 +66,21 @@ struct resident {
   // Only the scheduler uses these.
   std::deque<admitted_request> queue{};
   std::size_t queued_bytes = 0;
-  /// The origins of each request in `queue` and `batch`, by request::caller and request::number.
+  /// For each request in `queue` and `batch`, by request::caller and request::number: the origins
+  /// of its attempts.
   std::map<std::pair<std::uint64_t, std::uint64_t>, std::vector<origin_id>> origins{};
-  bool is_busy = false;      ///< It is ready, running, or waiting for the store.
-  base::time_point since{};  ///< When it became ready, or began to run.
+  drain_rate drain{};  ///< In batches, because the requests of a batch share one save.
+  /// How many requests its last batch had time for, or 0 if it had time for all.
+  std::size_t batch_capacity = 0;
+  bool is_loaded = false;          ///< holder::is_loaded() after the last batch.
+  base::time_point batch_began{};  ///< When it became ready for its current batch.
+  base::time_point since{};        ///< When it became ready, or began to run.
   /// Whether its last load and its last save have failed; see store_queue::lane_id::is_suspect.
   bool has_load_failed = false;
   bool has_save_failed = false;
   std::size_t memory = 0;  ///< What it counts against `max_memory`. 0 once it is to be unloaded.
+  std::size_t reserved_memory = 0;      ///< Its reservation in the store_queue.
+  std::list<resident>* list = nullptr;  ///< The scheduler's list that contains it.
   std::list<resident>::iterator position{};
 };
 
@@ -79,9 +91,9 @@ class scheduler {
   static constexpr std::size_t batch_max = 256;
   /// For how long a task waits behind running ones before it gets a worker of its own.
   static constexpr std::chrono::milliseconds worker_delay{1};
-  /// The workers count as exhausted when all are in use, and a task has waited for this long.
-  static constexpr std::chrono::seconds exhausted_after{1};
-  static constexpr std::chrono::seconds hung_after{30};
+  /// How often waiting requests are checked for being late or recalled.
+  static constexpr std::chrono::milliseconds sweep_interval{100};
+  static constexpr std::chrono::seconds hung_after{10};
 
   /// The driver performs these, and then clears them.
   struct effects {
@@ -113,7 +125,10 @@ class scheduler {
   /// Reports that the tenure has ended. All its permits must have been destroyed.
   void close(resident& tenant, base::time_point now);
 
-  /// Takes a request, which will get exactly one reply for each distinct origin.
+  /// Replies to a request for a tenant that is not open, and returns true, if admit() would reject
+  /// it. This spares an overloaded member the cost of beginning a tenure.
+  bool reject_early(const request& asked, origin_id from, base::time_point now);
+  /// Takes one attempt of a request, which will get exactly one reply.
   void admit(resident& tenant, request asked, origin_id from, std::unique_ptr<permit> held,
              base::time_point now);
   /// If the tenant is idle, reserves it for holder::read_at_once() on the caller's thread, until
@@ -124,9 +139,11 @@ class scheduler {
   /// The tenant that a worker must run next, before it calls finish_task(). Null ends the worker.
   resident* next_task(base::time_point now);
   void finish_task(resident& tenant, base::time_point now);
-  /// Starts a worker if the tasks need another. Call it at next_worker_at().
-  void add_worker_if_due(base::time_point now);
-  base::time_point next_worker_at() const;
+  /// When the driver must next call set_worker_limit().
+  base::time_point next_worker_check_at() const;
+  /// Reports how many of the running tasks are blocked rather than computing, and how many CPUs the
+  /// process may use.
+  void set_worker_limit(unsigned blocked_tasks, unsigned cpus, base::time_point now);
 
   /// The store call to make now, if any. Report its result to loaded() or saved().
   std::optional<store_call> next_call(base::time_point now);
@@ -136,45 +153,86 @@ class scheduler {
   void saved(const store_call& call, const result<std::vector<bool>>& were_made,
              const member_snapshot& member, base::time_point now);
 
-  /// Enforces `max_memory`, and drops the requests that have expired while waiting for a worker.
-  /// Call it a few times a second.
-  void clean_up(base::time_point now);
+  /// Starts workers, ends the requests that have waited for too long, and enforces `max_memory`.
+  void advance(base::time_point now);
+  base::time_point next_deadline() const;
+  /// Returns all waiting requests to their callers. Afterwards, no timer is needed.
+  void stop(base::time_point now);
 
-  bool is_idle() const { return busy_tenants_ == 0; }
-  bool are_workers_exhausted(base::time_point now) const;
+  /// The admitted requests that have no reply yet.
+  std::size_t queued_requests() const { return queued_requests_; }
   /// The key of a tenant whose function has been running for `hung_after`, if any.
   std::optional<std::string> hung_tenant(base::time_point now) const;
+  /// Whether all work has ended, except for hung functions and what waits for them.
+  bool is_drained(base::time_point now) const;
   effects& out() { return out_; }
 
  private:
+  /// The queues that a request has to pass, and what it would wait for in them.
+  struct forecast {
+    backlog ahead;
+    const char* bottleneck;  ///< The reason for a rejection.
+  };
+
+  forecast forecast_for(const resident* tenant, const request& asked, base::time_point now) const;
+  const char* store_bottleneck() const;
+  /// The reply to a request that can't be admitted. `tenant` is null if it is not open.
+  std::optional<reply> check(const resident* tenant, const request& asked, base::time_point now);
+  /// Ends the waiting requests that are late, and all that delay a handoff.
+  void sweep(base::time_point now);
+  void sweep_queue(resident& tenant, base::time_point now);
+  bool must_return(const resident::admitted_request& waiting) const;
+
+  bool is_busy(const resident& tenant) const {
+    return tenant.list == &waiting_ || tenant.list == &running_;
+  }
+  static void move_to(std::list<resident>& list, resident& tenant);
   void make_ready(resident& tenant, base::time_point now);
   /// Makes the tenant ready if it has queued requests, and otherwise idle.
   void resume(resident& tenant, base::time_point now);
-  void set_busy(resident& tenant, bool is_busy);
   void begin_running(resident& tenant, base::time_point now);
-  void drop_expired(resident& tenant, base::time_point now);
+  void add_worker_if_due(base::time_point now);
+  base::time_point next_worker_at() const;
+
+  void report_notices(resident& tenant);
   /// Queues the load or save that the tenant needs next, or ends its batch.
   void proceed(resident& tenant, holder::need next, base::time_point now);
+  std::size_t memory_for_load(const resident& tenant) const;
   void end_batch(resident& tenant, base::time_point now);
-  /// Sends the reply to all origins of the request.
+  /// Sends the reply to each attempt of the request.
   void end_request(resident& tenant, resident::admitted_request& ended, reply made);
   void set_memory(resident& tenant, std::size_t bytes);
+  void set_reserved_memory(resident& tenant, std::size_t bytes);
 
   const std::uint64_t member_;
   const tenants_options& options_;
   const tenant_factory& factory_;
   base::rng rng_;
 
-  // Each tenant is in one of these two lists.
-  std::list<resident> resting_;  ///< The least recently used comes first.
-  std::list<resident> running_;  ///< The one that has run for longest comes first.
+  // Each tenant is in one of these four lists.
+  std::list<resident> idle_;       ///< The least recently used comes first.
+  std::list<resident> unloading_;  ///< Idle, and waiting for close().
+  std::list<resident> waiting_;    ///< For a worker, or for the store.
+  std::list<resident> running_;    ///< The one that has run for longest comes first.
+
   std::deque<resident*> ready_;  ///< The tenants that wait for a worker.
+  drain_rate ready_drain_;       ///< In batches.
   store_queue store_queue_;
-  std::size_t busy_tenants_ = 0;
+  /// The last rejection that a shared queue has caused.
+  struct {
+    base::duration delay{};
+    base::time_point at = base::time_point::min();
+  } last_overload_;
+  std::size_t queued_requests_ = 0;
   std::size_t memory_ = 0;  ///< The sum of resident::memory.
+  base::time_point next_sweep_{};
+  bool is_stopped_ = false;
 
   unsigned workers_ = 0;
   unsigned running_tasks_ = 0;  ///< The other workers are about to call next_task().
+  unsigned cpus_ = 1;
+  unsigned worker_limit_ = 1;
+  base::time_point next_worker_check_{};
   effects out_;
 };
 

@@ -4,8 +4,11 @@
 #include <lifering/cluster/monitor.hpp>
 
 #include "base/run_catching.hpp"
+#include "base/system/cpus.hpp"
 #include "base/text.hpp"
 #include "base/threads/callback_thread.hpp"
+#include "base/threads/wait.hpp"
+#include "tenants/routing.hpp"
 
 namespace lifering::tenants_detail {
 namespace {
@@ -13,12 +16,8 @@ namespace {
 using namespace std::chrono_literals;
 using base::boot_time;
 
-/// How often we call scheduler::clean_up(), and update our health report.
-constexpr milliseconds housekeeping_interval{250};
-/// For how long the status mentions an error.
-constexpr milliseconds trouble_shown_for{10'000};
-constexpr const char* stopped_text = "this member has stopped serving tenants";
-constexpr const char* unchecked_text = "the state store has not been verified yet";
+/// How often we update our health report.
+constexpr milliseconds report_interval{250};
 
 thread_local bool is_running_tenant = false;
 
@@ -32,6 +31,7 @@ class guard_permit final : public permit {
  public:
   explicit guard_permit(guard held) : held_(std::move(held)) {}
   bool is_valid() const override { return held_->valid(); }
+  bool is_recalled() const override { return held_->stop_token().stop_requested(); }
 
  private:
   const guard held_;
@@ -59,30 +59,29 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
                const base::unique_lock lock(mutex_);
                take_notice(found, known);
              }),
-      caller_(id_, options_.max_queue_size),
+      caller_(id_, options_),
       scheduler_(id_, options_, factory_, base::rng(base::random_seed())),
-      log_(base::logger(
-          [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
+      health_(base::logger(
+          [this](log_level level, std::string_view line) {
+            extension(cluster_).log(level, options_.name + ": " + std::string(line));
+          },
           log_level::debug)) {}
 
 // --- Running the state machines ---
 
 void shell::drive(auto input) {
   base::unique_lock lock(mutex_);
-  input(boot_time());
-  // The timer thread has ended, so it can't start a worker later.
-  if (is_stopped_) scheduler_.add_worker_if_due(boot_time() + scheduler::worker_delay);
+  const time_point now = boot_time();
+  input(now);
   caller::effects of_caller = std::exchange(caller_.out(), {});
   scheduler::effects of_scheduler = std::exchange(scheduler_.out(), {});
   for (const auto& [found, known] : of_scheduler.notices)
     take_notice(found, known);
   // Call the result handlers under the lock. They only post the application's callbacks, and this
   // way stop() can't miss a request that has ended but whose callback isn't posted yet.
-  for (auto& [number, outcome] : of_caller.results) {
-    status_.timeouts += outcome.error == errc::timed_out;
-    if (outcome.error == errc::timed_out && caller_.has_frequent_timeouts())
-      note_trouble(trouble_kind::timeouts, "requests are timing out; " + outcome.message);
-    result_handlers_.extract(number).mapped()(std::move(outcome));
+  for (caller::ended_call& each : of_caller.results) {
+    health_.requests().record(each.type, each.key, each.outcome, each.latency, now);
+    result_handlers_.extract(each.number).mapped()(std::move(each.outcome));
   }
 
   const time_point deadline = next_deadline();
@@ -91,7 +90,7 @@ void shell::drive(auto input) {
   const time_point call_at = scheduler_.next_call_at();
   const bool wakes_store =
       std::exchange(store_deadline_, call_at) != call_at && call_at != base::never;
-  if (is_stopped_ && scheduler_.is_idle()) became_idle_.notify_all();
+  if (is_stopped_ && scheduler_.is_drained(now)) became_drained_.notify_all();
   lock.unlock();
 
   if (wakes_timer) timer_wakeup_.notify_one();
@@ -108,7 +107,7 @@ void shell::perform(caller::effects& effects) {
 
 void shell::perform(scheduler::effects& effects) {
   for (unsigned i = 0; i < effects.new_workers; ++i)
-    workers_.post([this] { run_tasks(); });
+    workers_.post([self = shared_from_this()] { self->run_tasks(); });
   for (const std::string& key : effects.served_keys)
     call_on_request(key);
   for (auto& [to, made] : effects.replies)
@@ -119,40 +118,60 @@ void shell::perform(scheduler::effects& effects) {
 }
 
 time_point shell::next_deadline() const {
-  return std::min(caller_.next_deadline(), scheduler_.next_worker_at());
+  return std::min(
+      {caller_.next_deadline(), scheduler_.next_deadline(), scheduler_.next_worker_check_at()});
 }
 
 void shell::run_timers() {
-  for (time_point next_housekeeping{}; !is_stopped_;) {
+  for (time_point next_report{}; !is_stopped_;) {
     drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
       caller_.advance(now);
-      scheduler_.add_worker_if_due(now);
+      scheduler_.advance(now);
     });
-    if (boot_time() >= next_housekeeping) {
-      next_housekeeping = boot_time() + housekeeping_interval;
-      drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
-        check_workers(now);
-        scheduler_.clean_up(now);
-      });
+    check_workers();
+    if (boot_time() >= next_report) {
+      next_report = boot_time() + report_interval;
       report();
     }
     base::unique_lock lock(mutex_);
-    timer_deadline_ = std::min(next_deadline(), next_housekeeping);
+    timer_deadline_ = std::min(next_deadline(), next_report);
     if (!is_stopped_) timer_wakeup_.wait_for(lock, timer_deadline_ - boot_time());
     timer_deadline_ = {};
   }
 }
 
+void shell::check_workers() {
+  base::unique_lock lock(mutex_);
+  if (boot_time() < scheduler_.next_worker_check_at()) return;
+  const std::vector<pid_t> threads = task_threads_;
+  lock.unlock();
+  const auto blocked = static_cast<unsigned>(std::ranges::count(threads, false, base::is_runnable));
+  if (boot_time() >= cpus_expire_at_) {  // A container's CPU limit can change while it runs.
+    cpus_ = base::available_cpus();
+    cpus_expire_at_ = boot_time() + 1s;
+  }
+  drive([&](time_point now)
+            LIFERING_REQUIRES(mutex_) { scheduler_.set_worker_limit(blocked, cpus_, now); });
+}
+
 void shell::run_tasks() {
-  for (;;) {
+  const pid_t thread = base::thread_id();
+  for (bool is_abandoned = false; !is_abandoned;) {
     resident* task = nullptr;
-    drive([&](time_point now) LIFERING_REQUIRES(mutex_) { task = scheduler_.next_task(now); });
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      task = scheduler_.next_task(now);
+      if (task != nullptr) task_threads_.push_back(thread);
+    });
     if (task == nullptr) return;
     {
       const tenant_function_scope scope;
       task->run(snapshot());
     }
-    drive([&](time_point now) LIFERING_REQUIRES(mutex_) { scheduler_.finish_task(*task, now); });
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      std::erase(task_threads_, thread);
+      is_abandoned = is_drained_;
+      if (!is_abandoned) scheduler_.finish_task(*task, now);
+    });
   }
 }
 
@@ -203,6 +222,7 @@ void shell::start(std::shared_ptr<lease_store> leases) {
                                   .idle_timeout = options_.idle_timeout,
                                   .is_default_ring = options_.is_default_ring});
   try {
+    entrance_.emplace(*keys_);
     keys_->abstain(true);
     links_.emplace(cluster_, options_, static_cast<links::listener&>(*this));
     cluster_.update({.services = {{port_service_, links_->address()}}});
@@ -224,27 +244,31 @@ void shell::start(std::shared_ptr<lease_store> leases) {
 }
 
 void shell::stop() {
-  drive([this](time_point) LIFERING_REQUIRES(mutex_) {
+  drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
     is_stopped_ = true;
     timer_wakeup_.notify_one();
     for (const auto& [number, done] : result_handlers_)
-      caller_.end(number, {{errc::stopped, stopped_text}, {}});
+      caller_.end(number, {{errc::stopped, stopped_text}, {}}, now);
+    scheduler_.stop(now);
   });
   timer_thread_ = {};
   if (links_) links_->flush();
   watch_.stop();
-  // Wait for running callbacks, since one may be making a new call, which uses `keys_`.
+  // Wait for running callbacks, since one may call status(), which uses `keys_`.
   callbacks_->flush();
   extension(cluster_).detach(*this);
   keys_.reset();
+  admissions_.finish(0, std::chrono::years{1});
 
   base::unique_lock lock(mutex_);
-  became_idle_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return scheduler_.is_idle(); });
+  while (!scheduler_.is_drained(boot_time()))
+    became_drained_.wait_for(lock, 100ms);  // No event reports that a function counts as hung.
   is_drained_ = true;
+  const std::size_t hung_tasks = task_threads_.size();
   lock.unlock();
   store_wakeup_.notify_all();
   store_threads_.clear();
-  workers_.finish(0, std::chrono::years{1});
+  workers_.finish(hung_tasks, std::chrono::years{1});
   if (links_) {
     links_->stop();
     static_cast<void>(base::run_catching([&] {
@@ -269,75 +293,76 @@ std::function<void()> shell::begin(request asked, milliseconds timeout, result_h
     result_handlers_.emplace(number, std::move(done));
   });
   return [weak = weak_from_this(), number] {
-    if (const auto self = weak.lock()) self->end(number, {errc::canceled, "the call was canceled"});
+    const auto self = weak.lock();
+    if (!self) return;
+    self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
+      self->caller_.end(number, {{errc::canceled, "the call was canceled"}, {}}, now);
+    });
   };
 }
 
-void shell::end(std::uint64_t number, const result<>& error) {
-  drive([&](time_point) LIFERING_REQUIRES(mutex_) { caller_.end(number, {error, {}}); });
-}
-
-std::optional<reply> shell::read_at_once(std::string_view key, std::string_view body) {
+std::optional<result<std::string>> shell::read_at_once(std::string_view key,
+                                                       std::string_view body) {
   if (is_stopped_) return std::nullopt;
-  const guard held = keys_->enter(key, 0ms).value.guard;
+  const guard held = entrance_->try_enter(key).guard;
   if (!held) return std::nullopt;
   base::unique_lock lock(mutex_);
   resident& tenant = resident_of(*held);
-  if (!scheduler_.begin_read(tenant, boot_time())) return std::nullopt;
+  const time_point began = boot_time();
+  if (!scheduler_.begin_read(tenant, began)) return std::nullopt;
   lock.unlock();
-  std::optional<reply> made;
+  std::optional<result<std::string>> outcome;
   if (held->valid()) {
     const tenant_function_scope scope;
-    made = tenant.machine.read_at_once(body, snapshot());
+    if (auto made = tenant.machine.read_at_once(body, snapshot()))
+      outcome = result_of(*std::move(made), options_.error_categories);
   }
-  drive([&](time_point now) LIFERING_REQUIRES(mutex_) { scheduler_.end_read(tenant, now); });
-  if (made) call_on_request(held->key());
-  return made;
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    scheduler_.end_read(tenant, now);
+    if (outcome) health_.requests().record(operation::read, key, *outcome, now - began, now);
+  });
+  if (outcome) call_on_request(held->key());
+  return outcome;
 }
 
 // --- The requests that we are asked to serve ---
 
 void shell::serve(origin_id from, request asked) {
-  if (is_stopped_)
-    return respond(from, {reply_type::retry, stopped_text, {}, asked.caller, asked.number});
-  const std::string key = asked.key;
-  // If we hold no tenants, wait only briefly for another holder, so that the caller learns why.
-  keys_->enter(
-      key, watch_.may_serve() ? holder_check_interval - 100ms : 50ms,
-      [self = shared_from_this(), from, asked = std::move(asked)](result<entry> entered) mutable {
-        self->admit_or_reject(from, std::move(asked), std::move(entered));
-      });
-}
-
-void shell::admit_or_reject(origin_id from, request asked, result<entry> entered) {
-  guard& held = entered.value.guard;
-  if (held && !is_stopped_ && watch_.may_serve()) {
-    return drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-      resident& tenant = resident_of(*held);
-      scheduler_.admit(tenant, std::move(asked), from,
-                       std::make_unique<guard_permit>(std::move(held)), now);
+  if (entry found = entrance_->try_enter(asked.key); found.guard || found.holder || is_stopped_)
+    return admit_or_redirect(from, std::move(asked), {{}, std::move(found)});
+  if (watch_.may_serve() && entrance_->is_served_here(asked.key)) {
+    bool is_rejected = false;
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      is_rejected = scheduler_.reject_early(asked, from, now);
     });
+    if (is_rejected) return;
   }
-  if (from == this_member && entered.error == errc::stopped) return end(asked.number, entered);
-  reply made = rejection_for(entered);
-  made.caller = asked.caller;
-  made.number = asked.number;
-  respond(from, std::move(made));
+  const auto waiting = std::make_shared<request>(std::move(asked));
+  const auto resume = [self = shared_from_this(), from, waiting](result<entry> entered) {
+    // A task must be copyable, and a guard is not.
+    self->admissions_.post([=, shared = std::make_shared<result<entry>>(std::move(entered))] {
+      self->admit_or_redirect(from, std::move(*waiting), std::move(*shared));
+    });
+  };
+  entrance_->enter(waiting->key, location_timeout(watch_.may_serve()),
+                   base::continue_with<result<entry>>(resume));
 }
 
-reply shell::rejection_for(const result<entry>& entered) {
-  if (is_stopped_) return {reply_type::retry, stopped_text};
+void shell::admit_or_redirect(origin_id from, request asked, result<entry> entered) {
+  guard& held = entered.value.guard;
+  location found{.is_here = bool(held), .error = entered};
   if (const auto& other = entered.value.holder) {
-    const auto port = other->services.find(port_service_);
-    if (port != other->services.end()) return {reply_type::redirect, port->second};
-    return {reply_type::retry,
-            "member " + base::quoted(other->name) +
-                " holds the tenant but has not advertised a port for tenant requests"};
+    found.holder = other->name;
+    if (const auto port = other->services.find(port_service_); port != other->services.end())
+      found.address = port->second;
   }
-  const std::string standing = watch_.trouble();
-  return {reply_type::retry, !standing.empty() ? standing
-                             : entered         ? unchecked_text
-                                               : entered.message};
+  if (auto made = route(found, {is_stopped_, watch_.may_serve(), watch_.trouble()}))
+    return respond(from, addressed_to(asked, *std::move(made)));
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    resident& tenant = resident_of(*held);
+    scheduler_.admit(tenant, std::move(asked), from,
+                     std::make_unique<guard_permit>(std::move(held)), now);
+  });
 }
 
 void shell::respond(origin_id to, reply made) {
@@ -390,10 +415,11 @@ void shell::on_reply(const std::string& address, reply got) {
   });
 }
 
-void shell::on_failure(const std::string& address, std::uint64_t number,
-                       const std::string& reason) {
-  drive([&](time_point now)
-            LIFERING_REQUIRES(mutex_) { caller_.handle_failure(number, address, reason, now); });
+void shell::on_failure(const std::string& address, std::uint64_t number, const std::string& reason,
+                       bool may_be_delivered) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    caller_.handle_failure(number, address, reason, may_be_delivered, now);
+  });
 }
 
 void shell::on_unreachable(const std::string& address, const std::string& reason) {
@@ -404,116 +430,61 @@ void shell::on_unreachable(const std::string& address, const std::string& reason
     if (port == each.services.end() || port->second != address || each.state != member_state::alive)
       continue;
     const base::unique_lock lock(mutex_);
-    note_trouble(trouble_kind::unreachable, "cannot reach the tenants port of member " +
-                                                base::quoted(each.name) + " at " + address + ": " +
-                                                reason);
+    health_.add_error(error_kind::network,
+                      "cannot reach the tenants port of member " + base::quoted(each.name) +
+                          " at " + address + ": " + reason,
+                      boot_time());
   }
 }
 
 void shell::on_port_trouble(const std::string& text) {
   const base::unique_lock lock(mutex_);
-  note_trouble(trouble_kind::port, text);
+  health_.add_error(error_kind::other, text, boot_time());
 }
 
 void shell::on_bad_message() {
   const base::unique_lock lock(mutex_);
-  ++status_.bad_messages;
+  ++health_.counters().bad_messages;
 }
 
 // --- What the operator sees ---
 
-void shell::check_workers(time_point now) {
-  if (scheduler_.are_workers_exhausted(now)) {
-    note_trouble(trouble_kind::workers,
-                 "all worker threads are busy, and requests are waiting (max_threads is " +
-                     std::to_string(options_.max_threads) + ')');
-  }
-  if (const auto key = scheduler_.hung_tenant(now)) {
-    note_trouble(trouble_kind::hung, "a method of tenant " + base::quoted(*key) +
-                                         " has not returned for " +
-                                         std::to_string(scheduler::hung_after.count()) + " s");
-  }
-}
-
 void shell::take_notice(const holder::notice& found, const record_version& known) {
-  using enum holder::notice::kind;
   const bool is_new_loss = watch_.take_notice(found, known);
-  if (found.type == loaded) return;
-  if (found.type == saved) {
-    ++status_.saves;
-    failing_key_.clear();
-    troubles_[static_cast<std::size_t>(trouble_kind::store_error)].until = {};
-  } else if (found.type == conflict) {
-    ++status_.conflicts;
-    note_trouble(trouble_kind::conflict, found.text);
-  } else if (found.type == undecodable) {
-    ++status_.undecodable;
-    note_trouble(trouble_kind::undecodable, found.text);
-  } else if (found.type == store_error) {
-    ++status_.store_errors;
-    // The store may reject just this tenant. It counts as failing once a second one is affected.
-    const std::string last_key = std::exchange(failing_key_, known.key);
-    const bool is_alone = last_key.empty() || last_key == known.key;
-    note_trouble(is_alone ? trouble_kind::one_tenant : trouble_kind::store_error, found.text);
-  } else if (is_new_loss) {
-    ++status_.rollbacks;
-    note_trouble(trouble_kind::rollback,
-                 "the state store lost acknowledged writes, including writes for tenant " +
-                     base::quoted(known.key) + "; reloading all tenants from the store");
-  }
+  if (found.type != holder::notice::kind::rollback || is_new_loss)
+    health_.add_notice(found, known.key, boot_time());
 }
 
-void shell::note_trouble(trouble_kind kind, const std::string& text) {
-  const time_point now = boot_time();
-  const bool is_grave =
-      kind == trouble_kind::rollback || (kind == trouble_kind::standing && !watch_.may_serve());
-  // Runbook: "state store request failed", "the state store lost acknowledged writes",
-  // "failed to decode the stored state", "this member is not accepting tenants",
-  // "cannot reach the tenants port of member", "rejected by the allow list",
-  // "has not returned for", "all worker threads are busy", "requests are timing out"
-  log_(kind, is_grave ? log_level::error : log_level::warning, now,
-       [&] { return options_.name + ": " + text; });
-  if (kind == trouble_kind::conflict) return;  // The next load resolves a conflict.
-  troubles_[static_cast<std::size_t>(kind)] = {text, now + trouble_shown_for};
-}
-
-std::pair<std::string, bool> shell::trouble(time_point now) {
-  const std::string standing = watch_.trouble(), removal = watch_.removal_error();
+health::report shell::evaluate_health() {
+  health::conditions current{watch_.may_serve(), watch_.trouble(), watch_.removal_error()};
   const base::unique_lock lock(mutex_);
-  const auto set = [&](trouble_kind kind, const char* start, const std::string& text)
-                       LIFERING_REQUIRES(mutex_) {
-                         text.empty() ? void(troubles_[static_cast<std::size_t>(kind)] = {})
-                                      : note_trouble(kind, start + text);
-                       };
-  set(trouble_kind::standing, "", standing);
-  set(trouble_kind::removal,
-      "state store request failed while deleting expired responses: ", removal);
-  for (std::size_t i = 0; i < troubles_.size(); ++i) {
-    if (now < troubles_[i].until)
-      return {troubles_[i].text, i < static_cast<std::size_t>(trouble_kind::hung)};
-  }
-  return {};
+  current.hung_tenant = scheduler_.hung_tenant(boot_time());
+  return health_.evaluate(current, boot_time());
 }
 
 tenants_status shell::status() {
   base::unique_lock lock(mutex_);
-  tenants_status made = status_;
+  tenants_status made = health_.counters();
+  made.queued_requests = scheduler_.queued_requests();
+  made.busy = health_.requests().count(request_stats::outcome::busy);
+  made.timeouts = health_.requests().count(request_stats::outcome::timed_out);
   lock.unlock();
-  made.error_message = trouble(boot_time()).first;
+  made.error_message = evaluate_health().text;
   if (!is_stopped_) made.ownership = keys_->status();
   return made;
 }
 
 void shell::report() {
   const bool may_serve = watch_.may_serve();
-  const auto [text, is_degraded] = trouble(boot_time());
-  const bool has_trouble = !text.empty() || !may_serve;
+  const health::report found = evaluate_health();
+  const bool has_trouble = !found.text.empty() || !may_serve;
   if (has_trouble) {
-    extension(cluster_).report(*this,
-                               component_report{.available = may_serve,
-                                                .settled_in = cluster_.self().phase,
-                                                .summary = text.empty() ? unchecked_text : text,
-                                                .degraded = is_degraded});
+    extension(cluster_).report(
+        *this, component_report{.available = may_serve,
+                                .settled_in = cluster_.self().phase,
+                                .summary = found.text.empty() ? unverified_text : found.text,
+                                .degraded = found.is_unhealthy(),
+                                .warning = found.kind == error_kind::tenant});
   } else if (has_reported_trouble_) {
     extension(cluster_).report(*this, std::nullopt);
   }
@@ -522,24 +493,27 @@ void shell::report() {
 
 void shell::add_metrics(std::vector<metric>& all) {
   const base::unique_lock lock(mutex_);
+  const tenants_status& counters = health_.counters();
   const auto add = [&](const std::string& name, const char* help, std::uint64_t value) {
     all.push_back(
         {"tenants_" + name, help, {{"group", options_.name}}, true, static_cast<double>(value)});
   };
   add("saves", "Total number of tenant records saved. One save can include several updates.",
-      status_.saves);
+      counters.saves);
   add("conflicts",
       "Total number of saves rejected because the stored record was locked or modified.",
-      status_.conflicts);
-  add("store_errors", "Total number of failed state store loads and saves.", status_.store_errors);
+      counters.conflicts);
+  add("store_errors", "Total number of failed state store loads and saves.", counters.store_errors);
   add("undecodable", "Total number of loaded tenant records that could not be decoded.",
-      status_.undecodable);
+      counters.undecodable);
   add("rollbacks", "Total number of times the state store lost acknowledged writes.",
-      status_.rollbacks);
-  add("timeouts", "Total number of tenant requests made through this member that timed out.",
-      status_.timeouts);
+      counters.rollbacks);
   add("bad_messages", "Total number of connections closed because of an invalid message.",
-      status_.bad_messages);
+      counters.bad_messages);
+  add("queued_requests", "Number of requests that are queued or running for this member's tenants.",
+      scheduler_.queued_requests());
+  all.back().counter = false;
+  health_.requests().add_metrics(options_.name, all);
 }
 
 }  // namespace lifering::tenants_detail

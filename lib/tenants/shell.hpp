@@ -2,11 +2,13 @@
 // connects them to ownership, the state store and the other members.
 #pragma once
 
-#include <array>
+#include <sys/types.h>
+
 #include <atomic>
 #include <condition_variable>
 #include <functional>
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/ownership_extension.hpp>
 #include <lifering/tenants.hpp>
 #include <map>
 #include <memory>
@@ -15,11 +17,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/limited_log.hpp"
+#include "base/system/clock_and_seed.hpp"
 #include "base/system/fork.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
 #include "tenants/caller.hpp"
+#include "tenants/health.hpp"
 #include "tenants/links.hpp"
 #include "tenants/scheduler.hpp"
 #include "tenants/store_watch.hpp"
@@ -36,13 +39,14 @@ class shell final : public std::enable_shared_from_this<shell>,
   shell(cluster& members, std::shared_ptr<state_store> states, tenant_factory make,
         tenants_options options);
   void start(std::shared_ptr<lease_store> leases);
-  /// Afterwards no thread of ours runs, and nothing calls the application or the cluster.
+  /// Afterwards nothing calls the application or the cluster, and no thread of ours runs. The
+  /// exception is a worker whose tenant hangs. It keeps this object alive.
   void stop();
 
   /// Begins a request, and returns the function that cancels it. `done` must not block.
   std::function<void()> begin(request asked, milliseconds timeout, result_handler done);
   /// Executes a read on this thread, if the tenant is in memory and has no other requests.
-  std::optional<reply> read_at_once(std::string_view key, std::string_view body);
+  std::optional<result<std::string>> read_at_once(std::string_view key, std::string_view body);
   tenants_status status();
 
   /// Whether the calling thread is running a tenant's function, for any `tenants` object.
@@ -52,28 +56,6 @@ class shell final : public std::enable_shared_from_this<shell>,
   bool is_in_forked_child() const { return fork_detector_.is_forked_child(); }
 
  private:
-  /// The kinds of trouble, the gravest first. From `hung` on, the member counts as healthy.
-  enum class trouble_kind {
-    standing,
-    rollback,
-    store_error,
-    removal,
-    unreachable,
-    workers,
-    timeouts,
-    hung,
-    undecodable,
-    one_tenant,
-    port,
-    conflict,
-    count_
-  };
-  /// Something that the status mentions for a while.
-  struct recent_trouble {
-    std::string text{};
-    time_point until{};
-  };
-
   /// Calls `input` with the current time under the lock, and performs the resulting effects.
   void drive(auto input);
   void perform(caller::effects& effects);
@@ -87,13 +69,12 @@ class shell final : public std::enable_shared_from_this<shell>,
   void run_tasks();
   void run_store_calls();
 
-  /// Ends our own request with that number with an error.
-  void end(std::uint64_t number, const result<>& error);
+  /// Tells the scheduler how many workers are blocked, if it wants to know.
+  void check_workers();
+
   /// Passes the request to the scheduler if we hold its tenant, and otherwise redirects it.
   void serve(origin_id from, request asked);
-  void admit_or_reject(origin_id from, request asked, result<entry> entered);
-  /// The reply to a request whose tenant we can't serve.
-  reply rejection_for(const result<entry>& entered);
+  void admit_or_redirect(origin_id from, request asked, result<entry> entered);
   void respond(origin_id to, reply made);
   /// The scheduler's state for this tenure, which lasts until the tenure ends.
   resident& resident_of(const tenure& held) LIFERING_REQUIRES(mutex_);
@@ -106,21 +87,16 @@ class shell final : public std::enable_shared_from_this<shell>,
 
   void on_request(links::link_id from, request asked) override;
   void on_reply(const std::string& address, reply got) override;
-  void on_failure(const std::string& address, std::uint64_t number,
-                  const std::string& reason) override;
+  void on_failure(const std::string& address, std::uint64_t number, const std::string& reason,
+                  bool may_be_delivered) override;
   void on_unreachable(const std::string& address, const std::string& reason) override;
   void on_port_trouble(const std::string& text) override;
   void on_bad_message() override;
 
-  /// Reports exhausted workers and hung functions.
-  void check_workers(time_point now) LIFERING_REQUIRES(mutex_);
   /// Logs and counts an event from a tenant's state machine.
   void take_notice(const holder::notice& found, const record_version& known)
       LIFERING_REQUIRES(mutex_);
-  /// What is wrong, and whether it concerns the whole member rather than one tenant.
-  std::pair<std::string, bool> trouble(time_point now);
-  /// Logs a line, and has the status mention it for a while.
-  void note_trouble(trouble_kind kind, const std::string& text) LIFERING_REQUIRES(mutex_);
+  health::report evaluate_health();
   /// Tells the cluster about current trouble, or withdraws that report.
   void report();
   void add_metrics(std::vector<metric>& all) override;
@@ -137,20 +113,31 @@ class shell final : public std::enable_shared_from_this<shell>,
 
   std::atomic<bool> is_stopped_{false};
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
+  /// Requests use `keys_` through this object, which remains valid after stop().
+  std::optional<ownership_extension> entrance_;
   std::optional<links> links_;
   store_watch watch_;
   base::thread_pool workers_{"lifering-change", options_.max_threads};
+  /// Continues the requests that had to wait for ownership. The thread of the application's
+  /// callbacks can't do that, because a callback may be waiting for such a request.
+  base::thread_pool admissions_{"lifering-admit", 1};
   std::vector<std::jthread> store_threads_;
   std::jthread timer_thread_;
   /// Whether the cluster has a report of ours, which report() must withdraw once the trouble is
   /// over. After start(), only the timer thread uses this flag.
   bool has_reported_trouble_ = false;
+  /// The result of base::available_cpus(), and when to call it again. Only for the timer thread.
+  unsigned cpus_ = 1;
+  time_point cpus_expire_at_{};
 
   base::mutex mutex_;
   caller caller_ LIFERING_GUARDED_BY(mutex_);
   scheduler scheduler_ LIFERING_GUARDED_BY(mutex_);
   /// The handlers of our pending requests, by request number.
   std::map<std::uint64_t, result_handler> result_handlers_ LIFERING_GUARDED_BY(mutex_);
+  /// The workers that are running a task.
+  std::vector<pid_t> task_threads_ LIFERING_GUARDED_BY(mutex_);
+  health health_ LIFERING_GUARDED_BY(mutex_);
 
   std::condition_variable timer_wakeup_;
   /// When the sleeping timer thread will wake up unless it is notified.
@@ -158,15 +145,9 @@ class shell final : public std::enable_shared_from_this<shell>,
   std::condition_variable store_wakeup_;
   /// The scheduler::next_call_at() for which a store thread has been woken.
   time_point store_deadline_ LIFERING_GUARDED_BY(mutex_) = base::never;
-  std::condition_variable became_idle_;                  ///< Wakes stop().
-  bool is_drained_ LIFERING_GUARDED_BY(mutex_) = false;  ///< Ends the store threads.
-
-  tenants_status status_ LIFERING_GUARDED_BY(mutex_);
-  std::array<recent_trouble, static_cast<std::size_t>(trouble_kind::conflict)> troubles_
-      LIFERING_GUARDED_BY(mutex_);
-  /// The tenant of the last store error, unless a save has succeeded since.
-  std::string failing_key_ LIFERING_GUARDED_BY(mutex_);
-  base::limited_log<trouble_kind> log_ LIFERING_GUARDED_BY(mutex_);
+  std::condition_variable became_drained_;  ///< Wakes stop().
+  /// Ends the store threads, and the workers whose tenants hang.
+  bool is_drained_ LIFERING_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace lifering::tenants_detail

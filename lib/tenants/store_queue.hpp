@@ -8,9 +8,11 @@
 #include <cstddef>
 #include <deque>
 #include <lifering/tenants.hpp>
+#include <set>
 #include <vector>
 
 #include "base/time.hpp"
+#include "tenants/admission.hpp"
 
 namespace lifering::tenants_detail {
 
@@ -34,43 +36,98 @@ class store_queue {
     /// only half of the store threads.
     bool is_suspect = false;
   };
+  struct job {
+    resident* tenant;
+    /// The size of a save. For a load, the memory to reserve when the load begins. It stays
+    /// reserved until change_reservation() releases it.
+    std::size_t bytes;
+    bool is_final;                 ///< Whether the batch needs no further call after this one.
+    base::time_point batch_began;  ///< When the tenant began to wait for a worker.
+    base::time_point queued;
+  };
   struct call {
     lane_id lane{};
     std::vector<resident*> tenants{};
-    /// All its tenants have waited for longer than `store_timeout`. It must fail without being
-    /// made, or a backlog would build up while the store hangs.
-    bool is_late = false;
+    base::time_point batch_began{};  ///< Of its first tenant.
+    std::size_t final_jobs = 0;
   };
 
   explicit store_queue(const tenants_options& options) : options_(options) {}
 
-  void add(resident& tenant, lane_id to, std::size_t bytes, base::time_point now) {
-    lane_of(to).jobs.push_back({&tenant, bytes, now});
+  void add(const job& added, lane_id to) {
+    if (size_++ == 0) drain_.start(added.queued);
+    lane_of(to).jobs.push_back(added);
+  }
+
+  /// Removes the waiting tenants for which `is_unwanted` returns true.
+  void remove_if(const auto& is_unwanted) {
+    for (lane& each : lanes_)
+      size_ -= std::erase_if(each.jobs, [&](const job& one) { return is_unwanted(one.tenant); });
+  }
+
+  void change_reservation(std::size_t from, std::size_t to) { reserved_bytes_ += to - from; }
+
+  /// Whether loads wait for memory although the store has nothing to do.
+  bool is_limited_by_memory() const { return running_.empty() && lacks_memory(lanes_[0]); }
+
+  /// Whether all jobs fit into one round of small calls. A slow store then has a high latency, but
+  /// is not overloaded.
+  bool keeps_up() const {
+    const bool are_calls_small =
+        !are_states_large_ && size_ < options_.store_threads * tenants_per_call_max / 2;
+    return (running_.size() < options_.store_threads || are_calls_small) &&
+           !lacks_memory(lanes_[0]);
+  }
+
+  /// What a load or a save would wait for. It includes the running calls, because in an overload
+  /// they become larger, and so slower, before a queue forms.
+  backlog ahead(base::time_point now) const {
+    if (size_ == 0) return {};
+    base::time_point oldest = running_.empty() ? now : *running_.begin();
+    for (const lane& each : lanes_) {
+      if (!each.jobs.empty()) oldest = std::min(oldest, each.jobs.front().batch_began);
+    }
+    return {now - oldest, drain_.time_for(size_, now)};
   }
 
   /// When the next call may begin.
-  base::time_point next_call_at() const { return ready_at(lanes_[next_lane()]); }
+  base::time_point next_call_at() const {
+    base::time_point first = base::never;
+    for (const lane& each : lanes_)
+      first = std::min(first, ready_at(each));
+    return first;
+  }
 
-  /// Requires that next_call_at() has come.
+  /// Requires that next_call_at() has come. The oldest batch goes first, so a batch that has waited
+  /// for its load doesn't wait again for its save.
   call begin_call(base::time_point now) {
-    lane& from = lanes_[next_lane()];
-    call made{from.id};
+    lane& from = *std::ranges::min_element(lanes_, {}, [&](const lane& each) {
+      return ready_at(each) <= now ? each.jobs.front().batch_began : base::never;
+    });
+    call made{from.id, {}, from.jobs.front().batch_began};
+    // A call takes only its share of the work, because all its tenants wait for the whole call.
+    const std::size_t share = std::max(size_ / options_.store_threads, tenants_to_gather);
     std::size_t bytes = 0;
-    while (!from.jobs.empty() && made.tenants.size() < from.tenants_per_call &&
-           bytes < bytes_per_call_max) {
+    while (!from.jobs.empty() && made.tenants.size() < std::min(from.tenants_per_call, share) &&
+           bytes < bytes_per_call_max && !lacks_memory(from)) {
       const job& next = from.jobs.front();
       made.tenants.push_back(next.tenant);
-      made.is_late = now > next.queued + options_.store_timeout;
-      bytes += next.bytes;
+      (from.id.is_save ? bytes : reserved_bytes_) += next.bytes;
+      made.final_jobs += next.is_final;
       from.jobs.pop_front();
     }
+    if (from.id.is_save) are_states_large_ = bytes >= bytes_per_call_max;
     ++from.running_calls;
+    running_.insert(made.batch_began);
     return made;
   }
 
-  void end_call(const call& ended, bool has_succeeded) {
+  void end_call(const call& ended, bool has_succeeded, base::time_point now) {
     lane& from = lane_of(ended.lane);
     --from.running_calls;
+    running_.erase(running_.find(ended.batch_began));
+    size_ -= ended.tenants.size();
+    if (has_succeeded && ended.final_jobs > 0) drain_.count(ended.final_jobs, now);
     if (!from.id.is_suspect) return;
     from.tenants_per_call = std::clamp<std::size_t>(
         has_succeeded ? 2 * from.tenants_per_call : ended.tenants.size() / 2, 1,
@@ -78,11 +135,6 @@ class store_queue {
   }
 
  private:
-  struct job {
-    resident* tenant;
-    std::size_t bytes;
-    base::time_point queued;
-  };
   struct lane {
     lane_id id;
     std::deque<job> jobs{};
@@ -95,10 +147,18 @@ class store_queue {
 
   lane& lane_of(lane_id id) { return lanes_[(id.is_suspect ? 2U : 0U) + (id.is_save ? 1U : 0U)]; }
 
+  /// Whether the lane's next job is a load that must wait until memory is released.
+  bool lacks_memory(const lane& from) const {
+    const std::size_t limit =
+        std::max(options_.max_memory / 2, options_.store_threads * options_.max_state_size);
+    return !from.id.is_save && !from.jobs.empty() && from.jobs.front().bytes > 0 &&
+           reserved_bytes_ >= limit;
+  }
+
   base::time_point ready_at(const lane& from) const {
     const unsigned suspect_calls = lanes_[2].running_calls + lanes_[3].running_calls;
-    const unsigned calls = lanes_[0].running_calls + lanes_[1].running_calls + suspect_calls;
-    if (from.jobs.empty() || calls == options_.store_threads) return base::never;
+    if (from.jobs.empty() || running_.size() == options_.store_threads || lacks_memory(from))
+      return base::never;
     const base::time_point queued = from.jobs.front().queued;
     if (from.id.is_suspect)
       return 2 * suspect_calls < options_.store_threads ? queued : base::never;
@@ -106,14 +166,13 @@ class store_queue {
     return must_gather ? queued + gather_time : queued;
   }
 
-  std::size_t next_lane() const {
-    const auto first =
-        std::ranges::min_element(lanes_, {}, [this](const lane& each) { return ready_at(each); });
-    return static_cast<std::size_t>(first - lanes_.begin());
-  }
-
   const tenants_options& options_;
   std::array<lane, 4> lanes_{{{{false, false}}, {{true, false}}, {{false, true}}, {{true, true}}}};
+  std::multiset<base::time_point> running_;  ///< The call::batch_began of each running call.
+  std::size_t size_ = 0;                     ///< The tenants in all lanes and running calls.
+  std::size_t reserved_bytes_ = 0;
+  bool are_states_large_ = false;  ///< The last save has reached `bytes_per_call_max`.
+  drain_rate drain_;               ///< In batches that need no further call.
 };
 
 }  // namespace lifering::tenants_detail

@@ -1,4 +1,5 @@
 // The public classes of <lifering/tenants.hpp>. They check arguments, and call the I/O driver.
+#include <algorithm>
 #include <lifering/tenants.hpp>
 
 #include "base/option_checks.hpp"
@@ -40,14 +41,8 @@ struct arguments {
       return too_large("the request", body.size(), driver.options().max_request_size);
     if (options.idempotency_key.size() > idempotency_key_max)
       return too_large("the idempotency key", options.idempotency_key.size(), idempotency_key_max);
-    if (options.timeout <= milliseconds::zero() || options.timeout > timeout_max) {
-      return outcome{
-          {errc::invalid_option,
-           "timeout is " + std::to_string(options.timeout.count()) + " ms; expected 1 ms to 1 h"},
-          {}};
-    }
-    auto made = type == operation::read ? driver.read_at_once(key, body) : std::nullopt;
-    return made ? std::optional(result_of(*std::move(made))) : std::nullopt;
+    if (type != operation::read || options.timeout <= milliseconds::zero()) return std::nullopt;
+    return driver.read_at_once(key, body);
   }
 
   template <class Result>
@@ -97,6 +92,12 @@ std::optional<problem> tenants_options::validate() const {
   check.range("max_queue_size", max_queue_size, 1 << 10, 256 << 20);
   check.range("max_memory", max_memory, 1 << 10, SIZE_MAX);
   check.range("max_threads", max_threads, 1, 10'000);
+  check.require(std::ranges::count(error_categories, nullptr) == 0 &&
+                    std::ranges::count(error_categories, &error_category()) == 0,
+                errc::invalid_option, [] {
+                  return "error_categories contains null or lifering's own category; expected the "
+                         "categories of your tenants' error codes";
+                });
   check.range("store_threads", store_threads, 1, 256);
   check.range("store_timeout", store_timeout, 10ms, 1min);
   return check.result();

@@ -90,7 +90,7 @@ result<std::vector<bool>> memory_state_store::save(const std::string& group,
                    std::ranges::none_of(each.responses, exists));
     if (!made.back()) continue;
     data.version = each.new_version;
-    data.state = each.state;
+    if (!each.is_state_unchanged) data.state = each.state;
     data.written = now();
     if (each.blanks_responses) {
       for (auto& [name, earlier] : data.responses)
@@ -192,6 +192,18 @@ void check_records(const auto& check) {
           return a.save({key, 0, 1, all}) && a.save({twin, 0, 2, "twin"}) &&
                  a.save({"k", 0, 3, "k"}) && b.has(key, 1, all) && b.has("K", 0, "") &&
                  b.has("k ", 0, "");
+        });
+  check("a write with is_state_unchanged=true must keep the state, and check and set the version",
+        [](client a, client b) {
+          const auto write = [](std::int64_t from, std::int64_t to) {
+            return state_write{.key = "k",
+                               .old_version = from,
+                               .new_version = to,
+                               .state = "a",
+                               .is_state_unchanged = true};
+          };
+          return a.save({"k", 0, 1, "a"}) && !b.save(write(2, 3)) && b.save(write(1, 2)) &&
+                 a.has("k", 2, "a");
         });
   check("groups must not share records", [](client a, client b) {
     const checked_client other{b.store, b.group + 'k'};

@@ -14,7 +14,7 @@ using namespace lifering;
 
 TEST_CASE("every error has a message of its own", "[base]") {
   std::set<std::string> messages;
-  const int last = static_cast<int>(errc::wrong_transport);
+  const int last = static_cast<int>(errc::undecodable_state);
   for (int value = 1; value <= last; ++value) {
     const std::error_code code = static_cast<errc>(value);
     CAPTURE(value);

@@ -33,12 +33,12 @@ std::string random_digits(std::size_t count) {
 
 struct counter final : lifering::tenant {
   explicit counter(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
-  std::string change(std::string_view kind) override {
+  lifering::result<std::string> change(std::string_view kind) override {
     ++count;
-    return kind == "keyed" ? random_digits(300) : encode();
+    return {{}, kind == "keyed" ? random_digits(300) : encode()};
   }
-  std::string read(std::string_view what) const override {
-    return what == "holder" ? own_name : encode();
+  lifering::result<std::string> read(std::string_view what) const override {
+    return {{}, what == "holder" ? own_name : encode()};
   }
   std::string encode() const override { return std::to_string(count); }
   long count;

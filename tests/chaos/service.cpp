@@ -247,8 +247,10 @@ void load_page(std::vector<lifering::pending_load> entries) {
 
 struct ledger final : lifering::tenant {
   explicit ledger(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
-  std::string change(std::string_view) override { return std::to_string(++count); }
-  std::string read(std::string_view) const override { return encode(); }
+  lifering::result<std::string> change(std::string_view) override {
+    return {{}, std::to_string(++count)};
+  }
+  lifering::result<std::string> read(std::string_view) const override { return {{}, encode()}; }
   std::string encode() const override { return std::to_string(count); }
   long count;
 };

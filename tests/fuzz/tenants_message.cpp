@@ -10,8 +10,8 @@ using namespace tenants_detail;
 
 struct echo final : tenant {
   explicit echo(std::string_view stored) : text(stored) {}
-  std::string change(std::string_view request) override { return text = request; }
-  std::string read(std::string_view) const override { return text; }
+  result<std::string> change(std::string_view request) override { return {{}, text = request}; }
+  result<std::string> read(std::string_view) const override { return {{}, text}; }
   std::string encode() const override { return text; }
   std::string text;
 };

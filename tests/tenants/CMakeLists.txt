@@ -5,8 +5,8 @@ if(NOT TARGET lifering::tenants)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp scheduler_test.cpp send_buffer_test.cpp simulator.cpp
-    LAYERS base ring swim wire tenants_machine)
+  lifering_test(tenants_machine SOURCES format_test.cpp health_test.cpp machine_test.cpp overload_test.cpp scheduler_test.cpp
+    send_buffer_test.cpp simulator.cpp LAYERS base ring swim wire tenants_machine)
 endif()
 
 lifering_test(tenants SOURCES port_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)

@@ -71,10 +71,24 @@ TEST_CASE("The formats are frozen, and a later version may add fields") {
   CHECK(own_response_name(some_request) == "request:1:7");
 }
 
+TEST_CASE("The formats of a rejection's code and of an uncertain outcome are stable") {
+  const std::string code = "\x0b\x08\x03\x12\x07generic";
+  reply made = some_reply;
+  made.code = {-2, "generic"};
+  made.may_be_applied = true;
+  CHECK(encode(made) == frozen_reply + '\x4a' + code + "\x50\x01");
+  CHECK(decoded<reply>(encode(made)) == made);
+  response stored = some_response;
+  stored.code = made.code;
+  CHECK(encode(stored) == frozen_response + '\x22' + code);
+  CHECK(decode_response(encode(stored)) == stored);
+}
+
 TEST_CASE("An operation or outcome of a later version is never taken for one of ours") {
   for (const std::string& later : {"\x08\x63"s, "\x08\x82\x02"s, "\x08\0"s}) {
     CHECK(decoded<request>(frozen_request + later).type == operation::unknown);
     CHECK(decoded<reply>(frozen_reply + later).type == reply_type::retry);
+    CHECK(decoded<reply>(frozen_reply + later).may_be_applied);
     CHECK(decode_response(frozen_response + later).type == reply_type::forgotten);
   }
   CHECK(decode_response("\xff").type == reply_type::forgotten);

@@ -10,6 +10,7 @@
 #include <lifering/testing.hpp>
 #include <list>
 #include <mutex>
+#include <set>
 #include <thread>
 
 #include "support/catch.hpp"
@@ -37,6 +38,7 @@ struct peer final : links::listener {
     std::vector<std::pair<links::link_id, request>> requests;
     std::vector<reply> replies;
     std::map<std::uint64_t, std::string> failures;
+    std::set<std::uint64_t> undelivered;  ///< The failed requests that were never written.
     int bad_messages = 0;
     std::string unreachable;
   };
@@ -76,10 +78,12 @@ struct peer final : links::listener {
     const std::lock_guard lock(mutex);
     recorded.replies.push_back(std::move(got));
   }
-  void on_failure(const std::string&, std::uint64_t number, const std::string& reason) override {
+  void on_failure(const std::string&, std::uint64_t number, const std::string& reason,
+                  bool may_be_delivered) override {
     if (const auto found = tasks.find(number); found != tasks.end()) found->second();
     const std::lock_guard lock(mutex);
     recorded.failures[number] = reason;
+    if (!may_be_delivered) recorded.undelivered.insert(number);
   }
   void on_bad_message() override {
     const std::lock_guard lock(mutex);
@@ -173,6 +177,7 @@ TEST_CASE("Requests share a connection, and only the unanswered ones fail when i
   b.port.stop();
   CHECK(a.await_failure(2) == "the connection was closed");
   CHECK(a.seen().failures.size() == 1);
+  CHECK(a.seen().undelivered.empty());
   CHECK(a.seen().replies.back().text == "last");
 }
 
@@ -184,6 +189,7 @@ TEST_CASE("A request that can't be sent fails with the reason") {
   CHECK(a.await_failure(2).starts_with("authentication failed; check that both members"));
   CHECK(a.seen().bad_messages == 1);
   CHECK(other_group.seen().requests.empty());
+  CHECK(a.seen().undelivered == std::set<std::uint64_t>{1, 2});
 }
 
 TEST_CASE("An address that keeps refusing connections is dialed again, and then reported") {
@@ -205,33 +211,22 @@ TEST_CASE("flush() and stop() wait for a running call of the listener") {
   CHECK(b.seen().requests.size() == 1);
 }
 
-TEST_CASE("A message that doesn't fit into the send buffer is reported to its caller") {
-  peer a, b;
-  a.port.send(b.port.address(), numbered(1, std::string(too_many_bytes, 'x')));
-  CHECK(a.await_failure(1) == "the send buffer is full");
-  a.port.send(b.port.address(), numbered(2));
-  b.port.respond(b.await_requests(1),
-                 {reply_type::succeeded, std::string(too_many_bytes, 'x'), {}, 1, 2});
-  REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
-  CHECK(a.seen().replies.at(0) == reply{reply_type::too_large,
-                                        "the response is too large: 67112961 bytes, but the "
-                                        "responding member's send buffer holds only 67112960 bytes",
-                                        {},
-                                        1,
-                                        2});
-}
-
-TEST_CASE("Each request of a combined reply gets a reply of its own") {
-  peer caller, holder;
-  caller.port.send(holder.port.address(), numbered(1));
-  reply combined{reply_type::retry, "busy", {}, 1, 1};
-  combined.other_numbers = {2, 3};
-  holder.port.respond(holder.await_requests(1), combined);
-  REQUIRE(eventually([&] { return caller.seen().replies.size() == 3; }));
-  for (std::uint64_t number = 1; number <= 3; ++number) {
-    const reply expected{reply_type::retry, "busy", {}, 1, number};
-    CHECK(std::ranges::count(caller.seen().replies, expected) == 1);
-  }
+TEST_CASE("The requests of a caller are not read while its replies pile up") {
+  asio::io_context io;
+  peer holder;
+  raw_end slow(io, holder.port.address()), other(io, holder.port.address());
+  slow.send(encode(numbered(1)));
+  const links::link_id link = holder.await_requests(1);
+  holder.port.respond(link, {reply_type::succeeded, std::string(32 << 20, 'x'), {}, 1, 1});
+  slow.send(encode(numbered(2)));  // A read was already pending.
+  holder.await_requests(2);
+  slow.send(encode(numbered(3)));
+  other.send(encode(numbered(4)));
+  CHECK(holder.await_requests(3) != link);
+  holder.port.flush();
+  CHECK(holder.seen().requests.size() == 3);
+  REQUIRE(slow.discard(32 << 20));
+  CHECK(holder.await_requests(4) == link);
 }
 
 TEST_CASE("A caller that stops reading doesn't prevent large replies to another") {
@@ -247,29 +242,6 @@ TEST_CASE("A caller that stops reading doesn't prevent large replies to another"
   holder.port.respond(holder.await_requests(2), {reply_type::succeeded, large + large, {}, 1, 1});
   REQUIRE(eventually([&] { return !healthy.seen().replies.empty(); }));
   CHECK(healthy.seen().replies.at(0).type == reply_type::succeeded);
-}
-
-TEST_CASE("A large reply that makes progress is completed, although it displaces others",
-          "[long]") {
-  asio::io_context io;
-  peer holder;
-  raw_end slow(io, holder.port.address()), other(io, holder.port.address());
-  slow.send(encode(numbered(1)));
-  const links::link_id to_slow = holder.await_requests(1);
-  other.send(encode(numbered(1)));
-  const links::link_id to_other = holder.await_requests(2);
-
-  constexpr std::size_t mebibytes = 60;
-  holder.port.respond(to_slow,
-                      {reply_type::succeeded, std::string(mebibytes << 20, 'x'), {}, 1, 1});
-  holder.port.flush();  // A reply can be displaced until its write has begun.
-  for (std::size_t i = 0; i < mebibytes; ++i) {  // This takes at least 9 s.
-    if (i % 5 == 0)
-      holder.port.respond(to_other, {reply_type::succeeded, std::string(8 << 20, 'x'), {}, 1, 1});
-    REQUIRE(slow.discard(1 << 20));
-    if (i == mebibytes / 2) CHECK(other.socket.available() < 4096);  // It has got only errors.
-    std::this_thread::sleep_for(std::chrono::milliseconds(150));
-  }
 }
 
 TEST_CASE("A reply may take longer than the write timeout if it makes progress", "[long]") {
@@ -337,7 +309,8 @@ TEST_CASE("A request fails unsent if its deadline passes while it waits for the 
   a.port.flush();
   std::this_thread::sleep_for(std::chrono::milliseconds(20));  // Any message may wait for 10 ms.
   holder.send("");
-  CHECK(a.await_failure(1) == "the connection is too slow");
+  REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
+  CHECK(a.seen().replies.at(0).type == reply_type::busy);
 }
 
 TEST_CASE("A recorded connection can't be replayed") {

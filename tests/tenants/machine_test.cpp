@@ -6,14 +6,13 @@
 #include "support/catch.hpp"
 #include "support/sanitized.hpp"
 #include "tenants/rollback_watch.hpp"
+#include "tenants/routing.hpp"
 #include "tenants/store_standing.hpp"
 
 namespace lifering_test::tenancy {
 namespace {
 
 using namespace std::chrono_literals;
-
-constexpr auto fault_count = static_cast<std::uint64_t>(fault::count_);
 
 /// LIFERING_SEED replays one run, and LIFERING_RUNS asks for more.
 void run_stories(story scenario, std::uint64_t runs) {
@@ -53,7 +52,9 @@ TEST_CASE("Each rule is needed", "[long]") {
       {rule::deadline, "a change that timed out has overtaken a later one"},
       {rule::lease_after_save, "the history is not linearizable"},
       {rule::lease_for_reads, "the history is not linearizable"},
-      {rule::reply_names_request, "a change has a wrong response"}};
+      {rule::reply_names_request, "a change has a wrong response"},
+      {rule::stored_rejections, "a rejected change is there"},
+      {rule::busy_is_never_applied, "a change that failed with busy is there"}};
   for (const auto& [broken, verdict] : controls) {
     std::uint64_t seed = 1;
     while (seed < 100 && simulator({seed, broken}).run() != verdict)
@@ -61,31 +62,6 @@ TEST_CASE("Each rule is needed", "[long]") {
     INFO("rule " << static_cast<int>(broken));
     CHECK(seed < 100);
   }
-}
-
-TEST_CASE("After any fault has ended, the load from before is served again within 15 s", "[long]") {
-  const char* const given = std::getenv("LIFERING_RUNS");
-  const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : 2 * fault_count;
-  for (std::uint64_t seed = 1; seed <= runs; ++seed) {
-    INFO("seed " << seed << ", fault " << seed % fault_count);
-    simulator world({.seed = seed, .has_large_responses = seed / fault_count % 2 == 1});
-    CHECK(world.run_overload(static_cast<fault>(seed % fault_count)) == "");
-    report_trace(world.trace.value(), seed);
-  }
-}
-
-TEST_CASE("An overload outlasts its cause if requests are resent after silence", "[long]") {
-  if (is_sanitized) return;
-  CHECK(simulator({1, rule::no_resend}).run_overload(fault::slow_links) ==
-        "the overload has outlasted its cause");
-}
-
-TEST_CASE("An overload outlasts its cause if a link carries expired messages", "[long]") {
-  if (is_sanitized) return;
-  const story scenario{.broken = rule::drop_late_messages,
-                       .has_large_responses = GENERATE(true, false)};
-  CHECK(simulator(scenario).run_overload(fault::load_spike) ==
-        "the overload has outlasted its cause");
 }
 
 /// A holder with a store that responds immediately, and a caller that always has a ticket.
@@ -107,7 +83,7 @@ struct holder_fixture {
   std::vector<reply> run(std::vector<request> batch) {
     if (prepare(std::move(batch))) {
       const state_write write = machine->write();
-      written_bytes = write.state.size();
+      written_bytes = write.is_state_unchanged ? 0 : write.state.size();
       for (const stored_response& each : write.responses)
         written_bytes += each.name.size() + each.bytes.size();
       machine->saved({{}, store.save(write)}, now);
@@ -159,10 +135,12 @@ struct holder_fixture {
 
 TEST_CASE("A change that fails is undone, and harms no other of its batch") {
   const std::pair<std::string, reply_type> failures[] = {
-      {"throw", reply_type::rejected},
+      {"throw", reply_type::threw},
+      {"reject", reply_type::rejected},
+      {"decline", reply_type::rejected},
       {"talk", reply_type::too_large},
       {std::string(2000, 'x'), reply_type::too_large},
-      {"spoil", reply_type::rejected}};
+      {"spoil", reply_type::threw}};
   for (const auto& [body, expected] : failures) {
     holder_fixture at({.max_state_size = 1024});
     CHECK(at.ask(body).type == expected);
@@ -170,11 +148,93 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
         {at.change("a"), at.change("b"), at.change(body), at.reading("throw"), at.reading()});
     CHECK(got[1].text == "2");
     CHECK(got[2].type == expected);
-    CHECK(got[3].type == reply_type::rejected);
+    CHECK(got[3].type == reply_type::threw);
     CHECK(got[4].text == "ab");
     at.move();
     CHECK(at.read().text == "ab");
   }
+}
+
+TEST_CASE("A change that was not applied leaves its idempotency key unused") {
+  holder_fixture at;
+  const std::string body = GENERATE("reject", "throw", "talk");
+  CHECK(at.ask(body, "k").type != reply_type::succeeded);
+  CHECK(at.ask("a", "k").text == "1");
+  CHECK(at.ask("a", "k").text == "1");
+}
+
+TEST_CASE("A duplicate of a rejected request gets the rejection, even if it would now succeed") {
+  struct upgraded final : tenant {
+    explicit upgraded(std::string_view) {}
+    result<std::string> change(std::string_view) override { return {{}, "accepted"}; }
+    result<std::string> read(std::string_view) const override { return {}; }
+    std::string encode() const override { return "changed"; }
+  };
+  holder_fixture at;
+  const std::string key = GENERATE("", "k");
+  const request first = at.change("reject", key);
+  const reply rejection = at.run({first})[0];
+  CHECK(rejection.code == portable_code{EINVAL, "generic"});
+  at.make = make_tenant<upgraded>;
+  at.move();
+  CHECK(at.repeat(first) == rejection);
+  CHECK(at.store.state == "");
+  CHECK(at.ask("reject", key).text == "accepted");
+}
+
+TEST_CASE("A change that leaves the state unchanged writes only its response") {
+  holder_fixture at;
+  int objects = 0;
+  at.make = [&](const std::string& key, std::string_view stored) {
+    ++objects;
+    return make_tenant<notebook>(key, stored);
+  };
+  at.ask(std::string(5000, 'x'));
+  for (const char* body : {"decline", "reject", "throw"}) {
+    const std::int64_t version = at.store.version;
+    at.ask(body);
+    CHECK(at.written_bytes < 200);
+    CHECK(at.store.version > version);  // So no write of a former holder can succeed any more.
+    if (body == std::string_view("decline")) at.read();
+    if (body == std::string_view("decline")) CHECK(objects == 1);
+  }
+  CHECK(at.read().text.size() == 5000);
+}
+
+TEST_CASE("An exception is reported with the tenant's name, and a rejection is not") {
+  holder_fixture at;
+  at.ask("reject");
+  CHECK_FALSE(at.has_noticed(holder::notice::kind::tenant_error));
+  CHECK(at.ask("throw").text == "a method of tenant \"acme\" threw an exception: as you wish");
+  CHECK(at.has_noticed(holder::notice::kind::tenant_error));
+}
+
+TEST_CASE("The response to a read may be as large as a state and a request together") {
+  struct talker final : tenant {
+    explicit talker(std::string_view) {}
+    result<std::string> change(std::string_view) override { return {}; }
+    result<std::string> read(std::string_view size) const override {
+      return {{}, std::string(std::stoul(std::string(size)), 'x')};
+    }
+    std::string encode() const override { return ""; }
+  };
+  holder_fixture at({.max_request_size = 1024, .max_state_size = 2000});
+  at.make = make_tenant<talker>;
+  CHECK(at.run({at.reading("3024")})[0].type == reply_type::succeeded);
+  CHECK(at.run({at.reading("3025")})[0].text ==
+        "the response is too large: 3025 bytes, but max_state_size plus max_request_size is 3024");
+}
+
+TEST_CASE("Only a save that may have succeeded makes its requests uncertain") {
+  holder_fixture at;
+  const auto is_uncertain_after = [&](const result<bool>& saved, bool is_held) {
+    REQUIRE(at.prepare({at.change("a")}));
+    at.machine->saved(saved, {at.now.clocks, is_held});
+    return at.machine->replies().at(0).may_be_applied;
+  };
+  CHECK(is_uncertain_after({{errc::timed_out, "silence"}, {}}, true));
+  CHECK_FALSE(is_uncertain_after({{}, false}, true));
+  CHECK(is_uncertain_after({{}, true}, false));
 }
 
 TEST_CASE("A state beyond a lowered limit may be read, but not grow") {
@@ -229,9 +289,9 @@ TEST_CASE("An erasure removes state and responses, and a repeat doesn't bring th
   holder_fixture at;
   const request old = at.change("secret");
   at.run({old});
-  at.ask("throw", "k");
+  at.ask("keyed", "k");
   const request erasure = at.change("", "erase");
-  const auto got = at.run({at.change("mute", "m"), erasure, at.change("throw", "k")});
+  const auto got = at.run({at.change("mute", "m"), erasure, at.change("keyed", "k")});
   CHECK(got[1].type == reply_type::succeeded);
   CHECK(got[2].type == reply_type::forgotten);
   CHECK(at.store.state == "");
@@ -323,8 +383,10 @@ TEST_CASE("Slow changes are saved after 50 ms, and not begun after their deadlin
   static std::uint64_t clock = 0;
   struct slow final : tenant {
     explicit slow(std::string_view) {}
-    std::string change(std::string_view) override { return std::to_string(clock += 20); }
-    std::string read(std::string_view) const override { return ""; }
+    result<std::string> change(std::string_view) override {
+      return {{}, std::to_string(clock += 20)};
+    }
+    result<std::string> read(std::string_view) const override { return {{}, ""}; }
     std::string encode() const override { return "slow"; }
   };
   holder_fixture at;
@@ -529,11 +591,34 @@ TEST_CASE("A holder reports a record that is older than its last save, and a nul
   CHECK(at.read().text.ends_with("\"acme\": the tenant_factory returned null"));
 }
 
+TEST_CASE("A member serves its own tenants, redirects to the holder, or explains why it can't") {
+  const auto reply_to = [](const location& found, const serving_state& self) {
+    const reply made = route(found, self).value_or(reply{reply_type::succeeded, "served"});
+    return std::pair(made.type, made.text);
+  };
+  const location here{true}, there{false, "b", "10.0.0.2:9946"};
+  const location nowhere{.error = {errc::timed_out, "no lease"}};
+  const serving_state misconfigured{false, false, "wrong store"};
+  using enum reply_type;
+  using expected = std::pair<reply_type, std::string>;
+  CHECK(reply_to(here, {}) == expected(succeeded, "served"));
+  CHECK(reply_to(here, {.is_stopped = true}) == expected(stopped, stopped_text));
+  CHECK(reply_to(here, {.may_serve = false}) == expected(retry, unverified_text));
+  CHECK(reply_to(here, misconfigured) == expected(retry, "wrong store"));
+  CHECK(reply_to(there, misconfigured) == expected(redirect, "10.0.0.2:9946"));
+  CHECK(reply_to({false, "b"}, {}).second.starts_with("member \"b\" holds the tenant but has not"));
+  CHECK(reply_to(nowhere, {}) == expected(retry, "no lease"));
+  CHECK(reply_to(nowhere, misconfigured) == expected(retry, "wrong store"));
+  CHECK(reply_to({.error = {errc::stopped, "left"}}, {}) == expected(stopped, "left"));
+}
+
+const tenants_options defaults;
+
 /// Runs one request, to which this member and the member "b" always give the same replies. Returns
 /// the milliseconds and the address of each attempt, followed by the result.
 std::string attempts_for(const reply& local, const std::optional<reply>& remote,
                          milliseconds timeout) {
-  caller calls(1, 1 << 20);
+  caller calls(1, defaults);
   const std::uint64_t number = calls.begin({operation::change, "acme"}, timeout, {});
   std::string text;
   for (time_point now{}; calls.out().results.empty(); calls.advance(now)) {
@@ -547,7 +632,7 @@ std::string attempts_for(const reply& local, const std::optional<reply>& remote,
     }
     if (calls.out().results.empty() && calls.out().attempts.empty()) now = calls.next_deadline();
   }
-  const result<std::string>& outcome = calls.out().results[0].second;
+  const result<std::string>& outcome = calls.out().results[0].outcome;
   return text + (outcome ? outcome.value : outcome.message.substr(outcome.message.find(": ") + 2));
 }
 
@@ -559,6 +644,8 @@ TEST_CASE(
       {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 no response from the tenant's holder at b"},
       {attempts_for(no_lease, std::nullopt, 201ms), "0 20 60 120 200 no lease"},
       {attempts_for(to_b, no_lease, 60ms), "0 0b 20 20b no lease"},
+      {attempts_for(to_b, reply{reply_type::stopped, "left"}, 60ms), "0 0b 20 20b left"},
+      {attempts_for({reply_type::stopped, "x: left"}, std::nullopt, 1s), "0 left"},
       {attempts_for(to_b, to_b, 21ms),
        "0 0b 0b 0b 0b 0b 0b 20 20b 20b 20b 20b 20b 20b members disagree about which member holds "
        "the tenant"},
@@ -569,7 +656,7 @@ TEST_CASE(
 }
 
 TEST_CASE("A caller resends only after a connection has failed, or the holder has changed") {
-  caller calls(1, 1 << 20);
+  caller calls(1, defaults);
   calls.begin({operation::change, "acme", "body"}, 1h, {});
   time_point now{};
   // The addresses to which the request goes, if this member names that holder.
@@ -586,43 +673,76 @@ TEST_CASE("A caller resends only after a connection has failed, or the holder ha
   CHECK(sent_after_lookup("b") == "");
   CHECK(sent_after_lookup("c") == "c");
   CHECK(sent_after_lookup("b") == "");
-  calls.handle_failure(1, "b", "closed", now);
+  calls.handle_failure(1, "b", "closed", true, now);
   CHECK(sent_after_lookup("b") == "b");
   CHECK(calls.out().attempts.back().asked.is_repeat);
   CHECK(sent_after_lookup("c") == "");
 }
 
-TEST_CASE("Timeouts are frequent from the third on, if they are more than one in 20") {
-  caller calls(1, 1 << 20);
-  const auto end_requests = [&](int count, std::error_code error) {
-    for (int i = 0; i < count; ++i)
-      calls.end(calls.begin({operation::read, "acme"}, 1s, {}), {{error}, {}});
-    return calls.has_frequent_timeouts();
+TEST_CASE("A request fails with busy only if none of its attempts can be applied") {
+  const operation type = GENERATE(operation::change, operation::read);
+  caller calls(1, defaults);
+  calls.begin({type, "acme"}, 15s, {});
+  const auto from_b = [&](reply got) {
+    got.caller = got.number = 1;
+    calls.handle_reply(1, "b", got, time_point(1s));
   };
-  for (int round = 0; round < 10; ++round) {
-    CHECK_FALSE(end_requests(1, errc::timed_out));
-    end_requests(20, {});
+  calls.handle_reply(1, "", {reply_type::redirect, "b"}, {});
+  const auto send_again = [&] {
+    calls.advance(time_point(500ms));
+    calls.handle_reply(1, "", {reply_type::redirect, "b"}, time_point(500ms));
+  };
+  std::error_code expected = errc::busy;
+  SECTION("the first attempt is rejected") {}
+  SECTION("an earlier attempt was never sent") {
+    calls.handle_failure(1, "b", "refused", false, {});
+    send_again();
   }
-  CHECK_FALSE(end_requests(2, errc::timed_out));
-  CHECK(end_requests(1, errc::timed_out));
-  CHECK(end_requests(1000, errc::timed_out));
-  CHECK_FALSE(end_requests(60, {}));
+  SECTION("an earlier attempt got no reply") {
+    calls.handle_failure(1, "b", "closed", true, {});
+    send_again();
+    if (type == operation::change) expected = errc::unreachable;
+  }
+  calls.out() = {};
+  from_b({reply_type::busy, "it is overloaded"});
+  calls.advance(time_point(14s));
+  CHECK(calls.out().attempts.empty());
+  CHECK(calls.out().results.at(0).outcome.error == expected);
+  CHECK(calls.out().results.at(0).outcome.message.ends_with("because it is overloaded"));
 }
 
-TEST_CASE("Timeouts that are a minute apart are not frequent") {
-  const milliseconds gap = GENERATE(59'999ms, 60'000ms);
-  caller calls(1, 1 << 20);
-  for (int i = 0; i < 3; ++i) {
-    calls.begin({operation::read, "acme"}, 1s, time_point(i * gap));
-    calls.advance(time_point(i * gap + 1s));
+TEST_CASE("After a rejection, a caller sends nothing more, but waits for its other attempts") {
+  caller calls(1, defaults);
+  calls.begin({operation::change, "acme"}, 15s, {});
+  calls.advance(time_point(1s));
+  REQUIRE(std::exchange(calls.out().attempts, {}).size() == 2);
+  calls.handle_reply(1, "", {reply_type::busy, "it is overloaded"}, time_point(1s));
+  calls.advance(time_point(10s));
+  CHECK(calls.out().attempts.empty());
+  CHECK(calls.out().results.empty());
+  const bool is_applied = GENERATE(true, false);
+  calls.handle_reply(1, "", {is_applied ? reply_type::succeeded : reply_type::retry},
+                     time_point(10s));
+  CHECK(calls.out().results.at(0).outcome.error == (is_applied ? std::error_code() : errc::busy));
+  CHECK(calls.out().results.at(0).latency == 10s);
+}
+
+TEST_CASE("An expired timeout fails without an attempt, and an unlimited one counts as an hour") {
+  for (const milliseconds timeout : {0ms, -1ms, milliseconds::min()}) {
+    caller calls(1, defaults);
+    calls.begin({operation::change, "acme"}, timeout, {});
+    CHECK(calls.out().attempts.empty());
+    CHECK(calls.out().results.at(0).outcome.error == errc::timed_out);
   }
-  CHECK(calls.has_frequent_timeouts() == (gap < 60s));
+  caller calls(1, defaults);
+  calls.begin({operation::change, "acme"}, milliseconds::max(), time_point(1s));
+  CHECK(calls.out().attempts.at(0).deadline == time_point(1h + 1s));
 }
 
 TEST_CASE("A request that expires at its holder just before its deadline is not resent") {
   const bool is_late = GENERATE(true, false);
   const ticket of_b{7, 0, store_time(1s)};
-  caller calls(1, 1 << 20);
+  caller calls(1, defaults);
   calls.take_ticket("b", of_b, {});
   calls.begin({operation::change, "acme", "body"}, 640ms, {});
   calls.handle_reply(1, "", {reply_type::redirect, "b"}, {});
@@ -631,26 +751,45 @@ TEST_CASE("A request that expires at its holder just before its deadline is not 
                      time_point(is_late ? 620ms : 619ms));
   calls.advance(time_point(640ms));
   CHECK(calls.out().attempts.empty() == is_late);
-  CHECK(calls.out().results.at(0).second.error == errc::timed_out);
+  CHECK(calls.out().results.at(0).outcome.error == errc::timed_out);
 }
 
 TEST_CASE("Each reply that ends a request has the error code that the header names") {
   const std::pair<reply_type, std::error_code> cases[] = {
-      {reply_type::rejected, make_error_code(std::errc::invalid_argument)},
+      {reply_type::threw, errc::internal_error},
       {reply_type::too_large, errc::message_too_large},
-      {reply_type::undecodable, make_error_code(std::errc::bad_message)},
+      {reply_type::undecodable, errc::undecodable_state},
       {reply_type::forgotten, errc::not_found},
       {reply_type::key_reused, errc::idempotency_key_reused}};
   for (const auto& [type, code] : cases)
-    CHECK(result_of({type, "why"}).error == code);
+    CHECK(result_of({type, "why"}, {}).error == code);
+}
+
+TEST_CASE("A rejection keeps its code, and can't be taken for a success or for lifering's error") {
+  const std::array listed{&std::iostream_category()};
+  const auto received = [&](std::error_code sent) {
+    const reply made{.type = reply_type::rejected, .code = {sent.value(), sent.category().name()}};
+    const std::error_code got = result_of(made, listed).error;
+    CHECK(tenants::is_rejection(got));
+    return got;
+  };
+  for (const std::error_code code :
+       {make_error_code(std::errc::permission_denied), make_error_code(std::io_errc::stream)})
+    CHECK(received(code) == code);
+  CHECK(received(errc::timed_out).value() == static_cast<int>(errc::timed_out));
+  CHECK(received(errc::timed_out).category().name() == std::string("lifering.rejection"));
+  received({});
+  CHECK_FALSE(tenants::is_rejection({}));
+  CHECK_FALSE(tenants::is_rejection(errc::internal_error));
 }
 
 TEST_CASE("A caller limits the requests for one tenant and for all, until they end") {
-  caller calls(1, 2048);
+  const tenants_options options{.max_queue_size = 2048};
+  caller calls(1, options);
   const auto refusal_for = [&](const std::string& key) {
     calls.out() = {};
     calls.begin({operation::read, key}, 1s, {});
-    return calls.out().results.empty() ? "" : calls.out().results[0].second.message;
+    return calls.out().results.empty() ? "" : calls.out().results[0].outcome.message;
   };
   CHECK(refusal_for("acme") + refusal_for("acme") == "");
   CHECK(
@@ -661,12 +800,12 @@ TEST_CASE("A caller limits the requests for one tenant and for all, until they e
   CHECK(refusal_for("new") ==
         "too many pending requests for all tenants combined (max_queue_size is 2048 bytes); retry "
         "later");
-  calls.end(1, {});
+  calls.end(1, {}, {});
   CHECK(refusal_for("acme") == "");
 }
 
 TEST_CASE("A caller keeps a ticket for ten seconds, and translates its deadlines with it") {
-  caller calls(1, 1 << 20);
+  caller calls(1, defaults);
   const auto attempt_at = [&](milliseconds now) {
     calls.begin({operation::change, "acme"}, 6400ms, time_point(now));
     return calls.out().attempts.back().asked;
@@ -688,7 +827,7 @@ TEST_CASE("A caller keeps a ticket for ten seconds, and translates its deadlines
 
 TEST_CASE("A request is allowed to crash two holders, but may be given back by any number") {
   const bool crashes = GENERATE(true, false);
-  caller calls(1, 1 << 20);
+  caller calls(1, defaults);
   calls.begin({GENERATE(operation::change, operation::read), "acme"}, 1h, {});
   // Each holder lasts until it gets the request with its ticket. The third is the caller itself.
   std::uint64_t current = 11;
@@ -703,7 +842,7 @@ TEST_CASE("A request is allowed to crash two holders, but may be given back by a
       } else if (asked.holder == current) {
         ++current;
         if (crashes) {
-          calls.handle_failure(1, address, "closed", now);
+          calls.handle_failure(1, address, "closed", true, now);
           continue;
         }
         got.type = reply_type::retry;
@@ -713,7 +852,7 @@ TEST_CASE("A request is allowed to crash two holders, but may be given back by a
     if (calls.out().results.empty() && calls.out().attempts.empty()) now = calls.next_deadline();
   }
   CHECK(current == (crashes ? 13 : 20));
-  if (crashes) CHECK(calls.out().results.at(0).second.error == errc::unreachable);
+  if (crashes) CHECK(calls.out().results.at(0).outcome.error == errc::unreachable);
 }
 
 }  // namespace

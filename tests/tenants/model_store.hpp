@@ -23,7 +23,7 @@ struct model_store {
         std::ranges::any_of(write.responses, exists))
       return false;
     version = write.new_version;
-    state = write.state;
+    if (!write.is_state_unchanged) state = write.state;
     written = time;
     if (write.blanks_responses) {
       for (auto& [name, each] : responses)

@@ -28,12 +28,12 @@ class cart final : public lifering::tenant {
     for (std::string product; lines >> product;)
       lines >> quantities_[product];
   }
-  std::string change(std::string_view product) override {
+  lifering::result<std::string> change(std::string_view product) override {
     const long quantity = ++quantities_[std::string(product)];
-    if (product == "trouble") throw std::runtime_error("we don't sell trouble");
-    return std::to_string(quantity);
+    if (product == "trouble") return reject(std::errc::invalid_argument, "we don't sell trouble");
+    return {{}, std::to_string(quantity)};
   }
-  std::string read(std::string_view) const override { return encode(); }
+  lifering::result<std::string> read(std::string_view) const override { return {{}, encode()}; }
   std::string encode() const override {
     std::string lines;
     for (const auto& [product, quantity] : quantities_)

@@ -13,8 +13,10 @@ struct document final : lifering::tenant {
   explicit document(std::string_view stored) : text(stored) {
     if (!text.empty() && text[0] != '{') throw std::runtime_error("this is no JSON");
   }
-  std::string change(std::string_view request) override { return text = request; }
-  std::string read(std::string_view) const override { return text; }
+  lifering::result<std::string> change(std::string_view request) override {
+    return {{}, text = request};
+  }
+  lifering::result<std::string> read(std::string_view) const override { return {{}, text}; }
   std::string encode() const override { return text; }
   std::string text;
 };

@@ -80,8 +80,11 @@ TEST_CASE("The port is the gossip port plus 2000, and an error names the option"
 TEST_CASE("Large requests and responses pass, and a read that hangs delays no other tenant") {
   struct sleeper final : tenant {
     explicit sleeper(std::shared_future<void> given) : woken(std::move(given)) {}
-    std::string change(std::string_view) override { return ""; }
-    std::string read(std::string_view) const override { return woken.wait(), "awake"; }
+    result<std::string> change(std::string_view) override { return {{}, ""}; }
+    result<std::string> read(std::string_view) const override {
+      woken.wait();
+      return {{}, "awake"};
+    }
     std::string encode() const override { return ""; }
     std::shared_future<void> woken;
   };

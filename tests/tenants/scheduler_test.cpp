@@ -15,12 +15,17 @@ using base::time_point;
 using strings = std::vector<std::string>;
 
 struct valid_permit final : permit {
+  explicit valid_permit(const bool& given) : recalled(given) {}
   bool is_valid() const override { return true; }
+  bool is_recalled() const override { return recalled; }
+  const bool& recalled;
 };
 
 /// A scheduler whose workers and store calls the test runs by hand.
 struct member_fixture {
-  explicit member_fixture(tenants_options given = {}) : options(std::move(given)) {}
+  explicit member_fixture(tenants_options given = {}) : options(std::move(given)) {
+    machine.set_worker_limit(0, 1, {});
+  }
 
   resident& tenant_of(const std::string& key) {
     if (!residents.contains(key)) residents[key] = &machine.open(key);
@@ -39,7 +44,7 @@ struct member_fixture {
             store_time::max()};
   }
   void admit(const std::string& key, const request& asked, origin_id from = 1) {
-    machine.admit(tenant_of(key), asked, from, std::make_unique<valid_permit>(), now);
+    machine.admit(tenant_of(key), asked, from, std::make_unique<valid_permit>(is_recalled), now);
   }
   void ask(const std::string& key, const std::string& body = "") { admit(key, make_request(body)); }
   void ask_many(int tenants, const std::string& body) {
@@ -90,6 +95,7 @@ struct member_fixture {
   }
 
   tenants_options options;
+  bool is_recalled = false;
   tenant_factory make = make_tenant<notebook>;
   scheduler machine{7, options, make, base::rng(1)};
   time_point now{1s};
@@ -119,10 +125,10 @@ TEST_CASE("A request is admitted only with a ticket, a known operation, and room
   at.run();
   CHECK(at.replies() == strings(4, "1:"));
   CHECK(at.machine.out().ended_permits.size() == 7);
-  CHECK(at.machine.is_idle());
+  CHECK(at.machine.is_drained(at.now));
 }
 
-TEST_CASE("A duplicate adds no work, and each of its connections gets the reply") {
+TEST_CASE("A duplicate adds no work, and each attempt gets the reply") {
   member_fixture at({.on_request = [](const std::string&) {}});
   const request asked = at.make_request("x");
   at.admit("a", asked, 1);
@@ -131,9 +137,9 @@ TEST_CASE("A duplicate adds no work, and each of its connections gets the reply"
   at.admit("a", asked, 2);
   CHECK(at.replies() == strings{});
   at.finish(save.value());
-  CHECK(at.replies() == strings{"2:1", "1:1"});
+  CHECK(at.replies() == strings{"1:1", "2:1", "1:1"});
   CHECK(at.machine.out().served_keys == strings{"a"});
-  CHECK(at.machine.is_idle());
+  CHECK(at.machine.is_drained(at.now));
 }
 
 TEST_CASE("The changes that arrive during a save share the next one, up to 256") {
@@ -164,57 +170,131 @@ TEST_CASE("A request that arrives during a read on the application's thread wait
 
 TEST_CASE("A task gets a worker of its own only after it has waited behind another for 1 ms") {
   member_fixture at;
+  at.machine.set_worker_limit(0, 2, at.now);
+  at.machine.advance(at.now);
   at.ask_many(2, "");
   CHECK(at.starts_worker());
   at.machine.next_task(at.now);
-  CHECK(at.machine.next_worker_at() == at.now + 1ms);
-  at.machine.add_worker_if_due(at.now + 999us);
+  CHECK(at.machine.next_deadline() == at.now + 1ms);
+  at.machine.advance(at.now + 999us);
   CHECK_FALSE(at.starts_worker());
-  at.machine.add_worker_if_due(at.now + 1ms);
+  at.machine.advance(at.now + 1ms);
   CHECK(at.starts_worker());
-  CHECK(at.machine.next_worker_at() == base::never);
 }
 
-TEST_CASE("Workers start one at a time while tasks wait, up to max_threads") {
+TEST_CASE("Beyond the number of CPUs, only a blocked task makes room for a worker") {
   member_fixture at({.max_threads = 3});
   at.ask_many(5, "");
-  CHECK(std::exchange(at.machine.out().new_workers, 0) == 1);
-  at.now += 5ms;
+  CHECK(at.starts_worker());
   resident* const first = at.machine.next_task(at.now);
-  CHECK(at.starts_worker());
-  CHECK_FALSE(at.machine.are_workers_exhausted(at.now + 1h));
-  at.machine.next_task(at.now);
-  CHECK(at.starts_worker());
-  at.machine.next_task(at.now);
-  CHECK_FALSE(at.starts_worker());
+  const auto starts_worker_with = [&](unsigned blocked_tasks) {
+    at.now = at.machine.next_worker_check_at();
+    at.machine.set_worker_limit(blocked_tasks, 1, at.now);
+    return at.starts_worker() && at.machine.next_task(at.now) != nullptr;
+  };
+  CHECK_FALSE(starts_worker_with(0));
+  CHECK(starts_worker_with(1));
+  CHECK(starts_worker_with(2));
+  CHECK_FALSE(starts_worker_with(3));
 
-  CHECK_FALSE(at.machine.are_workers_exhausted(time_point(1999ms)));
-  CHECK(at.machine.are_workers_exhausted(time_point(2s)));
-  CHECK_FALSE(at.machine.hung_tenant(time_point(31'004ms)));
-  CHECK(at.machine.hung_tenant(time_point(31'005ms)) == "0");
+  // When the tasks compute again, the pool shrinks although tasks are waiting.
+  CHECK_FALSE(starts_worker_with(0));
   first->run(at.snapshot());
   at.machine.finish_task(*first, at.now);
-  CHECK(at.machine.hung_tenant(time_point(31'005ms)) == "1");
+  CHECK(at.machine.next_task(at.now) == nullptr);
 }
 
-TEST_CASE("A request that expires while it waits for a worker costs no load") {
+TEST_CASE("Tasks that compute without end delay the others only briefly") {
   member_fixture at;
-  at.ask("old");
-  at.now += 1ms;
-  at.ask("new");
-  at.now += 14'999ms;
-  if (GENERATE(true, false)) {
-    at.machine.clean_up(at.now);
-    CHECK(at.machine.out().replies.size() == 1);
+  at.ask_many(5, "");
+  const time_point began = at.now;
+  std::vector<base::duration> starts;
+  while (starts.size() < 3) {
+    if (at.starts_worker() && at.machine.next_task(at.now)) starts.push_back(at.now - began);
+    at.machine.set_worker_limit(0, 1, at.now += 1ms);
   }
+  CHECK(starts == std::vector<base::duration>{0ms, 250ms, 1250ms});
+}
+
+TEST_CASE("A function that runs for 10 s is reported, and no longer delays a shutdown") {
+  member_fixture at;
+  at.ask("a");
+  REQUIRE(at.starts_worker());
+  at.machine.next_task(at.now);
+  at.ask("a");
+  at.machine.stop(at.now);
+  CHECK(at.replies() == strings{"1:the tenant is moving to another member"});
+  CHECK_FALSE(at.machine.hung_tenant(at.now + 9999ms));
+  CHECK_FALSE(at.machine.is_drained(at.now + 9999ms));
+  CHECK(at.machine.hung_tenant(at.now + 10s) == "a");
+  CHECK(at.machine.is_drained(at.now + 10s));
+}
+
+TEST_CASE("A request that waits until it is late or recalled is never applied") {
+  member_fixture at;
+  at.ask("a", "first");
   at.run();
-  CHECK(at.replies() == strings{"1:ticket", "1:"});
-  CHECK_FALSE(at.stores.contains("old"));
-  CHECK(at.machine.is_idle());
+  at.replies();
+  const bool is_new_tenant = GENERATE(true, false);
+  const std::string key = is_new_tenant ? "b" : "a";
+  at.ask(key, "late");
+  std::string reason = "the state store is overloaded or unresponsive";
+  SECTION("it waits for a worker") {
+    reason = "the holder's worker threads are overloaded";
+  }
+  SECTION("it waits for its load or its save") {
+    at.run_tasks();
+  }
+  at.machine.advance(at.now += 13'000ms);
+  CHECK(at.machine.queued_requests() == 1);
+
+  at.is_recalled = GENERATE(true, false);
+  at.now += at.is_recalled ? 100ms : 125ms;
+  REQUIRE(at.machine.next_deadline() <= at.now);
+  at.machine.advance(at.now);
+  CHECK(at.machine.out().replies.at(0).second.type ==
+        (at.is_recalled ? reply_type::retry : reply_type::busy));
+  if (!at.is_recalled) CHECK(at.replies() == strings{"1:" + reason});
+  CHECK(at.machine.queued_requests() == 0);
+  at.replies();
+  at.ask(key);
+  at.run();
+  CHECK(at.replies() == strings{is_new_tenant ? "1:" : "1:first"});
+}
+
+TEST_CASE("An overloaded member rejects a request before it opens the tenant") {
+  member_fixture at;
+  CHECK_FALSE(at.machine.reject_early(at.make_request(""), 1, at.now));
+  at.ask("a");
+  CHECK_FALSE(at.machine.reject_early(at.make_request(""), 1, at.now += 1s));
+  CHECK(at.machine.reject_early(at.make_request(""), 1, at.now += 10s));
+  CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
+}
+
+TEST_CASE("Tenants that are being loaded use at most half of max_memory") {
+  member_fixture at({.max_memory = 20'000, .max_state_size = 1024, .store_threads = 2});
+  const bool are_large = GENERATE(true, false);
+  for (int key = 0; key < 30; ++key)
+    at.stores[std::to_string(key)] = {.version = 1,
+                                      .state = std::string(are_large ? 1000 : 1, 'x')};
+  at.ask_many(30, "");
+  at.run_tasks();
+  const auto call = at.machine.next_call(at.now).value();
+  CHECK(call.queries.size() == 10);
+  CHECK(at.machine.next_call_at() == base::never);
+
+  // Until a worker has run them, the tenants count with their real size.
+  std::vector<state_record> records;
+  for (const state_query& each : call.queries)
+    records.push_back(at.stores[std::string(each.key)].load(each));
+  at.machine.loaded(call, {{}, records}, at.now);
+  CHECK((at.machine.next_call_at() == base::never) == are_large);
+  at.run();
+  CHECK(at.replies().size() == 30);
 }
 
 TEST_CASE("While a store call is running, the next one waits for 16 tenants, or for 10 ms") {
-  member_fixture at({.store_threads = 3});
+  member_fixture at({.max_state_size = 1024, .store_threads = 3});
   const auto call_after = [&](int more) {
     for (int i = 0; i < more; ++i)
       at.ask("t" + std::to_string(at.last_number));
@@ -229,9 +309,25 @@ TEST_CASE("While a store call is running, the next one waits for 16 tenants, or 
   CHECK(at.machine.next_call_at() == at.now + 10ms);
   at.now += 10ms;
   CHECK(call_after(0).queries.size() == 1);
-  CHECK(call_after(100).queries.size() == 0);  // All store threads are busy.
+  CHECK(call_after(200).queries.size() == 0);  // All store threads are busy.
   at.finish(first);
   CHECK(call_after(0).queries.size() == 64);
+}
+
+TEST_CASE("A store call takes its share of the tenants, and saves go before younger loads") {
+  member_fixture at({.max_state_size = 1024});
+  at.ask_many(100, "x");
+  at.run_tasks();
+  const auto loads = at.machine.next_call(at.now).value();
+  CHECK(loads.queries.size() == 25);
+  while (const auto more = at.machine.next_call(at.now))
+    CHECK(more->queries.size() == 25);
+  at.now += 1ms;
+  at.ask("young");
+  at.run_tasks();
+  at.now += 1s;
+  at.finish(loads);
+  CHECK(at.machine.next_call(at.now).value().writes.size() == 25);
 }
 
 TEST_CASE("A save takes no further tenant once it has a mebibyte") {
@@ -259,21 +355,6 @@ TEST_CASE("Failed saves are halved until the culprit is alone, and then grow aga
   CHECK(save_sizes() == std::vector<std::size_t>{4, 2, 2});
 }
 
-TEST_CASE("Loads that have waited for store_timeout fail without a call") {
-  member_fixture at({.store_threads = 1});
-  at.ask("first");
-  at.run_tasks();
-  const auto call = at.machine.next_call(at.now);
-  at.ask("second");
-  at.run_tasks();
-  const bool is_late = GENERATE(true, false);
-  at.now += is_late ? 4001ms : 4000ms;
-  at.finish(call.value());
-  CHECK(at.machine.next_call(at.now).has_value() != is_late);
-  at.run_tasks();
-  CHECK(at.replies().back().ends_with("the state store is slow or unresponsive") == is_late);
-}
-
 TEST_CASE("A store that returns too few results fails the call") {
   member_fixture at;
   at.ask("a", "x");
@@ -285,13 +366,13 @@ TEST_CASE("A tenant that was never loaded is removed without a worker") {
   member_fixture at;
   at.machine.close(at.tenant_of("a"), at.now);
   CHECK_FALSE(at.starts_worker());
-  CHECK(at.machine.is_idle());
+  CHECK(at.machine.is_drained(at.now));
 }
 
 TEST_CASE("Beyond max_memory, the idle tenants that were used least recently are unloaded") {
   member_fixture at({.max_memory = 20'000});
   const auto unloaded = [&] {
-    at.machine.clean_up(at.now);
+    at.machine.advance(at.now);
     return std::exchange(at.machine.out().keys_to_unload, {});
   };
   for (const char* key : {"a", "b", "c", "d", "e"}) {
@@ -308,10 +389,11 @@ TEST_CASE("Beyond max_memory, the idle tenants that were used least recently are
   at.run();
   at.machine.close(at.tenant_of("c"), at.now);
   at.machine.close(at.tenant_of("d"), at.now);
-  CHECK_FALSE(at.machine.is_idle());  // Their destructors need a worker.
+  CHECK_FALSE(at.machine.is_drained(at.now));  // Their destructors need a worker.
   at.run();
-  CHECK(at.machine.is_idle());
+  CHECK(at.machine.is_drained(at.now));
   at.options.max_memory = 4000;
+  CHECK(at.machine.next_deadline() < at.now);  // A large excess doesn't wait for the next sweep.
   CHECK(unloaded() == strings{"e", "a"});
 }
 

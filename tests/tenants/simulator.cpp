@@ -4,6 +4,8 @@
 #include <sstream>
 #include <stdexcept>
 
+#include "tenants/routing.hpp"
+
 namespace lifering_test::tenancy {
 namespace {
 
@@ -13,20 +15,26 @@ constexpr std::uint64_t silence_max = 3000;
 
 /// The ticket::steady of the member that is running a task, and what each function adds to it.
 std::uint64_t task_clock = 0, function_time = 0;
+/// Whether this is simulator::run(). Otherwise, tenants accept all changes.
+bool is_strict = false;
 
-/// It rejects every seventh change, after it has made it.
+/// It fails every seventh change, after it has made it. That depends on the state, so a duplicate
+/// of such a change would probably succeed.
 struct log_tenant final : tenant {
   explicit log_tenant(std::string_view stored) : log(stored) {}
-  std::string change(std::string_view request) override {
+  result<std::string> change(std::string_view request) override {
     task_clock += function_time;
     const std::string number(request.substr(0, request.find('.')));
     (log += number) += ' ';
-    if (std::stoul(number) % 7 == 0) throw std::runtime_error("no");
-    return std::to_string(std::ranges::count(log, ' '));
+    const std::size_t length = static_cast<std::size_t>(std::ranges::count(log, ' '));
+    const std::size_t kind = is_strict ? (std::stoul(number) + length) % 14 : 2;
+    if (kind == 0) throw std::runtime_error("a bug");
+    if (kind == 1) return reject(std::errc::invalid_argument, "no");
+    return {{}, std::to_string(length)};
   }
-  std::string read(std::string_view request) const override {
-    task_clock += function_time / 4;  // So the links limit the reads before the workers do.
-    return request == "large" ? std::string(1000, '.') : log;
+  result<std::string> read(std::string_view size) const override {
+    task_clock += function_time / 4;
+    return {{}, is_strict ? log : std::string(std::stoul(std::string(size)), '.')};
   }
   std::string encode() const override { return log; }
   std::string log;
@@ -59,8 +67,9 @@ std::string check(const std::vector<observation>& history, const std::string& lo
   std::istringstream numbers(log);
   for (std::size_t number = 0, place = 2; numbers >> number; place += 2) {
     if (!places.emplace(number, place).second) return "a change was applied twice";
-    if (history.at(number).error == std::errc::invalid_argument)
-      return "a rejected change is there";
+    const observation& applied = history.at(number);
+    if (applied.error && applied.is_served()) return "a rejected change is there";
+    if (applied.error == errc::busy) return "a change that failed with busy is there";
   }
   for (std::size_t i = 0; i < history.size(); ++i) {
     const observation& each = history[i];
@@ -103,13 +112,15 @@ struct simulator::tenure_permit final : permit {
   tenure_permit(const simulator& of, std::shared_ptr<tenure> given)
       : world(of), held(std::move(given)) {}
   bool is_valid() const override { return held->is_valid || world.are_all_permits_valid_; }
+  bool is_recalled() const override {
+    return held->is_recalled && world.scenario_.broken != rule::recall;
+  }
   const simulator& world;
   const std::shared_ptr<tenure> held;
 };
 
 std::string simulator::run() {
-  is_hostile_ = true;
-  conditions_.function_time = 0;
+  is_hostile_ = is_strict = true;
   end_ = 300'000;
   for (int client = 0; client < 4; ++client)
     begin_operation();
@@ -118,23 +129,24 @@ std::string simulator::run() {
   return check(history_, store_of("0").state, scenario_);
 }
 
-std::string simulator::run_overload(fault injected) {
-  const std::uint64_t fault_begins = 10'000, fault_ends = fault_begins + 1000 + rng_.below(39'000);
-  end_ = fault_ends + 45'000;
-  send_load();
-  after(fault_begins, [=, this] { inject(injected, fault_ends - fault_begins); });
-  after(fault_ends, [this] { conditions_ = {}; });
-  run_events();
-  for (const observation& each : history_) {
-    const bool is_served = !each.error || each.error == std::errc::invalid_argument;
-    const bool is_quick = is_served && each.ended < each.began + 1000;
-    if (each.began < fault_begins - 1000 && !is_quick)
-      return "the load is too high without a fault";
-    if ((each.began >= fault_ends + 15'000 && !is_served) ||
-        (each.began >= fault_ends + 40'000 && !is_quick))
-      return "the overload has outlasted its cause";
+std::vector<observation> simulator::run_load(const capacities& resources,
+                                             const std::vector<stream>& clients,
+                                             const timed_fault& injected) {
+  is_strict = false;
+  capacities_ = resources;
+  options_.max_threads = resources.max_threads;
+  fault_ = injected;
+  for (std::size_t i = 0; i < clients.size(); ++i) {
+    end_ = std::max(end_, clients[i].ends);
+    after(clients[i].begins, [this, &clients, i] { send_load(clients[i], i, 0); });
   }
-  return "";
+  after(injected.begins, [this] {
+    if (has(fault::pause) || has(fault::crash)) pause(members_[0], fault_.ends - fault_.begins + 1);
+    if (has(fault::crash)) after(fault_.ends - fault_.begins, [this] { restart(members_[0]); });
+    if (fault_.type == fault::handoff) hand_off();
+  });
+  run_events();
+  return history_;
 }
 
 std::size_t simulator::successes() const {
@@ -170,8 +182,6 @@ void simulator::run_events() {
 
 void simulator::tick() {
   for (member& each : members_) {
-    if (now_ >= each.paused_until)
-      at_member(each, 0, [this, &each] { each.tenants->clean_up(time_at(each)); });
     const bool is_silent = now_ < each.paused_until && now_ >= each.paused_since + silence_max;
     for (member& dialer : members_) {
       if (is_silent) disconnect(dialer, each);
@@ -188,7 +198,7 @@ std::uint64_t simulator::some_delay() {
 void simulator::restart(member& which) {
   const auto open = std::move(which.open);
   const std::uint64_t id = rng_.next() | 1;
-  which = {.calls = std::make_unique<caller>(id, options_.max_queue_size),
+  which = {.calls = std::make_unique<caller>(id, options_),
            .tenants = std::make_unique<scheduler>(id, options_, make_, base::rng(rng_.next())),
            .id = id,
            .steady_offset = rng_.below(day),
@@ -222,26 +232,28 @@ void simulator::disturb() {
     for (member& each : members_) {
       if (each.held.empty() || (scenario_.has_two_holders && rng_.chance(3, 4))) continue;
       each.held.at("0")->is_valid = false;
-      if (scenario_.broken != rule::lease_for_reads || rng_.chance(1, 2))
-        each.ending.push_back(std::move(each.held.extract("0").mapped()));
+      if (scenario_.broken == rule::lease_for_reads && rng_.chance(1, 2)) continue;
+      each.held.at("0")->is_recalled = true;
+      each.ending.push_back(std::move(each.held.extract("0").mapped()));
     }
     lease_at_ = rng_.below(3);
   }
   after(rng_.below(4000), [this] { disturb(); });
 }
 
-void simulator::inject(fault injected, std::uint64_t time) {
-  if (injected == fault::store_stall) conditions_.store_stalls_until = now_ + time;
-  if (injected == fault::store_outage) conditions_.is_store_down = true;
-  if (injected == fault::slow_store) conditions_.store_time = 3000;
-  if (injected == fault::hung_functions) conditions_.functions_hang_until = now_ + time;
-  if (injected == fault::slow_links) conditions_.link_bytes_per_millisecond = 2;
-  if (injected == fault::pause) pause(members_[0], time);
-  if (injected == fault::load_spike) conditions_.request_interval = 3;
-  if (injected == fault::crash) {
-    pause(members_[0], time + 1);
-    after(time, [this] { restart(members_[0]); });
+bool simulator::has(fault type) const {
+  return fault_.type == type && now_ >= fault_.begins && now_ <= fault_.ends;
+}
+
+void simulator::hand_off() {
+  for (member& each : members_) {
+    for (auto& [key, held] : std::exchange(each.held, {})) {
+      held->is_recalled = true;
+      each.ending.push_back(std::move(held));
+    }
+    at_member(each, 0, [] {});
   }
+  ++lease_at_;
 }
 
 time_point simulator::time_at(const member& at) const {
@@ -266,43 +278,54 @@ void simulator::begin_operation() {
                                                             : operation::change,
                       now_});
   const bool has_key = rng_.chance(1, 3);
-  ask(history_.size() - 1, has_key, has_key ? 3 : 1);
+  ask(history_.size() - 1, has_key, has_key ? 3 : 1, false);
 }
 
-void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
+void simulator::ask(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress) {
   member& through = members_[rng_.below(3)];
   const std::string name = std::to_string(index);
   const std::uint64_t number =
       through.calls->begin({history_[index].type, "0", name, has_key ? name : ""},
                            milliseconds(rng_.chance(1, 2) ? 500 : 8000), time_at(through));
   through.open[number] = [=, this](const result<std::string>& got) {
-    const bool is_final = got || got.error == std::errc::invalid_argument;
-    if (!is_final && tries > 1) return after(1, [=, this] { ask(index, has_key, tries - 1); });
-    // An earlier try may have ended otherwise than by its timeout.
-    const std::error_code error = has_key && !is_final ? errc::stopped : got.error;
-    history_[index] = {history_[index].type, history_[index].began, now_, error, got.value};
+    observation seen{history_[index].type, history_[index].began, now_, got.error, got.value};
+    if (!seen.is_served() && tries > 1) {
+      const bool has_ended = got.error == errc::timed_out;
+      return after(1,
+                   [=, this] { ask(index, has_key, tries - 1, may_be_in_progress || !has_ended); });
+    }
+    // An error describes only its own call, and an earlier one may still be applied. A real
+    // connection never duplicates a request, which errc::busy relies on.
+    if (has_key ? !seen.is_served() || (!got && may_be_in_progress)
+                : got.error == errc::busy && duplicated_.contains(name))
+      seen.error = errc::stopped;
+    history_[index] = seen;
     after(1 + rng_.below(300), [this] { begin_operation(); });
   };
   at_member(through, 0, [] {});
 }
 
-void simulator::send_load() {
-  if (now_ > end_) return;
-  const std::size_t index = history_.size();
-  const bool is_read = scenario_.has_large_responses;
-  history_.push_back({is_read ? operation::read : operation::change, now_});
+void simulator::send_load(const stream& client, std::size_t index, std::uint64_t sent) {
+  const std::size_t number = history_.size();
+  history_.push_back({.type = client.type, .began = now_, .stream = index});
   member& through = members_[rng_.below(3)];
-  const request asked{history_.back().type, std::to_string(rng_.below(300)),
-                      is_read ? "large" : std::to_string(index) + std::string(1000, '.')};
+  const std::uint64_t tenant = client.first_tenant + rng_.below(client.tenants);
+  const request asked{
+      client.type, std::to_string(3 * tenant + (client.uses_all_members ? rng_.below(3) : 0)),
+      client.type == operation::read ? std::to_string(client.size)
+                                     : std::to_string(number) + std::string(client.size, '.')};
   at_member(through, 0, [=, this, &through] {
-    const std::uint64_t number =
-        through.calls->begin(asked, request_options().timeout, time_at(through));
-    through.open[number] = [=, this](const result<std::string>& got) {
-      history_[index].ended = now_;
-      history_[index].error = got.error;
+    const std::uint64_t call =
+        through.calls->begin(asked, milliseconds(client.timeout), time_at(through));
+    through.open[call] = [=, this](const result<std::string>& got) {
+      history_[number].ended = now_;
+      history_[number].error = got.error;
     };
   });
-  after(conditions_.request_interval, [this] { send_load(); });
+  const auto time_of = [&](std::uint64_t count) { return count * 1000 / client.per_second; };
+  if (client.begins + time_of(sent + 1) >= client.ends) return;
+  after(time_of(sent + 1) - time_of(sent),
+        [=, this, &client] { send_load(client, index, sent + 1); });
 }
 
 // --- The driver ---
@@ -311,31 +334,43 @@ void simulator::drive(member& at) {
   const time_point now = time_at(at);
   std::erase_if(at.ending, [&](const std::shared_ptr<tenure>& each) {
     if (each.use_count() == 1) at.tenants->close(each->tenant, now);
+    handoff_time = now_ - fault_.begins;
     return each.use_count() == 1;
   });
+  at.tenants->advance(now);
+  if (now >= at.tenants->next_worker_check_at()) {
+    const bool lies = scenario_.broken == rule::worker_limit;
+    at.tenants->set_worker_limit(at.blocked_tasks + (lies ? at.computing_tasks : 0),
+                                 capacities_.cpus, now);
+  }
   while (const auto call = at.tenants->next_call(now))
     call_store(at, *call);
-  at.tenants->add_worker_if_due(now);
   scheduler::effects of_scheduler = std::exchange(at.tenants->out(), {});
   for (unsigned i = 0; i < of_scheduler.new_workers; ++i)
     at_member(at, 0, [this, &at] { run_worker(at); });
   for (auto& [to, made] : of_scheduler.replies)
     send_reply(at, to, std::move(made));
+  of_scheduler.ended_permits.clear();
+  for (const std::string& key : of_scheduler.keys_to_unload) {
+    if (auto unloaded = at.held.extract(key)) at.ending.push_back(std::move(unloaded.mapped()));
+  }
 
   at.calls->advance(now);
   caller::effects of_caller = std::exchange(at.calls->out(), {});
-  for (auto& [number, outcome] : of_caller.results) {
-    trace.add(now_, outcome.message, outcome.value);
-    at.open.extract(number).mapped()(std::move(outcome));
+  for (caller::ended_call& each : of_caller.results) {
+    trace.add(now_, each.outcome.message, each.outcome.value);
+    at.open.extract(each.number).mapped()(std::move(each.outcome));
   }
   for (const caller::attempt& each : of_caller.attempts)
     send_request(at, each);
 
-  const time_point due = std::min(
-      {at.calls->next_deadline(), at.tenants->next_call_at(), at.tenants->next_worker_at()});
+  const time_point due =
+      std::min({at.calls->next_deadline(), at.tenants->next_call_at(), at.tenants->next_deadline(),
+                at.tenants->next_worker_check_at()});
   if (due == base::never || (now < at.wakes_at && at.wakes_at <= due)) return;
   at.wakes_at = due;
-  at_member(at, static_cast<std::uint64_t>((due - now) / milliseconds(1)), [] {});
+  at_member(at, base::to_milliseconds(std::chrono::ceil<milliseconds>(std::max(due, now) - now)),
+            [] {});
 }
 
 // --- The transport ---
@@ -349,16 +384,18 @@ void simulator::send_request(member& from, const caller::attempt& made) {
   from.unanswered[index_of(to)].insert(made.asked.number);
   if (scenario_.broken == rule::no_resend) {
     at_member(from, 1000, [=, this, &from] {
-      from.calls->handle_failure(made.asked.number, made.address, "silence", time_at(from));
+      from.calls->handle_failure(made.asked.number, made.address, "silence", true, time_at(from));
     });
   }
   if (!is_hostile_) {
     const bool may_drop = scenario_.broken != rule::drop_late_messages;
     from.unsent->push(index_of(to), made.asked, may_drop ? made.deadline : base::never,
                       time_at(from));
-    return transmit_next(from, to);
+    requests_on_links += !made.asked.body.empty();
+    return transmit_next(from, index_of(to));
   }
   for (unsigned copies = rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
+    if (copies > 1) duplicated_.insert(made.asked.body);
     const origin_id connection = 3 * copies + index_of(from);
     transmit_unreliably(from, to, [=, this, &to] { serve(to, connection, passed_on(made.asked)); });
   }
@@ -367,6 +404,7 @@ void simulator::send_request(member& from, const caller::attempt& made) {
 void simulator::send_reply(member& from, origin_id origin, reply made) {
   trace.add(made.type, made.text, made.number);
   made.new_ticket = seen_by(from).clocks;
+  if (scenario_.broken == rule::busy_is_never_applied) made.may_be_applied = false;
   const std::uint64_t number = made.number;
   if (origin == this_member)
     return at_member(
@@ -375,8 +413,8 @@ void simulator::send_reply(member& from, origin_id origin, reply made) {
   member& to = members_[origin % 3];
   if (!is_hostile_) {
     if (scenario_.broken == rule::drop_late_messages) made.deadline = UINT64_MAX;
-    from.unsent->push(index_of(to), std::move(made), time_at(from));
-    return transmit_next(from, to);
+    from.unsent->push(3 + index_of(to), std::move(made), time_at(from));
+    return transmit_next(from, 3 + index_of(to));
   }
   if (rng_.chance(1, 15)) std::swap(made, last_reply_);
   if (scenario_.broken == rule::reply_names_request)
@@ -398,49 +436,60 @@ void simulator::transmit_unreliably(member& from, member& to, std::function<void
   }
 }
 
-void simulator::transmit_next(member& from, member& to) {
-  if (from.is_transmitting[index_of(to)]) return;
-  const std::vector<send_buffer::message> batch = from.unsent->take(index_of(to), time_at(from));
-  for (const send_buffer::failure& each : std::exchange(from.unsent->failures(), {})) {
-    from.unanswered.at(each.connection).erase(each.number);
-    at_member(from, 0, [this, &from, each] {
-      from.calls->handle_failure(each.number, std::to_string(each.connection), each.reason,
-                                 time_at(from));
+void simulator::transmit_next(member& from, send_buffer::connection_id connection) {
+  member& to = members_[connection % 3];
+  std::vector<send_buffer::message> batch;
+  if (!from.is_transmitting[connection]) batch = from.unsent->take(connection, time_at(from));
+  for (const auto& [id, made] : std::exchange(from.unsent->unsent_requests(), {})) {
+    at_member(from, 0, [this, &from, &holder = members_[id], made = made] {
+      deliver_reply(holder, from, made.number, made);
     });
   }
   if (batch.empty()) return;
 
   const unsigned before = disconnections_[index_of(from)][index_of(to)];
+  const std::uint64_t speed =
+      capacities_.link_bytes_per_millisecond / (has(fault::slow_links) ? 10 : 1);
   std::uint64_t bytes = 0;
   for (const send_buffer::message& each : batch) {
     const reply* const made = std::get_if<reply>(&each);
-    bytes += 100 + (made != nullptr ? made->text.size() + 3 * made->other_numbers.size()
-                                    : std::get<request>(each).body.size());
-    at_member(to, bytes / conditions_.link_bytes_per_millisecond + 1, [=, this, &from, &to] {
+    bytes += 100 + (made != nullptr ? made->text.size() : std::get<request>(each).body.size());
+    at_member(to, bytes / speed + 1, [=, this, &from, &to] {
       if (disconnections_[index_of(from)][index_of(to)] != before) return;
       if (const reply* got = std::get_if<reply>(&each))
-        return for_each_reply(*got,
-                              [&](const reply& one) { deliver_reply(from, to, one.number, one); });
-      serve(to, 3 + index_of(from), passed_on(std::get<request>(each)));
+        return deliver_reply(from, to, got->number, *got);
+      to.unread[index_of(from)].push_back(passed_on(std::get<request>(each)));
+      read_requests(to, from);
     });
   }
-  from.is_transmitting[index_of(to)] = true;
-  after(bytes / conditions_.link_bytes_per_millisecond, [this, &from, &to, life = from.life] {
+  from.is_transmitting[connection] = true;
+  after(bytes / speed, [=, this, &from, &to, life = from.life] {
     if (from.life != life) return;
-    from.is_transmitting[index_of(to)] = false;
-    transmit_next(from, to);
+    from.is_transmitting[connection] = false;
+    transmit_next(from, connection);
+    if (!from.unread[index_of(to)].empty())
+      at_member(from, 0, [this, &from, &to] { read_requests(from, to); });
   });
+}
+
+void simulator::read_requests(member& at, member& from) {
+  const origin_id connection = 3 + index_of(from);
+  for (auto& socket = at.unread[index_of(from)]; !socket.empty() && !at.unsent->is_full(connection);
+       socket.pop_front())
+    serve(at, connection, socket.front());
 }
 
 /// Discards the undelivered messages between the two, and fails their unanswered requests.
 void simulator::disconnect(member& one, member& other) {
   for (const auto& [dialer, acceptor] : {std::pair(&one, &other), std::pair(&other, &one)}) {
     dialer->unsent->close(index_of(*acceptor));
+    acceptor->unsent->close(3 + index_of(*dialer));
+    acceptor->unread[index_of(*dialer)].clear();
     ++disconnections_[index_of(*dialer)][index_of(*acceptor)];
     for (const std::uint64_t number : std::exchange(dialer->unanswered[index_of(*acceptor)], {})) {
       at_member(*dialer, 1,
                 [this, number, at = dialer, address = std::to_string(index_of(*acceptor))] {
-                  at->calls->handle_failure(number, address, "closed", time_at(*at));
+                  at->calls->handle_failure(number, address, "closed", true, time_at(*at));
                 });
     }
   }
@@ -449,20 +498,25 @@ void simulator::disconnect(member& one, member& other) {
 // --- Holders and the store ---
 
 void simulator::serve(member& at, origin_id from, request asked) {
-  const auto respond = [&](reply made) {
-    std::tie(made.caller, made.number) = std::tie(asked.caller, asked.number);
-    send_reply(at, from, std::move(made));
-  };
-  const std::size_t holder_index = (std::stoul(asked.key) + lease_at_) % 3;
-  if (!at.held.contains(asked.key) && index_of(at) == holder_index)
-    at.held[asked.key] = std::make_shared<tenure>(tenure{at.tenants->open(asked.key)});
-  if (!at.held.contains(asked.key)) {
-    const bool is_wrong = is_hostile_ && rng_.chance(1, 10);
-    return respond({reply_type::redirect, std::to_string(is_wrong ? rng_.below(3) : holder_index)});
-  }
-
+  const auto respond = [&](reply made) { send_reply(at, from, addressed_to(asked, made)); };
   if (scenario_.broken == rule::expiry) asked.expires = store_clock_ + std::chrono::minutes(1);
-  if (scenario_.broken == rule::deadline) asked.deadline = UINT64_MAX;
+  if (scenario_.broken == rule::deadline || scenario_.broken == rule::admission)
+    asked.deadline = UINT64_MAX;
+
+  const std::size_t holder_index = (std::stoul(asked.key) + lease_at_) % 3;
+  location found{.is_here = at.held.contains(asked.key)};
+  if (!found.is_here && index_of(at) != holder_index) {
+    const bool is_wrong = is_hostile_ && rng_.chance(1, 10);
+    found.address = std::to_string(is_wrong ? rng_.below(3) : holder_index);
+  } else if (!found.is_here && fault_.type == fault::handoff &&
+             !members_[(holder_index + 2) % 3].ending.empty()) {
+    found.error = {errc::timed_out, "the handoff is not complete"};
+  } else if (!found.is_here) {
+    if (at.tenants->reject_early(asked, from, time_at(at))) return;
+    at.held[asked.key] = std::make_shared<tenure>(tenure{at.tenants->open(asked.key)});
+    found.is_here = true;
+  }
+  if (const auto made = route(found, {})) return respond(*made);
 
   const std::shared_ptr<tenure>& held = at.held.at(asked.key);
   if (is_hostile_ && asked.type == operation::read &&
@@ -484,10 +538,19 @@ void simulator::run_worker(member& at) {
   member_snapshot seen = seen_by(at);
   seen.read_steady = [] { return task_clock; };
   task_clock = seen.clocks.steady;
-  function_time = conditions_.function_time;
+  const bool hangs =
+      has(fault::hung_functions) || (has(fault::hung_tenant) && task->machine.known().key == "0");
+  const bool blocks = hangs || capacities_.functions_block;
+  unsigned& tasks = blocks ? at.blocked_tasks : at.computing_tasks;
+  ++tasks;
+  most_tasks = std::max(most_tasks, at.blocked_tasks + at.computing_tasks);
+  // The tasks that compute share the CPUs.
+  function_time =
+      capacities_.function_time * std::max(blocks ? 0 : tasks, capacities_.cpus) / capacities_.cpus;
   task->run(seen);
-  const std::uint64_t hang = std::max(conditions_.functions_hang_until, now_) - now_;
-  at_member(at, task_clock - seen.clocks.steady + hang, [this, &at, task] {
+  const std::uint64_t time = task_clock - seen.clocks.steady + (hangs ? fault_.ends - now_ : 0);
+  at_member(at, time, [this, &at, task, &tasks] {
+    --tasks;
     at.tenants->finish_task(*task, time_at(at));
     run_worker(at);
   });
@@ -512,6 +575,11 @@ std::function<std::vector<bool>()> simulator::prepare_save(const scheduler::stor
       late.state = state;
       late.responses = responses;
       if (scenario_.broken == rule::stored_responses) late.responses = {};
+      std::vector<stored_response> successes = responses;
+      std::erase_if(successes, [](const stored_response& each) {
+        return decode_response(each.bytes).type != reply_type::succeeded;
+      });
+      if (scenario_.broken == rule::stored_rejections) late.responses = successes;
       if (scenario_.broken == rule::conditional_save) late.old_version = store.version;
       if (scenario_.broken == rule::unique_responses && late.old_version == store.version) {
         for (const stored_response& each : responses)
@@ -537,15 +605,19 @@ std::function<std::vector<state_record>()> simulator::prepare_load(
 }
 
 void simulator::call_store(member& at, const scheduler::store_call& call) {
-  const std::uint64_t stall = std::max(conditions_.store_stalls_until, now_) - now_;
-  const std::uint64_t delay = is_hostile_ ? some_delay() : conditions_.store_time + stall;
+  const std::uint64_t stall = has(fault::store_stall)  ? fault_.ends - now_
+                              : has(fault::slow_store) ? 3000
+                                                       : 0;
+  const std::uint64_t delay =
+      is_hostile_ ? some_delay()
+                  : capacities_.store_time + capacities_.save_time * call.writes.size() + stall;
   const std::uint64_t returns_after = is_hostile_
                                           ? std::min<std::uint64_t>(delay + some_delay(), 2000)
                                           : std::min<std::uint64_t>(delay, 4000);
   const auto found = std::make_shared<result<std::vector<state_record>>>();
   const auto were_made = std::make_shared<result<std::vector<bool>>>();
   found->error = were_made->error = errc::timed_out;
-  if (is_hostile_ ? rng_.chance(29, 30) : !conditions_.is_store_down) {
+  if (is_hostile_ ? rng_.chance(29, 30) : !has(fault::store_outage)) {
     after(delay, [=, load = prepare_load(call), save = prepare_save(call)] {
       *found = {{}, load()};
       *were_made = {{}, save()};

@@ -7,12 +7,13 @@
 // number. So the stored log is the only order that a linearization could have, and check() needs no
 // search.
 //
-// run_overload() checks recovery. Clients send at a constant rate, whether or not they are served.
-// Workers, links and the store have a limited capacity, and one fault interrupts the service.
-// Messages pass through the real `send_buffer`.
+// run_load() measures throughput and latency. Clients send at a constant rate, whether or not they
+// are served. CPUs, workers, links and the store have a limited capacity, and a fault may interrupt
+// the service. Messages pass through the real `send_buffer`.
 #pragma once
 
 #include <array>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -44,12 +45,18 @@ enum class rule {
   lease_after_save,
   lease_for_reads,
   reply_names_request,
+  stored_rejections,
+  busy_is_never_applied,
   no_resend,
-  drop_late_messages
+  drop_late_messages,
+  admission,
+  worker_limit,
+  recall
 };
 
-/// What run_overload() injects, for 1 to 40 s.
+/// What run_load() can inject.
 enum class fault {
+  none,
   store_stall,
   store_outage,
   slow_store,
@@ -57,8 +64,8 @@ enum class fault {
   slow_links,
   pause,
   crash,
-  load_spike,
-  count_
+  hung_tenant,  ///< The tenant "0".
+  handoff       ///< Every tenant moves to the next member, as soon as its requests have ended.
 };
 
 struct story {
@@ -66,8 +73,38 @@ struct story {
   rule broken = rule::none;
   bool has_two_holders = false;  ///< As after a wipe of the lease store. Reads may then be stale.
   bool has_erasures = false;     ///< The log then shows no order, so less is checked.
-  /// run_overload() then sends reads with large responses, instead of large changes.
-  bool has_large_responses = false;
+};
+
+// All times are in milliseconds.
+
+/// The resources of each member in run_load().
+struct capacities {
+  unsigned cpus = 1;
+  unsigned max_threads = 256;
+  std::uint64_t function_time = 0;  ///< For a change. A read takes a quarter of it.
+  bool functions_block = false;     ///< They then use no CPU.
+  std::uint64_t store_time = 2;     ///< For each call.
+  std::uint64_t save_time = 0;      ///< For each tenant in a call that saves.
+  std::uint64_t link_bytes_per_millisecond = 1'000'000;
+};
+
+/// The requests of one client in run_load(). Each goes through a random member.
+struct stream {
+  std::uint64_t per_second;
+  std::uint64_t begins;
+  std::uint64_t ends;
+  std::uint64_t timeout = 15'000;
+  std::uint64_t tenants = 100'000;  ///< For each member that holds some.
+  std::uint64_t first_tenant = 0;
+  bool uses_all_members = false;  ///< Otherwise the first member holds all its tenants.
+  operation type = operation::change;
+  std::size_t size = 0;  ///< Of the request for a change, and of the response for a read.
+};
+
+struct timed_fault {
+  fault type = fault::none;
+  std::uint64_t begins = 0;
+  std::uint64_t ends = 0;
 };
 
 /// What a client has seen.
@@ -77,6 +114,12 @@ struct observation {
   std::uint64_t ended = UINT64_MAX;
   std::error_code error = errc::stopped;
   std::string response{};  ///< The length of the log after a change; the log for a read.
+  std::size_t stream = 0;  ///< Its index in the argument of run_load().
+
+  /// Whether the tenant has executed the request, and the client knows the outcome.
+  bool is_served() const {
+    return !error || tenants::is_rejection(error) || error == errc::internal_error;
+  }
 };
 
 /// Returns the first broken guarantee, or nothing. The number of a change is its index in
@@ -89,24 +132,32 @@ class simulator {
   explicit simulator(story scenario);
   /// Runs for five minutes of virtual time, and returns the verdict of check().
   std::string run();
-  /// Returns a message unless the cluster recovers from the fault. It must serve every request from
-  /// 15 s after the fault's end on, and from 40 s on as quickly as before.
-  std::string run_overload(fault injected);
+  /// Runs until all requests have ended, and returns what the clients have seen.
+  std::vector<observation> run_load(const capacities& resources, const std::vector<stream>& clients,
+                                    const timed_fault& injected = {});
   std::size_t successes() const;
 
-  trace_checksum trace;  ///< Of all attempts, replies, results and saves.
+  trace_checksum trace;               ///< Of all attempts, replies, results and saves.
+  std::size_t requests_on_links = 0;  ///< The attempts with a body that members have sent.
+  unsigned most_tasks = 0;            ///< That have run on one member at the same time.
+  std::uint64_t handoff_time = 0;     ///< How long fault::handoff has waited for requests.
 
  private:
   struct tenure {
     resident& tenant;
     bool is_valid = true;
+    bool is_recalled = false;
   };
   struct tenure_permit;
   struct member {
     std::unique_ptr<caller> calls{};
     std::unique_ptr<scheduler> tenants{};
-    std::unique_ptr<send_buffer> unsent = std::make_unique<send_buffer>(64 << 20, 1000);
-    std::array<bool, 3> is_transmitting{};  ///< To each member.
+    /// The connection N carries its requests to the member N, and 3 + N its replies to that member.
+    std::unique_ptr<send_buffer> unsent =
+        std::make_unique<send_buffer>(send_buffer::limits{1000, 16'000, 1'000'000});
+    std::array<bool, 6> is_transmitting{};
+    std::array<std::deque<request>, 3> unread{};  ///< The requests in its sockets.
+    unsigned computing_tasks = 0, blocked_tasks = 0;
     std::map<std::uint64_t, std::function<void(result<std::string>)>> open{};
     std::map<std::string, std::shared_ptr<tenure>> held{};
     std::vector<std::shared_ptr<tenure>> ending{};        ///< Tenures that wait for their permits.
@@ -114,17 +165,6 @@ class simulator {
     std::uint64_t id = 0, steady_offset = 0, paused_since = 0, paused_until = 0, life = 0;
     time_point wakes_at = base::never;
     store_time store_start{};  ///< What it takes for the store's time at the start of the run.
-  };
-  /// The capacities in run_overload(), of which the load uses about 40 %. Times are in
-  /// milliseconds.
-  struct conditions {
-    std::uint64_t request_interval = 16;
-    std::uint64_t function_time = 40;
-    std::uint64_t functions_hang_until = 0;
-    std::uint64_t store_time = 10;
-    std::uint64_t store_stalls_until = 0;
-    bool is_store_down = false;
-    std::uint64_t link_bytes_per_millisecond = 20;
   };
 
   void after(std::uint64_t delay, std::function<void()> event);
@@ -135,11 +175,12 @@ class simulator {
   void restart(member& which);
   void pause(member& which, std::uint64_t time);
   void disturb();
-  void inject(fault injected, std::uint64_t time);
+  bool has(fault type) const;
+  void hand_off();
 
   void begin_operation();
-  void ask(std::size_t index, bool has_key, unsigned tries);
-  void send_load();
+  void ask(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress);
+  void send_load(const stream& client, std::size_t index, std::uint64_t sent);
 
   void drive(member& at);
   void send_request(member& from, const caller::attempt& made);
@@ -147,8 +188,9 @@ class simulator {
   void deliver_reply(member& from, member& to, std::uint64_t number, const reply& made);
   /// The transport of run().
   void transmit_unreliably(member& from, member& to, std::function<void()> deliver);
-  /// The transport of run_overload(), which transmits one batch of member::unsent at a time.
-  void transmit_next(member& from, member& to);
+  /// The transport of run_load(), which transmits one batch of member::unsent at a time.
+  void transmit_next(member& from, send_buffer::connection_id connection);
+  void read_requests(member& at, member& from);
   void disconnect(member& one, member& other);
 
   void serve(member& at, origin_id from, request asked);
@@ -166,7 +208,8 @@ class simulator {
   tenants_options options_{.max_threads = 2};
   tenant_factory make_;
   bool is_hostile_ = false;  ///< Whether this is run().
-  conditions conditions_;
+  capacities capacities_;
+  timed_fault fault_;
   bool are_all_permits_valid_ = false;  ///< The lie that breaks rule::lease_after_save.
   std::uint64_t now_ = 1;
   std::uint64_t end_ = 0;  ///< When the last request begins.
@@ -178,6 +221,7 @@ class simulator {
   store_time store_clock_ = model_store().time;
   std::map<std::string, model_store> stores_;
   reply last_reply_;
+  std::set<std::string> duplicated_;  ///< The requests that the transport has duplicated.
   std::vector<observation> history_;
 };
 

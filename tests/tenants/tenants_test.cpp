@@ -105,6 +105,10 @@ struct group {
   std::list<test_member> members;
 };
 
+bool has_warning(const cluster& member) {
+  return extension(member).condition().has_warning;
+}
+
 bool is_degraded(const cluster& member) {
   const auto reports = extension(member).component_reports();
   return reports.contains("tenants store") && reports.at("tenants store").degraded;
@@ -122,7 +126,7 @@ TEST_CASE("Any member takes any request, in each form, and a successor has every
   CHECK(async_change(b, "acme", "2", keyed, asio::use_future).get().or_throw() == "2");
   CHECK(a.books->change("acme", "2", keyed).or_throw() == "2");
   CHECK(b.change("acme", "3", keyed).error == errc::idempotency_key_reused);
-  CHECK(b.change("acme", "throw", patient).error == std::errc::invalid_argument);
+  CHECK(b.change("acme", "throw", patient).error == errc::internal_error);
   REQUIRE(a.member.leave(120s));
   CHECK(async_read(b, "acme", "", patient, asio::use_future).get().or_throw() == "12");
   CHECK(async_erase(b, "acme", patient, asio::use_future).get());
@@ -144,12 +148,9 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK(books.change("k", std::string(65537, 'x')).message ==
         "the request is too large: 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
-  CHECK(books.change("k", "x", {.timeout = 0ms}).message ==
-        "timeout is 0 ms; expected 1 ms to 1 h");
-  CHECK(books.erase("k", {.timeout = 1h + 1ms}).error == errc::invalid_option);
-  CHECK(books.read("k", "", {.timeout = 1h}));
-  CHECK(books.read("k", "", {.timeout = -1ms}).error == errc::invalid_option);
   CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
+  CHECK(tenants_options{.error_categories = {nullptr}}.validate());
+  CHECK(tenants_options{.error_categories = {&error_category()}}.validate());
   CHECK(tenants_options{.advertise = "0.0.0.0:1"}.validate());
   CHECK(
       books.change(std::string(1024, 'k'), std::string(65536, 'x'), {std::string(255, 'k'), 120s}));
@@ -161,14 +162,67 @@ TEST_CASE("Bad options and requests get an error that names the value") {
                     "max_state_size is 1, but must be between 1024 and 268435456");
 }
 
-TEST_CASE("A forwarded read fails without retries if its response exceeds the whole send buffer") {
+TEST_CASE("Every function accepts an expired or an unlimited timeout") {
   group all;
-  all.make = [](const std::string&, std::string_view) {
-    return std::make_unique<notebook>(std::string(65 << 20, 'x'));
-  };
-  all.add("a", {.max_request_size = 1024, .max_state_size = 1024});
+  all.add("a");
   tenants& books = group::outsider(all.add("b"));
-  CHECK(books.read("acme", "", patient).error == errc::message_too_large);
+  const request_options unlimited{.timeout = std::chrono::milliseconds::max()};
+  CHECK(books.erase("k", unlimited));
+  CHECK(books.change("k", "x", unlimited));
+  for (tenants* each : {&books, &*all.members.front().books}) {
+    for (const auto timeout : {0ms, -1ms, std::chrono::milliseconds::min()}) {
+      CHECK(each->change("k", "y", {.timeout = timeout}).error == errc::timed_out);
+      CHECK(each->read("k", "", {.timeout = timeout}).error == errc::timed_out);
+      CHECK(each->erase("k", {.timeout = timeout}).error == errc::timed_out);
+    }
+    CHECK(each->read("k", "", unlimited).or_throw() == "x");
+  }
+}
+
+TEST_CASE("A rejection reaches any member with the tenant's own code and message") {
+  struct picky final : tenant {
+    explicit picky(std::string_view) {}
+    result<std::string> change(std::string_view request) override { return read(request); }
+    result<std::string> read(std::string_view) const override {
+      return reject(std::future_errc::no_state, "not for you");
+    }
+    std::string encode() const override { return ""; }
+  };
+  group all;
+  all.make = make_tenant<picky>;
+  const tenants_options given{.error_categories = {&std::future_category()}};
+  tenants& holder = *all.add("a", given).books;
+  tenants& other = group::outsider(all.add("b", given));
+  for (const auto& got : {other.change("k", "", patient), other.read("k", "", patient),
+                          holder.change("k", "", patient), holder.read("k", "", patient)}) {
+    CHECK(got.error == std::future_errc::no_state);
+    CHECK(got.message == "not for you");
+  }
+  CHECK(holder.status().error_message == "");
+}
+
+TEST_CASE("A callback that blocks doesn't delay the requests for tenants that are not in memory") {
+  std::latch gate(1);
+  std::atomic<bool> is_blocked = false;
+  group all;
+  auto& a = all.add("a");
+  const auto block = [&, own = std::this_thread::get_id()](const auto&) {
+    if (std::this_thread::get_id() == own) return;  // The result was available immediately.
+    is_blocked = true;
+    gate.wait();
+  };
+  REQUIRE(eventually([&] {
+    a.books->change("first", "2", patient, block);
+    return is_blocked.load();
+  }));
+  // A request that waited for that thread would succeed only at its next attempt, after a second.
+  CHECK(eventually([&, key = 0]() mutable {
+    bool are_served = true;
+    for (int count = 0; count < 20; ++count)
+      are_served = are_served && a.books->change(std::to_string(++key), "1", {.timeout = 900ms});
+    return are_served;
+  }));
+  gate.count_down();
 }
 
 TEST_CASE("The options have the ranges that the header names") {
@@ -224,7 +278,7 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
 
   const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
-  CHECK(books.read("junk", "", patient).error == std::errc::bad_message);
+  CHECK(books.read("junk", "", patient).error == errc::undecodable_state);
   CHECK(books.status().error_message.starts_with("failed to decode the stored state of tenant"));
   CHECK(is_logged("warning tenants: failed to decode the stored state of tenant"));
   CHECK(eventually([&] {
@@ -238,7 +292,7 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
     const tenants_status is = books.status();
     std::map<std::string, std::uint64_t> metrics;
     for (const metric& each : extension(a.member).component_metrics()) {
-      if (each.name.starts_with("tenants_"))
+      if (each.name.starts_with("tenants_") && each.labels.size() == 1)
         metrics[each.name.substr(8)] = static_cast<std::uint64_t>(each.value);
     }
     return is.saves == 2 && is.conflicts == 1 && is.store_errors > 0 && is.undecodable > 0 &&
@@ -248,7 +302,7 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
                                         {"store_errors", is.store_errors},
                                         {"undecodable", is.undecodable},
                                         {"rollbacks", 0},
-                                        {"timeouts", is.timeouts},
+                                        {"queued_requests", 0},
                                         {"bad_messages", 0}};
   }));
   a.books.reset();
@@ -256,46 +310,68 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   CHECK(extension(a.member).component_reports().empty());
 }
 
-TEST_CASE("A member whose requests are timing out is unhealthy, and the error has the reason") {
+TEST_CASE("One flooded tenant is a warning with its name, and several make a member unhealthy") {
   std::latch gate(1);
-  std::atomic<bool> is_saving = false;
   group all;
   all.lease = 3s;  // If "a" stalls for longer, "b" revokes its lease, which ends the blockage.
-  all.states->on_save = [&](const auto&) {
-    is_saving = true;
-    gate.wait();
-  };
-  tenants& a = *all.add("a", {.max_queue_size = 1024}).books;
-  CHECK(a.read("acme", "", patient));
-  auto& b = all.add("b");
-  group::outsider(b);
-  a.change("acme", "1", patient, [](const auto&) {});
-  CHECK(eventually([&] { return is_saving.load(); }));
-  CHECK_FALSE(is_degraded(b.member));
-  CHECK(eventually([&] {
-    return comes_to_fail(*b.books, "queue is full (max_queue_size reached)") &&
-           is_degraded(b.member);
-  }));
-  CHECK(b.books->status().error_message.starts_with(
-      "requests are timing out; request for tenant \"acme\""));
-  gate.count_down();
-  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
-}
-
-TEST_CASE("A member whose workers are exhausted is unhealthy") {
-  std::latch gate(1);
-  group all;
   all.make = [&](const std::string& key, std::string_view stored) {
     gate.wait();
     return make_tenant<notebook>(key, stored);
   };
-  auto& a = all.add("a", {.max_threads = 2});
-  for (const char* key : {"1", "2", "3"})
-    a.books->read(key, "", patient, [](const auto&) {});
-  CHECK(eventually([&] { return is_degraded(a.member); }));
-  CHECK(a.books->status().error_message ==
-        "all worker threads are busy, and requests are waiting (max_threads is 2)");
+  tenants& a = *all.add("a", {.max_queue_size = 1024}).books;
+  auto& b = all.add("b");
+  group::outsider(b);
+  const auto flood = [&](const char* key) {
+    b.books->change(key, "1", patient, [](const auto&) {});
+    return b.books->status().busy;
+  };
+  CHECK(eventually([&] { return flood("acme") > 0 && has_warning(b.member); }));
+  CHECK_FALSE(is_degraded(b.member));
+  CHECK_THAT(b.books->status().error_message,
+             Catch::Matchers::ContainsSubstring("mostly for tenant \"acme\"; request for tenant"));
+  CHECK(a.status().queued_requests >= 2);
+  CHECK(
+      eventually([&] { return flood("acme") > 0 && flood("other") > 0 && is_degraded(b.member); }));
   gate.count_down();
+  CHECK(eventually([&] { return a.status().queued_requests == 0; }));
+}
+
+TEST_CASE("Functions that block get more threads than there are CPUs") {
+  const unsigned count = std::thread::hardware_concurrency() + 20;
+  std::atomic<unsigned> blocked = 0;
+  std::latch gate(1);
+  group all;
+  all.make = [&](const std::string& key, std::string_view stored) {
+    ++blocked;
+    gate.wait();
+    return make_tenant<notebook>(key, stored);
+  };
+  tenants& books = *all.add("a", {.max_threads = count}).books;
+  for (unsigned key = 0; key < count; ++key)
+    books.read(std::to_string(key), "", patient, [](const auto&) {});
+  CHECK(eventually([&] { return blocked == count; }));
+  gate.count_down();
+}
+
+TEST_CASE("Functions that compute get hardly more threads than there are CPUs") {
+  const unsigned cpus = std::thread::hardware_concurrency();
+  std::atomic<unsigned> running = 0, finished = 0;
+  std::atomic<bool> is_crowded = false;
+  group all;
+  all.make = [&](const std::string& key, std::string_view stored) {
+    if (++running > cpus + 8) is_crowded = true;
+    for (const auto end = std::chrono::steady_clock::now() + 30ms;
+         std::chrono::steady_clock::now() < end;) {
+    }
+    --running;
+    return make_tenant<notebook>(key, stored);
+  };
+  tenants& books = *all.add("a").books;
+  CHECK(books.read("first", "", patient));
+  for (unsigned key = 0; key < cpus + 20; ++key)
+    books.read(std::to_string(key), "", patient, [&](const auto&) { ++finished; });
+  CHECK(eventually([&] { return finished == cpus + 20; }));
+  CHECK_FALSE(is_crowded);
 }
 
 TEST_CASE("A function that blocks doesn't delay other tenants, not even during the shutdown") {
@@ -303,12 +379,12 @@ TEST_CASE("A function that blocks doesn't delay other tenants, not even during t
   struct waiter final : tenant {
     explicit waiter(std::string_view) {}
     ~waiter() override { is_destroyed = true; }
-    std::string change(std::string_view) override {
+    result<std::string> change(std::string_view) override {
       is_blocked = true;
       has_seen_destruction = eventually([] { return is_destroyed.load(); });
-      return "";
+      return {};
     }
-    std::string read(std::string_view) const override { return ""; }
+    result<std::string> read(std::string_view) const override { return {{}, ""}; }
     std::string encode() const override { return "x"; }
   };
   group all;
@@ -326,13 +402,13 @@ TEST_CASE("A request that waits behind a blocked function gets a worker promptly
   static std::latch gate(1);
   struct blocker final : tenant {
     explicit blocker(std::string_view) {}
-    std::string change(std::string_view request) override {
-      if (request != "block") return "";
+    result<std::string> change(std::string_view request) override {
+      if (request != "block") return {};
       is_blocked = true;
       gate.wait();
-      return "";
+      return {};
     }
-    std::string read(std::string_view) const override { return ""; }
+    result<std::string> read(std::string_view) const override { return {{}, ""}; }
     std::string encode() const override { return "x"; }
   };
   group all;
@@ -362,9 +438,9 @@ TEST_CASE("A call from a tenant's function fails immediately") {
       return "x";
     }
     explicit intruder(std::string_view) { intrude(); }
-    std::string change(std::string_view) override { return intrude(); }
-    std::string read(std::string_view request) const override {
-      return request == "throw" ? target->read("other", "").or_throw() : intrude();
+    result<std::string> change(std::string_view) override { return {{}, intrude()}; }
+    result<std::string> read(std::string_view request) const override {
+      return {{}, request == "throw" ? target->read("other", "").or_throw() : intrude()};
     }
     std::string encode() const override { return intrude(); }
   };
@@ -383,7 +459,7 @@ TEST_CASE("A call from a tenant's function fails immediately") {
   CHECK(accepted == 0);
 
   const auto outer = target->read("acme", "throw", patient);
-  CHECK(outer.error == std::errc::invalid_argument);
+  CHECK(outer.error == errc::internal_error);
   CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("from inside a tenant's method"));
 }
 
@@ -480,24 +556,25 @@ TEST_CASE("Readers of tenants that are not in memory start no more than max_thre
   CHECK(pool_threads() <= 2 + 1);  // Idle threads remain for 10 s. Ownership has one.
 }
 
-TEST_CASE("A tenant that hangs is reported, and its member stays healthy", "[long]") {
-  std::latch gate(1);
-  group all;
-  all.make = [&](const std::string& key, std::string_view stored) {
-    if (key == "hung") gate.wait();
-    return make_tenant<notebook>(key, stored);
-  };
-  auto& a = all.add("a");
-  a.books->read("hung", "", patient, [](const auto&) {});
-  const auto is_reported = [&] {
-    return all.log.says("a method of tenant \"hung\" has not returned");
-  };
-  CHECK((eventually(is_reported) || eventually(is_reported) || eventually(is_reported)));
-  CHECK(eventually(
-      [&] { return !extension(a.member).component_reports()["tenants store"].summary.empty(); }));
-  CHECK_FALSE(is_degraded(a.member));
-  CHECK(a.books->change("acme", "1", patient));
-  gate.count_down();
+TEST_CASE("A tenant that hangs is reported, and blocks neither a rollout nor the exit", "[long]") {
+  const auto gate = std::make_shared<std::latch>(1);
+  {
+    group all;
+    all.make = [gate](const std::string& key, std::string_view stored) {
+      if (key == "hung") gate->wait();
+      return make_tenant<notebook>(key, stored);
+    };
+    auto& a = all.add("a");
+    a.books->read("hung", "", patient, [](const auto&) {});
+    CHECK(eventually([&] { return all.log.says("a method of tenant \"hung\" has not returned"); }));
+    CHECK(eventually([&] { return has_warning(a.member); }));
+    CHECK_FALSE(is_degraded(a.member));
+    CHECK(a.books->change("acme", "1", patient));
+    CHECK(a.member.leave(4s).error != errc::keys_lost);
+  }
+  // If the function returns after all, its thread frees what it has kept alive.
+  gate->count_down();
+  CHECK(eventually([&] { return gate.use_count() == 1; }));
 }
 
 TEST_CASE("A tenant that the store rejects doesn't fail those that share its save") {
@@ -570,7 +647,7 @@ TEST_CASE("What has expired is removed without a request, and the tenant can beg
   group all;
   tenants& books = *all.add("a").books;
   CHECK(books.change("kept", "1", {"k", 120s}));
-  CHECK(books.change("rejected", "throw", patient).error == std::errc::invalid_argument);
+  CHECK(books.change("rejected", "reject", patient).error == std::errc::invalid_argument);
   CHECK(books.change("erased", "1", patient));
   CHECK(books.erase("erased", patient));
   all.states->memory.advance_clock(23h);
@@ -781,6 +858,9 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   const std::function<void(std::vector<state_write>&)> mistakes[] = {
       [](auto& writes) { writes[0].state = writes[0].state.substr(0, 1 << 20); },
       [](auto& writes) { writes[0].responses = {}; },
+      [](auto& writes) {
+        if (std::exchange(writes[0].is_state_unchanged, false)) writes[0].state = "";
+      },
       [](auto& writes) { writes[0].blanks_responses = false; },
       [](auto& writes) { writes[0].deadline = store_time::max(); },
       [](auto& writes) { writes[0].new_version &= 0xffff'ffff; },
@@ -797,7 +877,7 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   }
   store->on_save = nullptr;
   store->memory.stop();
-  CHECK(faults() == 13);  // Every rule is tried.
+  CHECK(faults() == 14);  // Every rule is tried.
 
 #if defined(LIFERING_SQLITE)
   const scratch_folder folder;

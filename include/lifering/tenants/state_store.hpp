@@ -74,6 +74,9 @@ struct state_write {
   /// is enough that load() returns them as empty, and that remove_expired() clears them soon.
   bool blanks_responses = false;
   store_time deadline = store_time::max();  ///< From then on, the write must be rejected.
+  /// Whether `state` is not empty and equals the state of `old_version`, as after a rejected
+  /// change. The store then need not write the state again. It may ignore this hint.
+  bool is_state_unchanged = false;
 };
 
 /// Keeps a record and any number of responses for each group and key. The group is

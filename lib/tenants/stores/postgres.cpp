@@ -100,28 +100,31 @@ locked AS MATERIALIZED (
   SELECT allowed.* FROM allowed, LATERAL (SELECT FROM {table}
     WHERE tenant_group = $2::text AND key = allowed.key AND version = allowed.old_version
     FOR NO KEY UPDATE SKIP LOCKED) AS record),
--- Replace the locked records, and create the new ones unless they exist.
+-- Replace the locked records, and create the new ones unless they exist. The states of the keys in
+-- $13 are kept, so PostgreSQL doesn't write their TOAST chunks again.
 made AS (
   INSERT INTO {table} AS record (tenant_group, key, version, state, expires_at)
   SELECT $2::text, key, new_version, state,
     CASE state WHEN '' THEN clock_timestamp() + interval '60 seconds' END
   FROM (TABLE locked UNION ALL SELECT * FROM allowed WHERE old_version = 0) AS accepted
   ON CONFLICT (tenant_group, key) DO UPDATE
-  SET version = excluded.version, state = excluded.state, expires_at = excluded.expires_at
+  SET version = excluded.version,
+    state = CASE WHEN record.key = ANY ($13::bytea[]) THEN record.state ELSE excluded.state END,
+    expires_at = CASE WHEN record.key <> ALL ($13::bytea[]) THEN excluded.expires_at END
   WHERE record.key IN (SELECT key FROM locked) RETURNING key),
 added AS (
   INSERT INTO {table}_responses (tenant_group, key, name, response, expires_at, version)
   SELECT $2::text, * FROM responses WHERE key = ANY (ARRAY(TABLE made))))";
 static_assert(state_store::empty_record_time == std::chrono::seconds(60));
 
-/// Follows `save_sql` if there are erasures, whose keys are $13. Like every part of a statement, it
+/// Follows `save_sql` if there are erasures, whose keys are $14. Like every part of a statement, it
 /// doesn't see the responses that another part adds.
 constexpr std::string_view erase_sql = R"(,
 earlier AS MATERIALIZED (
   SELECT allowed.key, allowed.new_version, stored.ctid AS row_id
   FROM allowed, LATERAL (SELECT ctid FROM {table}_responses
     WHERE tenant_group = $2::text AND key = allowed.key LIMIT 2000) AS stored
-  WHERE allowed.key = ANY ($13::bytea[]) AND allowed.key = ANY (ARRAY(TABLE made))),
+  WHERE allowed.key = ANY ($14::bytea[]) AND allowed.key = ANY (ARRAY(TABLE made))),
 blanked AS (
   UPDATE {table}_responses SET response = ''
   WHERE ctid = ANY (ARRAY(SELECT row_id FROM earlier)) AND response <> ''),
@@ -326,14 +329,15 @@ class postgres_states final : public state_store {
 
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  milliseconds timeout) override {
-    array_of<std::string_view> keys, states, response_keys, names, responses, blanked;
+    array_of<std::string_view> keys, states, response_keys, names, responses, unchanged, blanked;
     array_of<std::int64_t> old_versions, new_versions, response_versions;
     array_of<store_time> deadlines, expiries;
     for (const state_write& each : writes) {
       keys.add(each.key);
       old_versions.add(each.old_version);
       new_versions.add(each.new_version);
-      states.add(each.state);
+      states.add(each.is_state_unchanged ? "" : each.state);
+      if (each.is_state_unchanged) unchanged.add(each.key);
       deadlines.add(each.deadline);
       if (each.blanks_responses) blanked.add(each.key);
       for (const stored_response& added : each.responses) {
@@ -349,7 +353,8 @@ class postgres_states final : public state_store {
                                              new_versions.bytes(), states.bytes(),
                                              deadlines.bytes(),    response_keys.bytes(),
                                              names.bytes(),        responses.bytes(),
-                                             expiries.bytes(),     response_versions.bytes()};
+                                             expiries.bytes(),     response_versions.bytes(),
+                                             unchanged.bytes()};
     if (!blanked.empty()) parameters.push_back(blanked.bytes());
     return stores::as_result([&] {
       const stores::postgres_answer got =
