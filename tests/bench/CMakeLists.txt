@@ -36,6 +36,7 @@ endif()
 
 if(TARGET lifering::tenants AND TARGET lifering::postgres)
   lifering_program(bench_tenants SOURCES bench_tenants.cpp LINKS lifering::tenants lifering::postgres)
+  lifering_program(bench_overload SOURCES bench_overload.cpp LINKS lifering::tenants lifering::postgres)
 endif()
 
 if(TARGET lifering::lifering)
