@@ -22,8 +22,29 @@
 
 namespace lifering {
 
-/// The error codes. After `timed_out` or `canceled` a call may still have taken effect. Otherwise
-/// it has changed nothing, unless the code or the function says so.
+/// The error codes. Use may_have_taken_effect() to decide whether a failed call is safe to retry.
+///
+/// Each code also compares equal to one standard condition, so a service can map classes of errors
+/// to its own status codes:
+///
+/// | `std::errc`                      | Codes                                                    |
+/// | -------------------------------- | -------------------------------------------------------- |
+/// | `invalid_argument`               | invalid_, empty_, _too_long, _too_large, too_many_points |
+/// |                                  | and idempotency_key_reused                               |
+/// | `no_such_file_or_directory`      | not_found, unknown_member, unknown_node                  |
+/// | `file_exists`                    | duplicate_node, name_in_use, pin_conflict                |
+/// | `resource_unavailable_try_again` | busy                                                     |
+/// | `no_buffer_space`                | too_many_claims, too_many_members, too_many_rings        |
+/// | `timed_out`                      | timed_out, no_seed_responded                             |
+/// | `operation_canceled`             | canceled                                                 |
+/// | `host_unreachable`               | unreachable                                              |
+/// | `not_connected`                  | not_started, stopped                                     |
+/// | `already_connected`              | already_started                                          |
+/// | `address_in_use`                 | address_in_use                                           |
+/// | `permission_denied`              | wrong_cluster and the other wrong_ codes                 |
+/// | `protocol_error`                 | not_a_member, not_listening                              |
+/// | `resource_deadlock_would_occur`  | would_deadlock                                           |
+/// | `io_error`                       | All other codes, such as keys_lost                       |
 enum class errc {
   // Invalid arguments and options.
   empty_name = 1,       ///< A member or node needs a name.
@@ -49,7 +70,7 @@ enum class errc {
   // The state of the cluster object.
   not_started,      ///< `start()` has not been called.
   already_started,  ///< `start()` was called before.
-  stopped,          ///< The object was stopped; this operation did nothing.
+  stopped,          ///< The object was stopped or destroyed, or the member has left.
   busy,             ///< A queue is full or a limit is reached; try again later.
   would_deadlock,   ///< The call would block the thread that has to do its work.
 
@@ -104,6 +125,12 @@ inline std::error_code make_error_code(errc e) noexcept {
 inline std::string to_string(errc code) {
   return make_error_code(code).message();
 }
+
+/// Whether a call that returned this error may have taken effect, or may still do so later. If the
+/// result is false, the call was rejected and has changed nothing, as after `busy` or an invalid
+/// argument. If it is true, as after `timed_out`, retry only an idempotent call. It is true for any
+/// code that is not an `errc`, and for success.
+LIFERING_API bool may_have_taken_effect(std::error_code error) noexcept;
 
 /// An invalid setting, as a `validate()` function reports it. Using the setting would throw this
 /// code and text.

@@ -527,7 +527,7 @@ void driver::stream_accepted(swim::stream_id id, const endpoint& from) {
 void driver::stream_ended(swim::stream_id id, std::error_code error) {
   // The stream set also counts the streams that are still closing, so it can be full first.
   if (error == errc::busy) return apply(swim::stream_ended{id, error, swim::too_many_streams});
-  const bool had_no_route = error == std::errc::host_unreachable;
+  const bool had_no_route = error != errc::unreachable && error == std::errc::host_unreachable;
   apply(swim::stream_ended{id, had_no_route ? errc::unreachable : error, {}, had_no_route});
 }
 

@@ -12,6 +12,8 @@ namespace {
 
 /// Maps the system's errors for an unreachable or silent peer to our own codes.
 std::error_code to_protocol_error(std::error_code error) {
+  // Our own codes compare equal to standard conditions too, but must not be mapped.
+  if (error.category() == error_category()) return error;
   if (error == std::errc::timed_out) return errc::timed_out;
   if (error == std::errc::host_unreachable || error == std::errc::network_unreachable ||
       error == std::errc::network_down) {

@@ -36,6 +36,41 @@ TEST_CASE("errors are of our category and convert to std::error_code by themselv
   CHECK(code != std::error_code(static_cast<int>(errc::name_in_use), std::generic_category()));
 }
 
+TEST_CASE("an error compares equal to the standard condition of its class", "[base]") {
+  const auto [code, condition] = GENERATE(
+      table<std::error_code, std::errc>({{errc::timed_out, std::errc::timed_out},
+                                         {errc::no_seed_responded, std::errc::timed_out},
+                                         {errc::canceled, std::errc::operation_canceled},
+                                         {errc::empty_key, std::errc::invalid_argument},
+                                         {errc::message_too_large, std::errc::invalid_argument},
+                                         {errc::not_found, std::errc::no_such_file_or_directory},
+                                         {errc::busy, std::errc::resource_unavailable_try_again},
+                                         {errc::unreachable, std::errc::host_unreachable},
+                                         {errc::stopped, std::errc::not_connected},
+                                         {errc::address_in_use, std::errc::address_in_use},
+                                         {errc::wrong_key, std::errc::permission_denied},
+                                         {errc::keys_lost, std::errc::io_error}}));
+  CAPTURE(code.message());
+  CHECK(code == condition);
+  CHECK(code != std::errc::bad_address);
+  CHECK_FALSE(error_category().default_error_condition(0));
+}
+
+TEST_CASE("only a rejected call has certainly not taken effect", "[base]") {
+  for (const errc code : {errc::empty_key, errc::idempotency_key_reused, errc::busy,
+                          errc::would_deadlock, errc::unknown_member, errc::not_listening}) {
+    CAPTURE(code);
+    CHECK_FALSE(may_have_taken_effect(code));
+  }
+  for (const errc code : {errc::timed_out, errc::canceled, errc::unreachable, errc::stopped,
+                          errc::not_found, errc::no_seed_responded, errc::keys_lost}) {
+    CAPTURE(code);
+    CHECK(may_have_taken_effect(code));
+  }
+  CHECK(may_have_taken_effect(std::make_error_code(std::errc::invalid_argument)));
+  CHECK(may_have_taken_effect({}));
+}
+
 TEST_CASE("the throwing overload throws the code and the message, and nothing for no problem",
           "[base]") {
   CHECK_NOTHROW(throw_if(std::nullopt));

@@ -11,15 +11,19 @@ using lifering::transport_stream;
 class tapped_stream final : public transport_stream {
  public:
   using observer = std::function<void(std::span<const std::uint8_t>)>;
-  tapped_stream(std::shared_ptr<transport_stream> inner, observer on_write, observer on_read)
-      : inner_(std::move(inner)), on_write_(std::move(on_write)), on_read_(std::move(on_read)) {}
+  tapped_stream(std::shared_ptr<transport_stream> inner, observer on_write, observer on_read,
+                bool loses_response)
+      : inner_(std::move(inner)),
+        on_write_(std::move(on_write)),
+        on_read_(std::move(on_read)),
+        loses_response_(loses_response) {}
 
   void async_read_some(std::span<std::uint8_t> into, completion done) override {
-    inner_->async_read_some(
-        into, [on_read = on_read_, into, done](std::error_code error, std::size_t size) {
-          on_read(into.first(size));
-          done(error, size);
-        });
+    inner_->async_read_some(into, [on_read = on_read_, is_lost = loses_response_, into, done](
+                                      std::error_code error, std::size_t size) {
+      on_read(into.first(size));
+      done(error, is_lost ? 0 : size);
+    });
   }
   void async_write(std::span<const std::uint8_t> bytes, completion done) override {
     on_write_(bytes);
@@ -32,6 +36,7 @@ class tapped_stream final : public transport_stream {
   const std::shared_ptr<transport_stream> inner_;
   const observer on_write_;
   const observer on_read_;
+  const bool loses_response_;
 };
 
 }  // namespace
@@ -83,9 +88,9 @@ class tapped_transport final : public lifering::transport {
         recorded.insert(recorded.end(), bytes.begin(), bytes.end());
       };
     };
-    return std::make_shared<tapped_stream>(std::move(opened),
-                                           recorder(&memory_network::stream::bytes),
-                                           recorder(&memory_network::stream::answer));
+    return std::make_shared<tapped_stream>(
+        std::move(opened), recorder(&memory_network::stream::bytes),
+        recorder(&memory_network::stream::answer), network_->loses_responses);
   }
 
   const std::shared_ptr<memory_network> network_;

@@ -2,6 +2,7 @@
 // and can replay, divert and forge it.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <lifering/cluster/transport.hpp>
 #include <lifering/testing.hpp>
@@ -40,6 +41,9 @@ class memory_network : public std::enable_shared_from_this<memory_network> {
   /// If set before members start, receives every datagram instead of its addressee, and may pass it
   /// on with inject(). Called from several threads at once.
   std::function<void(const datagram&)> divert;
+
+  /// While this is set, the side that has opened a stream reads its end instead of the response.
+  std::atomic<bool> loses_responses = false;
 
   /// Puts a datagram on the network as if `from` had sent it.
   void inject(const lifering::endpoint& from, const lifering::endpoint& to,

@@ -81,6 +81,19 @@ TEST_CASE("members join, exchange messages and detect failures over a transport 
   CHECK(one.member->members().size() == 1);
 }
 
+TEST_CASE("a reliable message whose confirmation is lost may have taken effect", "[transport]") {
+  const auto network = std::make_shared<memory_network>();
+  memory_member one(network, 1);
+  memory_member two(network, 2);
+  one.member->join({host_address(2).to_string()}).or_throw();
+  REQUIRE(monitor(*two.member).wait_for(2, patience));
+  network->loses_responses = true;
+  const auto sent = messenger(*one.member).send_reliably("member-2", "hello");
+  CHECK(receives(two, "hello"));
+  CHECK_FALSE(sent);
+  CHECK(lifering::may_have_taken_effect(sent.error));
+}
+
 TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") {
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);

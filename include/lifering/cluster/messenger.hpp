@@ -51,7 +51,7 @@ class LIFERING_API messenger {
   pending_call broadcast(std::string payload, callback<result<>> done) const;
 
   /// Sends up to 1 MiB over TCP, and waits until the receiver has queued it. After an error it may
-  /// still have arrived, but never twice.
+  /// still have arrived (see may_have_taken_effect()), but never twice.
   ///
   /// Errors: not_listening; unreachable; timed_out after `protocol.stream_timeout`; busy if the
   /// receiver's queue is full, or if too many messages are in flight. The messages to one peer may

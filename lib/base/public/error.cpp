@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <lifering/error.hpp>
 #include <lifering/ring/weight.hpp>
 #include <memory>
@@ -62,6 +63,51 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::undecodable_state, "the tenant's stored state could not be decoded"},
 };
 
+/// The standard condition to which a code is equivalent. <lifering/error.hpp> has the same table.
+std::errc condition_of(errc code) {
+  using enum errc;
+  // clang-format off
+  switch (code) {
+    case empty_name: case name_too_long: case empty_cluster_id: case cluster_id_too_long:
+    case zone_too_long: case service_too_long: case metadata_too_large: case message_too_large:
+    case invalid_address: case invalid_seed: case invalid_weight: case invalid_option:
+    case invalid_placement: case too_many_points: case empty_key: case invalid_claim:
+    case idempotency_key_reused:
+      return std::errc::invalid_argument;
+    case not_found: case unknown_member: case unknown_node:
+      return std::errc::no_such_file_or_directory;
+    case duplicate_node: case name_in_use: case pin_conflict:
+      return std::errc::file_exists;
+    case busy:
+      return std::errc::resource_unavailable_try_again;
+    case too_many_claims: case too_many_members: case too_many_rings:
+      return std::errc::no_buffer_space;
+    case timed_out: case no_seed_responded:
+      return std::errc::timed_out;
+    case canceled:
+      return std::errc::operation_canceled;
+    case unreachable:
+      return std::errc::host_unreachable;
+    case not_started: case stopped:
+      return std::errc::not_connected;
+    case already_started:
+      return std::errc::already_connected;
+    case address_in_use:
+      return std::errc::address_in_use;
+    case wrong_cluster: case wrong_version: case wrong_placement: case wrong_key:
+    case wrong_transport:
+      return std::errc::permission_denied;
+    case not_a_member: case not_listening:
+      return std::errc::protocol_error;
+    case would_deadlock:
+      return std::errc::resource_deadlock_would_occur;
+    case keys_lost:
+      break;
+  }
+  // clang-format on
+  return std::errc::io_error;
+}
+
 class category final : public std::error_category {
  public:
   const char* name() const noexcept override { return "lifering"; }
@@ -71,6 +117,10 @@ class category final : public std::error_category {
       if (static_cast<int>(code) == value) return text;
     }
     return "unknown error";
+  }
+
+  std::error_condition default_error_condition(int value) const noexcept override {
+    return value == 0 ? std::error_condition() : condition_of(static_cast<errc>(value));
   }
 };
 
@@ -92,6 +142,18 @@ class explained_error final : public std::system_error {
 const std::error_category& error_category() noexcept {
   static const category the_category;
   return the_category;
+}
+
+bool may_have_taken_effect(std::error_code error) noexcept {
+  // `not_found` and `pin_conflict` are not listed. The first can mean that a tenant's write was
+  // applied and its response is gone, and the second that a pin was set and then overridden.
+  constexpr errc rejections[]{errc::duplicate_node,  errc::unknown_node,    errc::unknown_member,
+                              errc::not_started,     errc::already_started, errc::busy,
+                              errc::would_deadlock,  errc::address_in_use,  errc::not_listening,
+                              errc::too_many_claims, errc::too_many_rings};
+  if (error.category() != error_category()) return true;
+  return error != std::errc::invalid_argument &&
+         std::ranges::count(rejections, static_cast<errc>(error.value())) == 0;
 }
 
 void throw_if(const std::optional<problem>& found) {
