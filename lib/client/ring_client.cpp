@@ -146,9 +146,12 @@ class follower {
 
   /// Sleeps until that time. Returns false, and at once, if the client is being destroyed.
   bool sleep_until(steady_clock::time_point time) const {
-    const auto remaining = std::chrono::ceil<milliseconds>(time - steady_clock::now());
     pollfd stop{stop_event_.get(), POLLIN, 0};
-    return ::poll(&stop, 1, static_cast<int>(std::max(remaining, 0ms).count())) <= 0;
+    for (;;) {
+      const auto remaining = std::chrono::ceil<milliseconds>(time - steady_clock::now());
+      const int ready = ::poll(&stop, 1, static_cast<int>(std::max(remaining, 0ms).count()));
+      if (ready >= 0 || errno != EINTR) return ready <= 0;
+    }
   }
   bool is_running() const { return sleep_until(steady_clock::now()); }
 
@@ -391,7 +394,7 @@ table_view ring_client::ring() const noexcept {
 
 result<> ring_client::wait_for_table(milliseconds timeout) const {
   base::unique_lock lock(follower_->mutex);
-  follower_->confirmed.wait_for(lock, std::min(timeout, follower::wait_max),
+  follower_->confirmed.wait_for(lock, std::clamp(timeout, 0ms, follower::wait_max),
                                 [this] { return age() != milliseconds::max(); });
   return follower_->wait_result();
 }

@@ -12,13 +12,13 @@
 
 using lifering_test::blocked_signals;
 
-TEST_CASE("a thread for our own code blocks signals, except those that report its own crash") {
+TEST_CASE("a thread for our own code blocks signals, except those of crashes and profilers") {
   const auto ours = blocked_signals();
   std::set<int> blocked;
   lifering::base::start_thread("test", [&] { blocked = blocked_signals(); }).join();
   for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGCHLD, SIGUSR1})
     CHECK(blocked.contains(number));
-  for (const int number : {SIGSEGV, SIGBUS, SIGFPE, SIGILL})
+  for (const int number : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGPROF, SIGVTALRM})
     CHECK(!blocked.contains(number));
   CHECK(blocked_signals() == ours);
 }

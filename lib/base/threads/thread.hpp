@@ -26,11 +26,15 @@ class signal_mask {
   /// The mask for threads that run only our code. It blocks every signal except those that report a
   /// fault of the thread itself. If one of these is blocked, the system ends the process without
   /// calling the application's crash handler.
+  ///
+  /// The timers of CPU profilers also signal the running thread. If that thread blocked SIGPROF or
+  /// SIGVTALRM, another thread would receive the signal and be charged for the CPU time. System
+  /// calls on the library's threads must therefore tolerate EINTR.
   static signal_mask of_library() noexcept {
     signal_mask mask;
     sigfillset(&mask.blocked_);
-    for (const int fault : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS})
-      sigdelset(&mask.blocked_, fault);
+    for (const int number : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS, SIGPROF, SIGVTALRM})
+      sigdelset(&mask.blocked_, number);
     return mask;
   }
 
