@@ -11,7 +11,6 @@
 #include <cstdint>
 #include <future>
 #include <optional>
-#include <thread>
 
 #include "http_connection.hpp"
 // Boost 1.74 needs <utility>, which the header above includes, so Boost's headers come after it.
@@ -31,9 +30,8 @@ using namespace std::chrono_literals;
 constexpr auto transfer_timeout = 30s;
 
 // The steps of a shutdown; see ~server() in http_server.hpp.
-constexpr auto late_request_time = 1s;  ///< How long the port stays open for late requests.
-constexpr auto last_idle_time = 2s;     ///< From closing the port to dropping idle clients.
-constexpr auto stop_timeout = 20s;      ///< From closing the port to dropping all clients.
+constexpr auto last_idle_time = 2s;  ///< From closing the port to dropping idle clients.
+constexpr auto stop_timeout = 20s;   ///< From closing the port to dropping all clients.
 
 // These decide which clients count as stalled. Such clients are disconnected only when new ones
 // need their place.
@@ -353,7 +351,6 @@ server::server(const std::string& address, handler handle, server_options option
 }
 
 server::~server() {
-  std::this_thread::sleep_for(late_request_time);
   for (const auto& each : workers_)
     each->begin_shutdown();
 }

@@ -80,10 +80,9 @@ class server {
   /// For a proxy, which streams bodies of any size.
   server(const std::string& address, handler handle, server_options options);
 
-  /// Shuts down gracefully. The server keeps accepting connections for 1 s, to handle requests that
-  /// proxies and peers sent before they learned of the leave. It then closes the port and adds
-  /// "Connection: close" to every response, so that active connections close after their next
-  /// response. Idle connections are closed after 2 s, and all remaining connections after 20 s.
+  /// Shuts down gracefully. The server closes the port and adds "Connection: close" to every
+  /// response, so that active connections close after their next response. Idle connections are
+  /// closed after 2 s, and all remaining connections after 20 s.
   ~server();
 
  private:

@@ -73,8 +73,12 @@ class shared_threads;
 struct member_threads;
 }  // namespace cluster_detail
 
-/// The default timeout of calls that wait for peers. A timeout of 0 or less always means "don't
-/// wait": the operation begins, and times out unless it can succeed immediately.
+/// The default timeout of calls that wait for peers.
+///
+/// Every function of the library accepts any timeout, so you can pass on the remaining time of a
+/// request. A timeout of 0 or less means "don't wait": the operation begins, and times out unless
+/// it can succeed immediately. With milliseconds::max(), a call waits for as long as its function
+/// allows, which is at least an hour.
 inline constexpr std::chrono::milliseconds default_timeout{10000};
 
 /// The default timeout of leave(), which fits into Kubernetes' grace period of 30 s.
@@ -127,7 +131,8 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// not the protocol. If it throws, the exception is logged and counted.
 ///
 /// Signals. The library handles none; call begin_leave() from your own handler. Threads that run
-/// your code inherit the signal mask of the thread that created the object.
+/// your code inherit the signal mask of the thread that created the object. The other threads
+/// block all signals except those of a crash, and SIGPROF and SIGVTALRM, which profilers use.
 ///
 /// Names. A process that tries to join with the name of a running member is rejected. During a
 /// partition, two processes with the same name can be admitted on different sides. When the
@@ -201,12 +206,16 @@ class LIFERING_API cluster {
   pending_call serve_when_joined(callback<result<>> done);
 
   /// Leaves the cluster gracefully, so that no request is lost. Keep serving requests until this
-  /// function returns. A leave has three steps:
+  /// function returns. A leave has four steps:
   ///   1. The member drains, which means that it releases its keys.
   ///   2. The member waits until all peers have removed it from their rings, and until components
-  ///      such as `ownership` and the cache have handed off their data. This step may take up to
-  ///      three quarters of the timeout.
-  ///   3. The member announces that it has left.
+  ///      such as `ownership` and the cache have handed off their data.
+  ///   3. The member waits for two probe intervals (1 s by default), so that proxies and clients
+  ///      outside the cluster receive the new ring too. It skips this step if it has no peers, or
+  ///      has neither a service address nor a named service.
+  ///   4. The member announces that it has left.
+  ///
+  /// Steps 2 and 3 together may take up to three quarters of the timeout.
   ///
   /// Overlapping calls share one leave, which uses the earliest of their deadlines.
   ///

@@ -62,6 +62,34 @@ TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[
   CHECK(slow.ring().find("late") == nullptr);
 }
 
+TEST_CASE("a leave allows outside clients two probe intervals, if they can reach the member",
+          "[handover]") {
+  const std::string address = GENERATE("service", "named service", "none");
+  const bool has_peer = GENERATE(true, false);
+  CAPTURE(address, has_peer);
+  auto options = member_options("leaver");
+  options.protocol.probe_interval = patience;  // The wait thus outlasts the test's patience.
+  options.protocol.tolerated_outage = 2 * patience;
+  if (address == "service") options.service = "10.0.0.1:80";
+  if (address == "named service") options.services = {{"http", "10.0.0.1:80"}};
+  cluster leaver(options);
+  leaver.start();
+  cluster peer(member_options("peer"));
+  if (has_peer) peer.start().join(seeds_of(leaver)).or_throw();
+  REQUIRE(monitor(leaver).wait_for(has_peer ? 2 : 1, patience));
+
+  std::future<lifering::result<lifering::leave_report>> left;
+  leaver.leave(1h, into(left));
+  if (has_peer && address != "none") {
+    REQUIRE(eventually([&] { return peer.ring().find("leaver") == nullptr; }));
+    CHECK(left.wait_for(500ms) == std::future_status::timeout);
+    CHECK(find_member(peer, "leaver"));
+    leaver.begin_leave(4s);  // An earlier deadline shortens the wait, and is no error.
+  }
+  REQUIRE(left.wait_for(patience) == std::future_status::ready);
+  CHECK(left.get());
+}
+
 TEST_CASE("a leave ends although the rings of its peers are never equal to its own", "[handover]") {
   cluster leaver(member_options("leaver"));
   leaver.start();

@@ -1,7 +1,6 @@
 #include <httplib.h>
 #include <sys/socket.h>
 
-#include <chrono>
 #include <csignal>
 #include <iostream>
 #include <lifering/cluster.hpp>
@@ -83,8 +82,6 @@ int main(int argc, char** argv) try {
   const auto outcome = cluster.wait_for_termination();
   if (!outcome) std::cerr << "greeter: " << outcome.message << '\n';
 
-  // Allow time for clients that were just redirected to this member.
-  std::this_thread::sleep_for(std::chrono::seconds(1));
   server.stop();
   server_thread.join();
   return outcome ? 0 : 1;

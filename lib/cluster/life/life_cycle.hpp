@@ -34,6 +34,7 @@ enum class life_stage : std::uint8_t {
   giving_up_keys,  ///< A leave has begun, and our own ring is being rebuilt without us.
   awaiting_peers,  ///< The peers have not all confirmed that their rings lack us too.
   handing_over,    ///< Components such as the cache are still moving their data.
+  lingering,       ///< Clients outside the cluster may still be sending requests to us.
   announcing,      ///< The protocol is telling the peers that we have left.
   left,
   superseded,  ///< Another process has taken our name.
@@ -189,6 +190,7 @@ class life_cycle {
     /// A little later than `hand_over_end`, so that the components can still report what they
     /// failed to hand over.
     base::time_point reports_end = base::never;
+    base::time_point linger_end = base::never;  ///< When the stage `lingering` ends.
     base::time_point deadline = base::never;
     std::uint64_t publication = 0;
     swim::command_id command{};  ///< The command for which the current stage waits.
@@ -223,6 +225,7 @@ class life_cycle {
   void evaluate_bootstrap();
   void advance_agreements(const component_reports& components, base::time_point now);
   void advance_leave(const component_reports& components, base::time_point now);
+  base::duration linger_time() const;
   void end_leave(const component_reports& components);
 
   /// Whether the wait for the components is over. If only the deadline has ended it, `result` gets
