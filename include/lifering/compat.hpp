@@ -65,9 +65,9 @@ struct LIFERING_API nginx {
   /// `ketama_points`.
   std::uint32_t points = 160;
 
-  std::uint32_t unit = 1;          ///< nginx's weight = ring weight x `unit`. 1 to 1000.
-  std::vector<std::string> order;  ///< Node names in the order of the configuration.
-  std::vector<server_id> ids;      ///< For nodes whose `server` line differs from their name.
+  std::uint32_t unit = 1;            ///< nginx's weight = ring weight x `unit`. 1 to 1000.
+  std::vector<std::string> order{};  ///< Node names in the order of the configuration.
+  std::vector<server_id> ids{};      ///< For nodes whose `server` line differs from their name.
 
   /// The placement with these settings.
   placement_options placement() const;
@@ -129,8 +129,8 @@ struct LIFERING_API haproxy {
 
   /// HAProxy's weight = ring weight x `unit`. 1 to 1000. HAProxy allows weights of 0 to 256.
   std::uint32_t unit = 1;
-  std::vector<std::string> order;  ///< Node names in the order of the configuration.
-  std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
+  std::vector<std::string> order{};  ///< Node names in the order of the configuration.
+  std::vector<server_id> ids{};      ///< Numbers, addresses or GUIDs, depending on `key`.
 
   /// The placement with these settings.
   placement_options placement() const;
@@ -207,13 +207,13 @@ struct LIFERING_API ketama {
 
   /// twemproxy's hash_tag: empty, or two bytes such as "{}". If a key contains them, only the text
   /// between them is hashed.
-  std::string hash_tag;
+  std::string hash_tag{};
 
   std::uint32_t unit = 1;  ///< The client's weight = ring weight x `unit`. 1 to 1000.
 
   /// For libmemcached only: node names in the order of the configuration.
-  std::vector<std::string> order;
-  std::vector<server_id> ids;  ///< "HOST:PORT", or the names in twemproxy's configuration.
+  std::vector<std::string> order{};
+  std::vector<server_id> ids{};  ///< "HOST:PORT", or the names in twemproxy's configuration.
 
   /// The placement with these settings.
   placement_options placement() const;
@@ -238,9 +238,9 @@ struct LIFERING_API envoy_ring {
   hashes hash = hashes::xxhash64;  ///< The hash function to use.
   friend constexpr auto names_of(hashes) { return std::array{"xxhash64", "murmur2"}; }
 
-  std::uint32_t unit = 1;          ///< Envoy's weight = ring weight x `unit`. 1 to 1000.
-  std::vector<std::string> order;  ///< Node names in the order of the configuration.
-  std::vector<server_id> ids;      ///< For nodes whose name is not the string that Envoy hashes.
+  std::uint32_t unit = 1;            ///< Envoy's weight = ring weight x `unit`. 1 to 1000.
+  std::vector<std::string> order{};  ///< Node names in the order of the configuration.
+  std::vector<server_id> ids{};      ///< For nodes whose name is not the string that Envoy hashes.
 
   /// The placement with these settings.
   placement_options placement() const;
@@ -253,8 +253,8 @@ struct LIFERING_API maglev {
   /// The number of slots: a prime up to 5000011. Allow at least 100 slots for each server.
   std::uint32_t size = 65537;
 
-  std::uint32_t unit = 1;      ///< Envoy's weight = ring weight x `unit`. 1 to 1000.
-  std::vector<server_id> ids;  ///< For nodes whose name is not the string that Envoy hashes.
+  std::uint32_t unit = 1;        ///< Envoy's weight = ring weight x `unit`. 1 to 1000.
+  std::vector<server_id> ids{};  ///< For nodes whose name is not the string that Envoy hashes.
 
   /// The placement with these settings.
   placement_options placement() const;
@@ -282,9 +282,9 @@ struct LIFERING_API redis_slots {
   ///
   /// If the list is empty, the slots are spread evenly over all nodes of positive weight, as by
   /// `redis-cli --cluster create`. Every change of the nodes then moves slots of all nodes.
-  std::vector<range> ranges;
+  std::vector<range> ranges{};
 
-  std::vector<std::string> order;  ///< If `ranges` is empty, nodes get slots in this order.
+  std::vector<std::string> order{};  ///< If `ranges` is empty, nodes get slots in this order.
 
   /// The placement with these settings.
   placement_options placement() const;

@@ -229,3 +229,13 @@ TEST_CASE("Maglev's shares are even to a slot or two, in proportion to weights",
     CHECK(slots < fair + 4);
   }
 }
+
+// With -Wextra, this compiles without a warning only if every field has a default initializer.
+TEST_CASE("the settings of each system can be initialized by naming one field", "[compat]") {
+  CHECK(compat::envoy_ring{.maximum = 4096}.order.empty());
+  CHECK(compat::maglev{.size = 257}.ids.empty());
+  CHECK(compat::nginx{.ids = {}}.order.empty());
+  CHECK(compat::haproxy{.ids = {}}.order.empty());
+  CHECK(compat::ketama{.ids = {}}.order.empty());
+  CHECK(compat::redis_slots{.order = {}}.ranges.empty());
+}
