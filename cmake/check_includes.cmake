@@ -15,14 +15,18 @@
 #   cluster_life    lib/cluster/life, the pure machines of the facade; part of `cluster`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
-#   ares asio protobuf spdlog sodium xxhash cli11    the libraries from outside
+#   ares asio grpc protobuf spdlog sodium xxhash cli11    the libraries from outside
 #   programs  what the programs share, lib/programs/common
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own folder, where that isn't a layer
 cmake_minimum_required(VERSION 3.22)
 
 set(rules
-  "include/lifering/asio.hpp     : std public asio"
+  "include/lifering/asio.hpp     : std impure public asio"
+  "include/lifering/grpc.hpp     : std impure public grpc"
+  "include/lifering/grpc         : std grpc"
+  "include/lifering/detail/grpc_calls.hpp    : std impure public grpc"
+  "include/lifering/detail/grpc_channels.hpp : std impure public grpc"
   "include/lifering/cache.hpp    : std public"
   "include/lifering/cluster.hpp  : std impure value"
   "include/lifering/detail/extension.hpp : std impure public"
@@ -88,12 +92,14 @@ set(rules
   "lib/programs/cache            : std impure system public base net cache asio local programs"
   "lib/programs/common/command_line.cpp : std system value programs cli11"
   "lib/programs             : std impure system public asio local programs"
-  "examples/services/tenant_service       : std impure system public local protobuf"
+  "examples/services/tenant_service       : std impure system public local protobuf grpc"
+  "examples/services/grpc_greeter         : std impure system public local protobuf grpc"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
   "tests/support/freezer.hpp     : std impure public cluster"
   "tests/support/named_store.hpp : std public"
   "tests/support                 : std impure system value local support catch"
+  "tests/adapters                : std impure system public local support catch asio protobuf grpc"
   "tests/balancer                : std impure public base ring balancer support catch"
   "tests/sim/balancing           : std impure value base ring balancer sim support catch"
   "tests/bench/bench_balancer.cpp : std impure balancer sim"
@@ -153,6 +159,8 @@ function(kind_of include own_folder out)
     set(kind ${CMAKE_MATCH_1})
   elseif(path MATCHES "^boost/asio/" AND own_folder STREQUAL "lifering")
     set(kind "asio")
+  elseif(path MATCHES "^grpcpp/")
+    set(kind "grpc")
   elseif(path MATCHES "^CLI/")
     set(kind "cli11")
   elseif(include MATCHES "^\"common/")

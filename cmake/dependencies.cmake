@@ -109,3 +109,15 @@ if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_EXAMPLES)
     pkg_check_modules(lifering_httplib QUIET IMPORTED_TARGET GLOBAL cpp-httplib>=0.10)
   endif()
 endif()
+
+# Only examples and tests use gRPC. It is looked up with pkg-config, because Debian's CMake package stops the configuration if a plugin
+# is missing. Its libraries aren't instrumented, so ThreadSanitizer would report races that don't exist.
+set(LIFERING_HAS_GRPC OFF)
+if(PkgConfig_FOUND AND LIFERING_BUILD_EXAMPLES AND LIFERING_BUILD_SERVICES AND NOT LIFERING_SANITIZE MATCHES thread)
+  pkg_check_modules(lifering_grpcpp QUIET IMPORTED_TARGET grpc++>=1.51 protobuf)
+  find_program(LIFERING_GRPC_CPP_PLUGIN grpc_cpp_plugin)
+  mark_as_advanced(LIFERING_GRPC_CPP_PLUGIN)
+  if(lifering_grpcpp_FOUND AND LIFERING_GRPC_CPP_PLUGIN)
+    set(LIFERING_HAS_GRPC ON)
+  endif()
+endif()

@@ -72,6 +72,29 @@ function(lifering_find_protobuf)
   endif()
 endfunction()
 
+# lifering_protobuf_version(<out>)
+#
+# The major and minor version of lifering::protobuf, such as 3.21, or nothing if its headers don't exist yet. The version is read from
+# the headers, because Protobuf's own package and CMake's module number the same release differently, and a parent project sets neither.
+function(lifering_protobuf_version out)
+  set(${out} "" PARENT_SCOPE)
+  get_target_property(links lifering::protobuf INTERFACE_LINK_LIBRARIES)
+  list(GET links 0 library)
+  get_target_property(includes ${library} INTERFACE_INCLUDE_DIRECTORIES)
+  string(REGEX MATCHALL "/[^;>]*" directories "${includes}")  # They may be inside generator expressions.
+  foreach(directory IN LISTS directories)
+    if(EXISTS "${directory}/google/protobuf/stubs/common.h")
+      file(STRINGS "${directory}/google/protobuf/stubs/common.h" line REGEX "^#define GOOGLE_PROTOBUF_VERSION [0-9]+")
+      if(line MATCHES "([0-9]+)")
+        math(EXPR major "${CMAKE_MATCH_1} / 1000000")
+        math(EXPR minor "${CMAKE_MATCH_1} / 1000 % 1000")
+        set(${out} ${major}.${minor} PARENT_SCOPE)
+      endif()
+      return()
+    endif()
+  endforeach()
+endfunction()
+
 # lifering_find_links(<missing>)
 #
 # Finds what the core links, and what only some parts do. Appends the names of what the core lacks to the list <missing>.

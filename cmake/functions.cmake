@@ -162,3 +162,22 @@ function(lifering_install_program name)
     install(TARGETS ${name} OPTIONAL COMPONENT programs)
   endif()
 endfunction()
+
+# lifering_grpc_service(<target> <file.proto> [<argument of protoc>...])
+#
+# The generated code of a gRPC service as a library of its own, so that our warnings don't apply to it. Requires LIFERING_HAS_GRPC.
+function(lifering_grpc_service target proto)
+  cmake_path(GET proto STEM name)
+  set(out ${CMAKE_CURRENT_BINARY_DIR})
+  add_custom_command(
+    OUTPUT ${name}.pb.cc ${name}.pb.h ${name}.grpc.pb.cc ${name}.grpc.pb.h
+    COMMAND ${LIFERING_PROTOC} --proto_path=${CMAKE_CURRENT_SOURCE_DIR} ${proto}
+      --cpp_out=${out} --grpc_cpp_out=${out} --plugin=protoc-gen-grpc_cpp=${LIFERING_GRPC_CPP_PLUGIN} ${ARGN}
+    DEPENDS ${proto})
+  add_library(${target} OBJECT ${out}/${name}.pb.cc ${out}/${name}.grpc.pb.cc)
+  target_compile_features(${target} PUBLIC cxx_std_20)
+  target_include_directories(${target} SYSTEM PUBLIC ${out})
+  target_link_libraries(${target} PUBLIC PkgConfig::lifering_grpcpp)
+  # The system's gRPC isn't built with AddressSanitizer, which would change the layout of its classes.
+  target_compile_definitions(${target} PUBLIC GRPC_ASAN_SUPPRESSED)
+endfunction()

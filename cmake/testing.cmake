@@ -129,6 +129,7 @@ endfunction()
 function(lifering_check_headers)
   file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/*.hpp)
   list(FILTER headers EXCLUDE REGEX "flags[.]hpp$")  # They throw, and only our own programs include them.
+  list(FILTER headers EXCLUDE REGEX "grpc")  # They require gRPC, so tests/adapters checks them.
   add_library(headers_alone OBJECT EXCLUDE_FROM_ALL)
   foreach(header IN LISTS headers)
     file(CONFIGURE OUTPUT ${header}.cpp CONTENT "#include <${header}>\n")

@@ -37,6 +37,12 @@ set_target_properties(lifering PROPERTIES
   VERSION ${PROJECT_VERSION}
   SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
 
+# <lifering/grpc.hpp> is compiled with the user's own gRPC, which the user links.
+add_library(lifering-grpc INTERFACE)
+add_library(lifering::grpc ALIAS lifering-grpc)
+target_link_libraries(lifering-grpc INTERFACE lifering)
+set_target_properties(lifering-grpc PROPERTIES EXPORT_NAME grpc)
+
 add_subdirectory(balancer)
 if(LIFERING_CONTROL)
   add_subdirectory(control)

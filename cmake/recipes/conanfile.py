@@ -112,6 +112,9 @@ class Lifering(ConanFile):
         core.system_libs = ["pthread"]
         core.requires = ["c-ares::c-ares", "libsodium::libsodium", "protobuf::libprotobuf", "spdlog::spdlog"]
 
+        # Header-only. The user requires and links gRPC.
+        self.cpp_info.components["grpc"].requires = ["core"]
+
         for part, links in {"balancer": ["protobuf::libprotobuf"], **self._chosen_parts()}.items():
             component = self.cpp_info.components[part]
             component.libs = [f"lifering-{part}"]

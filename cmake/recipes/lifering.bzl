@@ -158,3 +158,6 @@ def lifering_targets():
     layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = shell), _layer("balancer", shell)]
     _part("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
     _part("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])
+
+    # Header-only. The user's target depends on gRPC.
+    cc_library(name = "grpc", deps = [":lifering"], visibility = ["//visibility:public"])

@@ -7,11 +7,15 @@
 // Each `async_` function wraps the callback form of the same name (<lifering/callback.hpp>):
 //   - The completion signature is `void(Result)`. An error that the blocking form would throw is
 //     returned in the result.
+//   - The token defaults to asio::deferred, from Asio 1.24 and Boost 1.80 on.
 //   - The handler is always posted to its associated executor, on which the operation counts as
-//     work. To associate an executor with a plain function, use asio::bind_executor().
+//     work. A handler without one runs on asio::system_executor; use asio::bind_executor() to
+//     choose another. As usual in Asio, cancellation requires an implicit or explicit strand.
+//   - Destroying the executor's context destroys the pending handlers without calling them.
 //   - From Asio 1.19 and Boost 1.77 on, the handler's cancellation slot calls
-//     pending_call::cancel().
-//   - The object must live until the operation has begun, which with use_awaitable is when you
+//     pending_call::cancel(). Operations that only read or wait support every type of cancellation.
+//     The others support only `terminal`, because a canceled write may still take effect.
+//   - The object must live until the operation has begun, which with a deferred token is when you
 //     await it. The other arguments are copied.
 #pragma once
 
@@ -21,12 +25,20 @@
 #include <boost/asio/associated_allocator.hpp>
 #include <boost/asio/associated_executor.hpp>
 #include <boost/asio/async_result.hpp>
+#include <boost/asio/execution/context.hpp>
+#include <boost/asio/execution_context.hpp>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/post.hpp>
+#include <boost/asio/query.hpp>
+#include <boost/asio/system_executor.hpp>
 #include <boost/asio/version.hpp>
 #if BOOST_ASIO_VERSION >= 101900
 #include <boost/asio/associated_cancellation_slot.hpp>
 #define LIFERING_ASIO_HAS_CANCELLATION
+#endif
+#if BOOST_ASIO_VERSION >= 102400
+#include <boost/asio/deferred.hpp>
+#define LIFERING_ASIO_HAS_DEFERRED
 #endif
 #define LIFERING_ASIO ::boost::asio
 #define LIFERING_ASIO_KIND on_boost_asio
@@ -34,12 +46,20 @@
 #include <asio/associated_allocator.hpp>
 #include <asio/associated_executor.hpp>
 #include <asio/async_result.hpp>
+#include <asio/execution/context.hpp>
+#include <asio/execution_context.hpp>
 #include <asio/executor_work_guard.hpp>
 #include <asio/post.hpp>
+#include <asio/query.hpp>
+#include <asio/system_executor.hpp>
 #include <asio/version.hpp>
 #if ASIO_VERSION >= 101900
 #include <asio/associated_cancellation_slot.hpp>
 #define LIFERING_ASIO_HAS_CANCELLATION
+#endif
+#if ASIO_VERSION >= 102400
+#include <asio/deferred.hpp>
+#define LIFERING_ASIO_HAS_DEFERRED
 #endif
 #define LIFERING_ASIO ::asio
 #define LIFERING_ASIO_KIND on_standalone_asio
@@ -53,9 +73,12 @@
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/tenants.hpp>
+#include <list>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <system_error>
 #include <type_traits>
 #include <vector>
@@ -86,22 +109,108 @@ struct posted_handler {
   Result answer;
 };
 
-/// The callback that posts a completion handler to its executor.
-template <class Handler, class Result>
-struct posting_callback {
-  void operator()(Result answer) {
-    LIFERING_ASIO::post(work.get_executor(),
-                        posted_handler<Handler, Result>{std::move(handler), std::move(answer)});
-    work.reset();
-  }
+/// The handlers that wait for lifering on behalf of one execution context.
+struct pending_handlers {
+  using list = std::list<std::shared_ptr<void>>;
 
-  LIFERING_ASIO::executor_work_guard<LIFERING_ASIO::associated_executor_t<Handler>> work;
-  Handler handler;
+  std::mutex mutex;
+  list handlers;
+  bool is_shut_down = false;
 };
 
+/// Destroys the pending handlers when their context shuts down, as Asio does for its own
+/// operations.
+struct handler_service final : LIFERING_ASIO::execution_context::service {
+  using key_type = handler_service;
+  static inline LIFERING_ASIO::execution_context::id id;
+
+  explicit handler_service(LIFERING_ASIO::execution_context& context) : service(context) {}
+
+  void shutdown() override {
+    // They are destroyed without the lock. A coroutine may own an object whose destructor waits for
+    // callbacks.
+    pending_handlers::list abandoned;
+    const std::lock_guard lock(pending->mutex);
+    pending->is_shut_down = true;
+    abandoned.swap(pending->handlers);
+  }
+
+  const std::shared_ptr<pending_handlers> pending = std::make_shared<pending_handlers>();
+};
+
+template <class Executor>
+LIFERING_ASIO::execution_context& context_of(const Executor& executor) {
+  using namespace LIFERING_ASIO;
+  if constexpr (can_query<Executor, execution::context_t>::value) {
+    return query(executor, execution::context);
+  } else if constexpr (requires { executor.context(); }) {
+    return executor.context();  // An executor of the Networking TS, such as io_context::strand.
+  } else {
+    return query(system_executor(), execution::context);
+  }
+}
+
+/// The callback that posts a completion handler to its executor, unless the executor's context has
+/// shut down. The context owns the handler until then.
+template <class Handler, class Result>
+class posting_callback {
+ public:
+  explicit posting_callback(Handler handler) {
+    // Since Boost 1.90, the default is an inline executor, to which nothing can be posted.
+    const executor target =
+        LIFERING_ASIO::get_associated_executor(handler, LIFERING_ASIO::system_executor());
+    pending_ = LIFERING_ASIO::use_service<handler_service>(context_of(target)).pending;
+    pending_handlers::list added{std::make_shared<operation>(target, std::move(handler))};
+    position_ = added.begin();
+    const std::lock_guard lock(pending_->mutex);
+    if (!pending_->is_shut_down) pending_->handlers.splice(pending_->handlers.end(), added);
+  }
+  posting_callback(posting_callback&&) noexcept = default;
+
+  /// If an exception has prevented the call, the handler must not keep its executor running.
+  ~posting_callback() { release(nullptr); }
+
+  void operator()(Result response) { release(&response); }
+
+ private:
+  using executor = LIFERING_ASIO::associated_executor_t<Handler, LIFERING_ASIO::system_executor>;
+
+  struct operation {
+    operation(const executor& target, Handler&& given) : work(target), handler(std::move(given)) {}
+
+    LIFERING_ASIO::executor_work_guard<executor> work;
+    Handler handler;
+  };
+
+  /// Takes the handler from the context, and posts it if there is a response.
+  void release(Result* response) {
+    const std::shared_ptr<pending_handlers> pending = std::move(pending_);
+    if (!pending) return;
+    pending_handlers::list taken;
+    const std::lock_guard lock(pending->mutex);  // Keeps the context from shutting down.
+    if (pending->is_shut_down) return;
+    taken.splice(taken.end(), pending->handlers, position_);
+    if (response == nullptr) return;
+    auto& [work, handler] = *static_cast<operation*>(taken.front().get());
+    LIFERING_ASIO::post(work.get_executor(),
+                        posted_handler<Handler, Result>{std::move(handler), std::move(*response)});
+    taken.clear();  // The work guard refers to the context too.
+  }
+
+  std::shared_ptr<pending_handlers> pending_;
+  pending_handlers::list::iterator position_;
+};
+
+/// Whether an operation can change anything, which decides how it may be canceled.
+enum class access { read, write };
+
 /// What asio::async_initiate() calls with the completion handler.
-template <class Result>
+template <class Result, access Access>
 struct initiation {
+  /// The executor on which asio::cancel_after() creates its timer.
+  using executor_type = LIFERING_ASIO::system_executor;
+  executor_type get_executor() const noexcept { return {}; }
+
   template <class Handler, class Begin>
   void operator()(Handler handler, Begin begin) const {
     // Fill the cancellation slot before starting the operation. Once the operation has started,
@@ -109,13 +218,16 @@ struct initiation {
     std::shared_ptr<pending_call> to_cancel;
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
     if (auto slot = LIFERING_ASIO::get_associated_cancellation_slot(handler); slot.is_connected()) {
+      using LIFERING_ASIO::cancellation_type;
       to_cancel = std::make_shared<pending_call>();
-      slot.assign([to_cancel](LIFERING_ASIO::cancellation_type) { to_cancel->cancel(); });
+      slot.assign([to_cancel](cancellation_type requested) {
+        constexpr auto supported =
+            Access == access::read ? cancellation_type::all : cancellation_type::terminal;
+        if ((requested & supported) != cancellation_type::none) to_cancel->cancel();
+      });
     }
 #endif
-    posting_callback<Handler, Result> done{
-        LIFERING_ASIO::make_work_guard(LIFERING_ASIO::get_associated_executor(handler)),
-        std::move(handler)};
+    posting_callback<Handler, Result> done(std::move(handler));
     pending_call call = begin_without_throwing(begin, done);
     if (to_cancel) *to_cancel = std::move(call);
   }
@@ -141,185 +253,205 @@ struct initiation {
   }
 };
 
-}  // namespace token_detail
-
-/// Adapts any callback form to a completion token. `begin` gets the callback as an rvalue
-/// reference, passes it on, and returns the `pending_call`:
-///
-///     co_await lifering::async_call<lifering::result<>>(
-///         [&](auto&& done) { return routing.pin("acme", "app-7", std::move(done)); }, token);
+/// Like async_call(), for an operation that only reads or waits.
 template <class Result, class Begin, class Token>
-auto async_call(Begin begin, Token&& token) {
-  return LIFERING_ASIO::async_initiate<Token, void(Result)>(token_detail::initiation<Result>{},
+auto async_observe(Begin begin, Token&& token) {
+  return LIFERING_ASIO::async_initiate<Token, void(Result)>(initiation<Result, access::read>{},
                                                             token, std::move(begin));
 }
 
+#if defined(LIFERING_ASIO_HAS_DEFERRED)
+using default_token = LIFERING_ASIO::deferred_t;
+#else
+struct default_token;  // This version of Asio has none, so pass a token.
+#endif
+
+/// Keeps an overload from taking an optional argument for the token.
+template <class Token, class Argument>
+concept other_than = !std::is_convertible_v<Token, Argument>;
+
+}  // namespace token_detail
+
+/// Adapts any callback form to a completion token. `begin` gets the callback as an rvalue
+/// reference, passes it on, and returns the `pending_call`. The operation counts as a write.
+///
+///     co_await lifering::async_call<lifering::result<>>(
+///         [&](auto&& done) { return routing.pin("acme", "app-7", std::move(done)); }, token);
+template <class Result, class Begin, class Token = token_detail::default_token>
+auto async_call(Begin begin, Token&& token = {}) {
+  return LIFERING_ASIO::async_initiate<Token, void(Result)>(
+      token_detail::initiation<Result, token_detail::access::write>{}, token, std::move(begin));
+}
+
 /// Asynchronous ownership::enter(). Completes with `result<entry>`.
-template <class Token>
-auto async_enter(ownership& keys, std::string key, std::chrono::milliseconds timeout,
-                 Token&& token) {
-  return async_call<result<entry>>(
-      [&keys, key = std::move(key), timeout](auto&& done) {
+template <class Token = token_detail::default_token>
+auto async_enter(ownership& keys, std::string_view key, std::chrono::milliseconds timeout,
+                 Token&& token = {}) {
+  return token_detail::async_observe<result<entry>>(
+      [&keys, key = std::string(key), timeout](auto&& done) {
         return keys.enter(key, timeout, std::move(done));
       },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_enter(ownership& keys, std::string key, Token&& token) {
-  return async_enter(keys, std::move(key), ownership::default_wait, std::forward<Token>(token));
+template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_enter(ownership& keys, std::string_view key, Token&& token = {}) {
+  return async_enter(keys, key, ownership::default_wait, std::forward<Token>(token));
 }
 
 /// Asynchronous tenants::change(). Completes with `result<std::string>`.
-template <class Token>
-auto async_change(tenants& all, std::string key, std::string request, request_options options,
-                  Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_change(tenants& all, std::string_view key, std::string_view request,
+                  request_options options, Token&& token = {}) {
   return async_call<result<std::string>>(
-      [&all, key = std::move(key), request = std::move(request), options = std::move(options)](
+      [&all, key = std::string(key), request = std::string(request), options = std::move(options)](
           auto&& done) { return all.change(key, request, options, std::move(done)); },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_change(tenants& all, std::string key, std::string request, Token&& token) {
-  return async_change(all, std::move(key), std::move(request), {}, std::forward<Token>(token));
+template <token_detail::other_than<request_options> Token = token_detail::default_token>
+auto async_change(tenants& all, std::string_view key, std::string_view request,
+                  Token&& token = {}) {
+  return async_change(all, key, request, {}, std::forward<Token>(token));
 }
 
 /// Asynchronous tenants::read(). Completes with `result<std::string>`.
-template <class Token>
-auto async_read(tenants& all, std::string key, std::string request, request_options options,
-                Token&& token) {
-  return async_call<result<std::string>>(
-      [&all, key = std::move(key), request = std::move(request), options = std::move(options)](
+template <class Token = token_detail::default_token>
+auto async_read(tenants& all, std::string_view key, std::string_view request,
+                request_options options, Token&& token = {}) {
+  return token_detail::async_observe<result<std::string>>(
+      [&all, key = std::string(key), request = std::string(request), options = std::move(options)](
           auto&& done) { return all.read(key, request, options, std::move(done)); },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_read(tenants& all, std::string key, std::string request, Token&& token) {
-  return async_read(all, std::move(key), std::move(request), {}, std::forward<Token>(token));
+template <token_detail::other_than<request_options> Token = token_detail::default_token>
+auto async_read(tenants& all, std::string_view key, std::string_view request, Token&& token = {}) {
+  return async_read(all, key, request, {}, std::forward<Token>(token));
 }
 
 /// Asynchronous tenants::erase(). Completes with `result<>`.
-template <class Token>
-auto async_erase(tenants& all, std::string key, request_options options, Token&& token) {
-  return async_call<result<>>([&all, key = std::move(key), options = std::move(options)](
+template <class Token = token_detail::default_token>
+auto async_erase(tenants& all, std::string_view key, request_options options, Token&& token = {}) {
+  return async_call<result<>>([&all, key = std::string(key), options = std::move(options)](
                                   auto&& done) { return all.erase(key, options, std::move(done)); },
                               std::forward<Token>(token));
 }
-template <class Token>
-auto async_erase(tenants& all, std::string key, Token&& token) {
-  return async_erase(all, std::move(key), {}, std::forward<Token>(token));
+template <token_detail::other_than<request_options> Token = token_detail::default_token>
+auto async_erase(tenants& all, std::string_view key, Token&& token = {}) {
+  return async_erase(all, key, {}, std::forward<Token>(token));
 }
 
 /// Asynchronous cache::get(). Completes with `result<std::string>`.
-template <class Token>
-auto async_get(cache& from, std::string key, std::optional<std::chrono::milliseconds> timeout,
-               Token&& token) {
-  return async_call<result<std::string>>(
-      [&from, key = std::move(key), timeout](auto&& done) {
+template <class Token = token_detail::default_token>
+auto async_get(cache& from, std::string_view key, std::optional<std::chrono::milliseconds> timeout,
+               Token&& token = {}) {
+  return token_detail::async_observe<result<std::string>>(
+      [&from, key = std::string(key), timeout](auto&& done) {
         return from.get(key, timeout, std::move(done));
       },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_get(cache& from, std::string key, Token&& token) {
-  return async_get(from, std::move(key), std::nullopt, std::forward<Token>(token));
+template <token_detail::other_than<std::optional<std::chrono::milliseconds>> Token =
+              token_detail::default_token>
+auto async_get(cache& from, std::string_view key, Token&& token = {}) {
+  return async_get(from, key, std::nullopt, std::forward<Token>(token));
 }
 
 /// Asynchronous cache::get_many(). Completes with `cache::results`.
-template <class Token>
+template <class Token = token_detail::default_token>
 auto async_get_many(cache& from, std::vector<std::string> keys,
-                    std::optional<std::chrono::milliseconds> timeout, Token&& token) {
-  return async_call<cache::results>(
+                    std::optional<std::chrono::milliseconds> timeout, Token&& token = {}) {
+  return token_detail::async_observe<cache::results>(
       [&from, keys = std::move(keys), timeout](auto&& done) mutable {
         return from.get_many(std::move(keys), timeout, std::move(done));
       },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_get_many(cache& from, std::vector<std::string> keys, Token&& token) {
+template <token_detail::other_than<std::optional<std::chrono::milliseconds>> Token =
+              token_detail::default_token>
+auto async_get_many(cache& from, std::vector<std::string> keys, Token&& token = {}) {
   return async_get_many(from, std::move(keys), std::nullopt, std::forward<Token>(token));
 }
 
 /// Asynchronous cache::set(). Completes with `result<>`.
-template <class Token>
-auto async_set(cache& in, std::string key, loaded value, Token&& token) {
-  return async_call<result<>>([&in, key = std::move(key), value = std::move(value)](
+template <class Token = token_detail::default_token>
+auto async_set(cache& in, std::string_view key, loaded value, Token&& token = {}) {
+  return async_call<result<>>([&in, key = std::string(key), value = std::move(value)](
                                   auto&& done) { return in.set(key, value, std::move(done)); },
                               std::forward<Token>(token));
 }
 
 /// Asynchronous cache::remove(). Completes with `result<>`.
-template <class Token>
-auto async_remove(cache& from, std::string key, Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_remove(cache& from, std::string_view key, Token&& token = {}) {
   return async_call<result<>>(
-      [&from, key = std::move(key)](auto&& done) { return from.remove(key, std::move(done)); },
+      [&from, key = std::string(key)](auto&& done) { return from.remove(key, std::move(done)); },
       std::forward<Token>(token));
 }
 
 /// Asynchronous cache::clear(). Completes with `result<>`.
-template <class Token>
-auto async_clear(cache& all, Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_clear(cache& all, Token&& token = {}) {
   return async_call<result<>>([&all](auto&& done) { return all.clear(std::move(done)); },
                               std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::join(). Completes with `result<std::size_t>`.
-template <class Token>
+template <class Token = token_detail::default_token>
 auto async_join(cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout,
-                Token&& token) {
+                Token&& token = {}) {
   return async_call<result<std::size_t>>(
       [&member, seeds = std::move(seeds), timeout](auto&& done) mutable {
         return member.join(std::move(seeds), timeout, std::move(done));
       },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_join(cluster& member, std::vector<std::string> seeds, Token&& token) {
+template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_join(cluster& member, std::vector<std::string> seeds, Token&& token = {}) {
   return async_join(member, std::move(seeds), default_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::serve_when_joined(). Completes with `result<>`.
-template <class Token>
-auto async_serve_when_joined(cluster& member, Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_serve_when_joined(cluster& member, Token&& token = {}) {
   return async_call<result<>>(
       [&member](auto&& done) { return member.serve_when_joined(std::move(done)); },
       std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::wait_for_termination(). Completes with `result<>`.
-template <class Token>
-auto async_wait_for_termination(cluster& member, Token&& token) {
-  return async_call<result<>>(
+template <class Token = token_detail::default_token>
+auto async_wait_for_termination(cluster& member, Token&& token = {}) {
+  return token_detail::async_observe<result<>>(
       [&member](auto&& done) { return member.wait_for_termination(std::move(done)); },
       std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::leave(). Completes with `result<leave_report>`.
-template <class Token>
-auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& token = {}) {
   return async_call<result<leave_report>>(
       [&member, timeout](auto&& done) { return member.leave(timeout, std::move(done)); },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_leave(cluster& member, Token&& token) {
+template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_leave(cluster& member, Token&& token = {}) {
   return async_leave(member, default_leave_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::await_agreement(). Completes with `result<member_names>`.
-template <class Token>
-auto async_await_agreement(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
-  return async_call<result<member_names>>(
+template <class Token = token_detail::default_token>
+auto async_await_agreement(cluster& member, std::chrono::milliseconds timeout, Token&& token = {}) {
+  return token_detail::async_observe<result<member_names>>(
       [&member, timeout](auto&& done) { return member.await_agreement(timeout, std::move(done)); },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_await_agreement(cluster& member, Token&& token) {
+template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_await_agreement(cluster& member, Token&& token = {}) {
   return async_await_agreement(member, default_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous messenger::broadcast(). Completes with `result<>`.
-template <class Token>
-auto async_broadcast(cluster& member, std::string payload, Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_broadcast(cluster& member, std::string payload, Token&& token = {}) {
   return async_call<result<>>(
       [&member, payload = std::move(payload)](auto&& done) mutable {
         return messenger(member).broadcast(std::move(payload), std::move(done));
@@ -328,27 +460,28 @@ auto async_broadcast(cluster& member, std::string payload, Token&& token) {
 }
 
 /// Asynchronous messenger::send_reliably(). Completes with `result<>`.
-template <class Token>
-auto async_send_reliably(cluster& member, std::string to, std::string payload, Token&& token) {
+template <class Token = token_detail::default_token>
+auto async_send_reliably(cluster& member, std::string_view to, std::string payload,
+                         Token&& token = {}) {
   return async_call<result<>>(
-      [&member, to = std::move(to), payload = std::move(payload)](auto&& done) mutable {
+      [&member, to = std::string(to), payload = std::move(payload)](auto&& done) mutable {
         return messenger(member).send_reliably(to, std::move(payload), std::move(done));
       },
       std::forward<Token>(token));
 }
 
 /// Asynchronous messenger::query(). Completes with `result<query_result>`.
-template <class Token>
+template <class Token = token_detail::default_token>
 auto async_query(cluster& member, question asked, std::chrono::milliseconds timeout,
-                 Token&& token) {
+                 Token&& token = {}) {
   return async_call<result<query_result>>(
       [&member, asked = std::move(asked), timeout](auto&& done) mutable {
         return messenger(member).query(std::move(asked), timeout, std::move(done));
       },
       std::forward<Token>(token));
 }
-template <class Token>
-auto async_query(cluster& member, question asked, Token&& token) {
+template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_query(cluster& member, question asked, Token&& token = {}) {
   return async_query(member, std::move(asked), default_timeout, std::forward<Token>(token));
 }
 
@@ -356,4 +489,5 @@ auto async_query(cluster& member, question asked, Token&& token) {
 }  // namespace lifering
 
 #undef LIFERING_ASIO
+#undef LIFERING_ASIO_HAS_DEFERRED
 #undef LIFERING_ASIO_KIND

@@ -65,7 +65,8 @@ std::string event_history::read(std::uint64_t& position, std::chrono::millisecon
     return events_.upper_bound(position) != events_.end();
   };
   base::unique_lock lock(mutex_);
-  if (wait.count() > 0) recorded_.wait_for(lock, wait, has_unread);
+  constexpr std::chrono::milliseconds max_wait = std::chrono::years(1);  // Prevents an overflow.
+  if (wait.count() > 0) recorded_.wait_for(lock, std::min(wait, max_wait), has_unread);
   std::string text;
   for (auto each = events_.upper_bound(position); each != events_.end(); ++each) {
     text += each->second;

@@ -17,7 +17,7 @@ lifering_test(cluster_parts
   LABELS unit long)
 
 lifering_test(cluster_facade
-  SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
+  SOURCES callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
     handover_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp testing_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
     extension_test.cpp life_test.cpp readiness_test.cpp routing_test.cpp upgrade_test.cpp

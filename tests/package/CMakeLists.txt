@@ -98,13 +98,19 @@ lifering_add_test(package.oldest_versions LABELS release TIMEOUT 2400
   PROPERTIES SKIP_RETURN_CODE 77)
 lifering_add_test(package.newest_versions LABELS release TIMEOUT 2400
   COMMAND ${with_versions} newest ${scratch}/newest bash ${here}/newest_dependencies.sh ${scratch}/newest
-  PROPERTIES SKIP_RETURN_CODE 77)
+  PROPERTIES SKIP_RETURN_CODE 77 RESOURCE_LOCK newest_versions)
 
 if(LIFERING_CACHE)
   lifering_add_test(package.missing_component_leaves_the_core LABELS release
     COMMAND bash ${here}/missing_component.sh ${scratch}/static/prefix ${scratch}/missing_component
     PROPERTIES FIXTURES_REQUIRED installed_static)
 endif()
+
+find_path(LIFERING_PROTOBUF_INCLUDE_DIR google/protobuf/stubs/common.h)
+mark_as_advanced(LIFERING_PROTOBUF_INCLUDE_DIR)
+lifering_add_test(package.other_protobuf_is_rejected LABELS long
+  COMMAND bash ${here}/other_protobuf.sh ${scratch}/static/prefix ${scratch}/other_protobuf ${LIFERING_PROTOBUF_INCLUDE_DIR}
+  PROPERTIES FIXTURES_REQUIRED installed_static)
 
 # Until 1.0 the next minor version is another interface, so asking for it must not find this one.
 math(EXPR next_minor "${PROJECT_VERSION_MINOR} + 1")

@@ -16,7 +16,7 @@ libraries=$(pkg-config --variable=libdir lifering)
 packages=()
 for file in "$PKG_CONFIG_PATH"/lifering*.pc; do
   package=$(basename "$file" .pc)
-  if [[ -e $libraries/lib$package.a || -e $libraries/lib$package.so ]]; then packages+=("$package"); fi
+  if [[ -e $libraries/lib$package.a || -e $libraries/lib$package.so || $package == lifering-grpc ]]; then packages+=("$package"); fi
 done
 read -ra flags <<<"$(pkg-config --cflags --libs "${packages[@]}")"
 "$compiler" -std=c++20 "$@" "$source" "${flags[@]}" -o "$program"

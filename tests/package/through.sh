@@ -27,9 +27,9 @@ build_with_cmake() {
   cat >CMakeLists.txt <<END
 cmake_minimum_required(VERSION 3.22)
 project(service LANGUAGES CXX)
-find_package(lifering CONFIG REQUIRED COMPONENTS balancer ${parts[*]})
+find_package(lifering CONFIG REQUIRED COMPONENTS balancer grpc ${parts[*]})
 add_executable(service all_parts.cpp)
-target_link_libraries(service PRIVATE lifering::lifering lifering::balancer ${parts[*]/#/lifering::})
+target_link_libraries(service PRIVATE lifering::lifering lifering::balancer lifering::grpc ${parts[*]/#/lifering::})
 END
   cmake -S . -B build -G Ninja "$@"
   cmake --build build
@@ -148,7 +148,7 @@ bazel_dep(name = "lifering")
 local_path_override(module_name = "lifering", path = "lifering")
 END
   echo "cc_binary(name = 'service', srcs = ['all_parts.cpp'],
-    deps = ['@lifering//:' + part for part in 'balancer ${parts[*]}'.split(' ')])" >BUILD.bazel
+    deps = ['@lifering//:' + part for part in 'balancer grpc ${parts[*]}'.split(' ')])" >BUILD.bazel
   "$tools/bin/bazel" build //:service
   ln -sfn bazel-bin build
 }

@@ -270,8 +270,8 @@ class TenantService(unittest.TestCase):
 
         for change in take, add:
             self.assertEqual(change.code(), grpc.StatusCode.UNAVAILABLE)
-            self.assertIn("the key's holder did not respond", change.details())
-            self.assertNotIn("x-not-executed", dict(change.trailing_metadata()))
+            self.assertIn("the call to member c was interrupted", change.details())
+            self.assertNotIn("lifering-not-executed", dict(change.trailing_metadata()))
         for each in lists:  # On a busy machine the take-over may outlast the 15 s for which a repeats a call.
             self.assertTrue(each.exception() or each.result().items == ["second", "third"])
         self.assertEqual(a.list(tenant).items, ["second", "third"])
@@ -379,10 +379,10 @@ class TenantService(unittest.TestCase):
         for name in "", "two\nlines", "null\0character", "x" * 257:
             self.assertIn("1 to 256 bytes", error_of(a.add, name, "item"))
             self.assertIn("1 to 256 bytes", error_of(a.add, "acme", name))
-        calls = [a.take(tenant, metadata=[("x-hop", "1")] * 4) for tenant in TENANTS]
+        calls = [a.take(tenant, metadata=[("lifering-forwarded", "1")] * 4) for tenant in TENANTS]
         refused = next(call for call in calls if call.exception())
         self.assertIn("too many times", refused.details())
-        self.assertIn("x-not-executed", dict(refused.trailing_metadata()))
+        self.assertIn("lifering-not-executed", dict(refused.trailing_metadata()))
         printed = subprocess.check_output([sys.executable, "-B", f"{MODULES}/client.py", a.address, "acme", "anvil"], text=True)
         self.assertRegex(printed, "^acme is held by [abc]: anvil\n$")
 

@@ -5,6 +5,7 @@
 // lifering determines which member holds a tenant, using leases in the same database. The fencing
 // token in the tenant's row covers a case that leases cannot: a member that stalls just before a
 // write and resumes after it has been replaced.
+#include <grpcpp/alarm.h>
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/health_check_service_interface.h>
 
@@ -16,10 +17,12 @@
 #include <functional>
 #include <iostream>
 #include <lifering/cluster.hpp>
+#include <lifering/grpc.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/ownership/postgres.hpp>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <sstream>
 #include <stdexcept>
@@ -29,13 +32,13 @@
 #include <vector>
 
 #include "database.hpp"
-#include "dispatch.hpp"
 #include "environment.hpp"
 #include "tenant.grpc.pb.h"
 
 namespace {
 
 using namespace std::chrono_literals;
+using status_callback = std::function<void(grpc::Status)>;
 
 constexpr const char* usage =
     R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
@@ -210,8 +213,8 @@ class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
 
 class service final : public tenants::Tenants::CallbackService {
  public:
-  service(std::string name, database& db, lifering::ownership& keys)
-      : name_(std::move(name)), db_(db), keys_(keys) {}
+  service(std::string name, database& db, lifering::ownership& keys, lifering::grpc_router& router)
+      : name_(std::move(name)), db_(db), keys_(keys), router_(router) {}
 
   grpc::ServerUnaryReactor* Add(grpc::CallbackServerContext* call,
                                 const tenants::AddRequest* request,
@@ -223,10 +226,8 @@ class service final : public tenants::Tenants::CallbackService {
         return done({grpc::RESOURCE_EXHAUSTED, "the tenant has reached the limit of 10000 items"});
       acknowledge(held, request->durable(), done);
     };
-    const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
-      Stub(channel).async()->Add(forward_context, request, reply, std::move(done));
-    };
-    return new dispatcher(keys_, *call, {request->tenant(), !read_only, handle, forward});
+    return router_.dispatch(keys_, call, "/tenants.Tenants/Add", request->tenant(), request, reply,
+                            handle);
   }
 
   grpc::ServerUnaryReactor* List(grpc::CallbackServerContext* call,
@@ -238,10 +239,8 @@ class service final : public tenants::Tenants::CallbackService {
       list(tenant_of(held), *reply);
       done(grpc::Status::OK);
     };
-    const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
-      Stub(channel).async()->List(forward_context, request, reply, std::move(done));
-    };
-    return new dispatcher(keys_, *call, {request->tenant(), read_only, handle, forward});
+    return router_.dispatch(keys_, call, "/tenants.Tenants/List", request->tenant(), request, reply,
+                            handle, lifering::grpc_retry::if_no_response);
   }
 
   grpc::ServerUnaryReactor* Take(grpc::CallbackServerContext* call,
@@ -252,10 +251,8 @@ class service final : public tenants::Tenants::CallbackService {
       reply->set_item(take(tenant_of(held)));
       acknowledge(held, request->durable(), done);
     };
-    const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
-      Stub(channel).async()->Take(forward_context, request, reply, std::move(done));
-    };
-    return new dispatcher(keys_, *call, {request->tenant(), !read_only, handle, forward});
+    return router_.dispatch(keys_, call, "/tenants.Tenants/Take", request->tenant(), request, reply,
+                            handle);
   }
 
   grpc::ServerWriteReactor<tenants::ListReply>* Watch(
@@ -264,8 +261,6 @@ class service final : public tenants::Tenants::CallbackService {
   }
 
  private:
-  using Stub = tenants::Tenants::Stub;
-  static constexpr bool read_only = true;
   static constexpr std::size_t items_max = 10'000;
 
   static grpc::ServerUnaryReactor* reject_name(grpc::CallbackServerContext& call) {
@@ -314,6 +309,7 @@ class service final : public tenants::Tenants::CallbackService {
   std::string name_;
   database& db_;
   lifering::ownership& keys_;
+  lifering::grpc_router& router_;
   writer_threads writers_;
 };
 
@@ -336,7 +332,9 @@ int run(settings config) {
   lifering::ownership keys(cluster, lifering::postgres_lease_store(config.database_address),
                            handlers_for(db), config.ownership);
 
-  service calls(config.member.name, *db, keys);
+  lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials(),
+                               {.shutdown_timeout = 2s});
+  service calls(config.member.name, *db, keys, router);
   int port = 0;
   grpc::EnableDefaultHealthCheckService(true);
   grpc::ServerBuilder builder;
@@ -345,7 +343,6 @@ int run(settings config) {
                            &port);
   const auto server = builder.RegisterService(&calls).BuildAndStart();
   if (!server) throw std::runtime_error("failed to listen on " + config.grpc_address.to_string());
-  server->GetHealthCheckService()->SetServingStatus(false);
   // Peers cannot connect to a wildcard address, so publish the IP address that gossip advertises.
   if (config.grpc_address.is_unspecified()) config.grpc_address = cluster.self().address;
   config.grpc_address.port = static_cast<std::uint16_t>(port);
@@ -353,23 +350,17 @@ int run(settings config) {
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
             << config.grpc_address.to_string() << std::endl;
 
-  // Report readiness to gRPC's health check. The member can't be ready before serve_when_joined()
-  // below, so this listener is registered in time.
-  const auto health = cluster.on_event([&](const lifering::readiness_event& event) {
-    server->GetHealthCheckService()->SetServingStatus(event.readiness.ready);
-  });
-  cluster.serve_when_joined();
   // A rolling restart should wait for "ready" before it stops the next member.
-  keys.wait_balanced(1h, [](const lifering::result<>& balanced) {
-    if (balanced && cluster.self().phase == lifering::member_phase::serving)
-      std::cout << "ready" << std::endl;
+  cluster.serve_when_joined([&keys](const lifering::result<>& serving) {
+    if (!serving) return;
+    keys.wait_balanced(1h, [](const lifering::result<>& balanced) {
+      if (balanced && cluster.self().phase == lifering::member_phase::serving)
+        std::cout << "ready" << std::endl;
+    });
   });
 
   // The server keeps running while the tenants are stored and handed off, to forward late calls.
-  const auto outcome = cluster.wait_for_termination();
-  health.remove();
-  server->Shutdown(std::chrono::system_clock::now() + 2s);
-  return exit_code(outcome);
+  return exit_code(router.serve(*server));
 }
 
 settings read_settings(const std::vector<std::string>& arguments) {

@@ -1,0 +1,73 @@
+// A gRPC service in which each user is served by one member. examples/guide/grpc.md explains it.
+#include <grpcpp/grpcpp.h>
+
+#include <csignal>
+#include <iostream>
+#include <lifering/grpc.hpp>
+#include <stdexcept>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "hello.grpc.pb.h"
+
+class greeter final : public hello::Greeter::CallbackService {
+ public:
+  greeter(std::string name, lifering::grpc_router& router)
+      : name_(std::move(name)), router_(router) {}
+
+  grpc::ServerUnaryReactor* Greet(grpc::CallbackServerContext* context,
+                                  const hello::GreetRequest* request,
+                                  hello::GreetResponse* response) override {
+    if (auto* forwarded =
+            router_.forward(context, "/hello.Greeter/Greet", request->user(), request, response))
+      return forwarded;
+
+    response->set_greeting("Hello " + request->user() + ", this is " + name_);
+    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+    reactor->Finish(grpc::Status::OK);
+    return reactor;
+  }
+
+ private:
+  const std::string name_;
+  lifering::grpc_router& router_;
+};
+
+int main(int argc, char** argv) try {
+  if (argc < 4) {
+    std::cerr << "usage: grpc_greeter NAME IPV4_ADDRESS SEED...\n";
+    return 2;
+  }
+  const std::string name = argv[1];
+  const std::string ip = argv[2];
+  const std::vector<std::string> seeds(argv + 3, argv + argc);
+  const std::string grpc_address = ip + ":50051";
+
+  static lifering::cluster cluster({
+      .name = name,                              // Unique, and stable across restarts.
+      .cluster = "greeters",                     // The same on all members.
+      .bind = ip + ":7946",                      // The gossip address, for UDP and TCP.
+      .seeds = seeds,                            // The gossip addresses of some members.
+      .service = grpc_address,                   // Where the other members forward calls.
+      .phase = lifering::member_phase::joining,  // Own no keys until router.serve().
+  });
+  for (const int signal_number : {SIGTERM, SIGINT})
+    std::signal(signal_number, [](int) { cluster.begin_leave(); });
+  cluster.start();
+
+  lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials());
+  greeter service(name, router);
+
+  grpc::EnableDefaultHealthCheckService(true);
+  grpc::ServerBuilder builder;
+  builder.AddListeningPort(grpc_address, grpc::InsecureServerCredentials());
+  const auto server = builder.RegisterService(&service).BuildAndStart();
+  if (!server) throw std::runtime_error("failed to listen on " + grpc_address);
+
+  router.serve(*server).or_throw();  // Replaces server->Wait().
+  return 0;
+} catch (const std::exception& error) {
+  std::cerr << "grpc_greeter: " << error.what() << '\n';
+  return 1;
+}

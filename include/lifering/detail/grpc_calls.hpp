@@ -1,0 +1,392 @@
+// Internal. How <lifering/grpc.hpp> forwards each kind of call, and when it retries.
+#pragma once
+
+#include <grpcpp/alarm.h>
+#include <grpcpp/generic/generic_stub.h>
+#include <grpcpp/grpcpp.h>
+
+#include <algorithm>
+#include <chrono>
+#include <cstddef>
+#include <functional>
+#include <future>
+#include <lifering/detail/grpc_channels.hpp>
+#include <lifering/ownership.hpp>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <string>
+#include <string_view>
+#include <type_traits>
+#include <utility>
+
+namespace lifering::grpc_detail {
+
+/// The trailer by which a member tells the one that forwarded a call that the status is the
+/// application's. Without it, the status may come from gRPC or a proxy.
+inline constexpr const char* served_trailer = "lifering-served";
+
+/// How often a call has been forwarded before it reached this member.
+inline std::size_t hops_of(const grpc::ServerContextBase& call) {
+  return call.client_metadata().count(grpc_forwarded_header);
+}
+
+/// Calls `add(name, value)` for each entry of the application's metadata.
+template <class Add>
+void copy_metadata(const std::multimap<grpc::string_ref, grpc::string_ref>& entries, Add add) {
+  const auto is_printable = [](char c) { return c >= ' ' && c <= '~'; };
+  for (const auto& entry : entries) {
+    const std::string name(entry.first.data(), entry.first.size());
+    const std::string value(entry.second.data(), entry.second.size());
+    if (name.starts_with("grpc-") || name == "user-agent" || name == "content-type") continue;
+    // gRPC receives some malformed metadata, but aborts the process if it is asked to send it.
+    if (name.empty() ||
+        name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_.") != name.npos)
+      continue;
+    if (name.ends_with("-bin") || std::ranges::all_of(value, is_printable)) add(name, value);
+  }
+}
+
+/// Calls `function` on one of gRPC's threads after the delay.
+inline void run_after(std::chrono::milliseconds delay, std::function<void()> function) {
+  // The alarm can fire before Set() has returned, so it needs an owner on both sides.
+  const auto alarm = std::make_shared<grpc::Alarm>();
+  alarm->Set(std::chrono::system_clock::now() + delay,
+             [owner = alarm, function = std::move(function)](bool) mutable {
+               const auto released_at_return = std::move(owner);
+               function();
+             });
+}
+
+/// What a method of the application passes to the router.
+struct call_target {
+  channel_pool& pool;
+  grpc::ServerContextBase& incoming;
+  std::string method;
+  std::string key;
+  grpc_retry retry = grpc_retry::if_not_executed;
+};
+
+/// The rules that all kinds of calls share. A call makes one attempt at a time, and each step
+/// starts the next one as its last action, so the fields need no lock. The object may be destroyed
+/// as soon as finish() is called.
+class routed_call {
+ public:
+  virtual ~routed_call() = default;
+
+  /// Looks up the key, and sends the call to its owner. If the key has moved to this member, the
+  /// call goes through this member's own port, since the method has returned by now.
+  virtual void attempt() {
+    if (target_.key.empty()) return fail({grpc::INVALID_ARGUMENT, "the routing key is empty"});
+    forward_to(target_.pool.owner_of(target_.key));
+  }
+
+ protected:
+  routed_call(call_target target, bool is_stream)
+      : target_(std::move(target)), is_stream_(is_stream) {}
+
+  /// Starts the outgoing call, which must end in on_forwarded().
+  virtual void send(const outgoing_call& call) = 0;
+  /// Responds to the client.
+  virtual void finish(const grpc::Status& status) = 0;
+
+  const call_target& target() const noexcept { return target_; }
+  std::size_t hops() const noexcept { return hops_; }
+  grpc::ClientContext& outgoing_context() const noexcept { return *outgoing_->context; }
+
+  /// How long the call may still wait for an owner.
+  std::chrono::milliseconds time_left() const {
+    return std::chrono::ceil<std::chrono::milliseconds>(
+        std::min(routing_deadline_ - std::chrono::steady_clock::now(),
+                 target_.incoming.deadline() - std::chrono::system_clock::now()));
+  }
+
+  void forward_to(const std::string& member) {
+    const auto [call, error_message, is_permanent] = target_.pool.begin_call(
+        member, target_.incoming, is_stream_ ? target_.key : std::string_view());
+    if (!call)
+      return is_permanent ? fail({grpc::UNAVAILABLE, error_message}) : retry(error_message);
+    outgoing_ = call;
+    copy_metadata(target_.incoming.client_metadata(),
+                  std::bind_front(&grpc::ClientContext::AddMetadata, call->context.get()));
+    call->context->AddMetadata(grpc_forwarded_header, "1");
+    send(*call);
+  }
+
+  void on_forwarded(const grpc::Status& status) {
+    target_.pool.end_call(outgoing_);
+    const auto& trailers = outgoing_context().GetServerTrailingMetadata();
+    const grpc::StatusCode code = status.error_code();
+    const bool was_served = trailers.contains(served_trailer);
+    if (!was_served && !is_stream_ && trailers.contains(grpc_not_executed_trailer))
+      return code == grpc::UNAVAILABLE ? retry(status.error_message()) : fail(status);
+    // These are the codes with which gRPC reports a broken connection or a canceled call.
+    if (!was_served &&
+        (code == grpc::UNAVAILABLE || code == grpc::CANCELLED || code == grpc::UNKNOWN)) {
+      const char* const reason = outgoing_->cancel_reason;
+      return on_no_response(outgoing_->member, outgoing_->epoch,
+                            "the call to member " + outgoing_->member + " was interrupted: " +
+                                (reason != nullptr ? reason : status.error_message()));
+    }
+    if (!is_stream_) copy_initial_metadata();
+    copy_metadata(trailers, [this](const std::string& name, const std::string& value) {
+      if (name != served_trailer || hops_ > 0) target_.incoming.AddTrailingMetadata(name, value);
+    });
+    if (was_served || code != grpc::UNIMPLEMENTED) return finish(status);
+    finish({code, "member " + outgoing_->member + " does not implement the method \"" +
+                      target_.method + "\"; expected a name of the form /package.Service/Method"});
+  }
+
+  void copy_initial_metadata() {
+    copy_metadata(outgoing_context().GetServerInitialMetadata(),
+                  std::bind_front(&grpc::ServerContextBase::AddInitialMetadata, &target_.incoming));
+  }
+
+  /// Ends an attempt that this run of a member may have executed, but whose result is lost.
+  void on_no_response(const std::string& member, std::uint64_t epoch, const std::string& reason) {
+    // We count members instead of attempts. A sidecar proxy accepts calls for a dead member, so
+    // many attempts can fail before the key has moved.
+    unresponsive_.emplace(member, epoch);
+    if (target_.retry == grpc_retry::if_no_response && unresponsive_.size() < 2)
+      return retry(reason);
+    fail({grpc::UNAVAILABLE, reason});
+  }
+
+  /// Makes another attempt after a delay, or fails the call if there is no time left. Only the
+  /// member that the client has called retries, or else the attempts would multiply.
+  void retry(const std::string& reason) {
+    constexpr std::chrono::milliseconds max_delay{50};
+    const auto delay = std::exchange(next_delay_, std::min(2 * next_delay_, max_delay));
+    if (hops_ > 0 || time_left() <= delay || target_.incoming.IsCancelled())
+      return fail({grpc::UNAVAILABLE, reason});
+    run_after(delay, [this] { attempt(); });
+  }
+
+  /// Responds with an error of the router.
+  void fail(const grpc::Status& status) {
+    if (unresponsive_.empty()) target_.incoming.AddTrailingMetadata(grpc_not_executed_trailer, "1");
+    finish(status);
+  }
+
+ private:
+  const call_target target_;
+  const bool is_stream_;
+  const std::size_t hops_ = hops_of(target_.incoming);
+  const std::chrono::steady_clock::time_point routing_deadline_ =
+      std::chrono::steady_clock::now() + target_.pool.options().routing_timeout;
+  std::chrono::milliseconds next_delay_{1};
+  std::shared_ptr<outgoing_call> outgoing_;  ///< The latest attempt.
+  /// The name and the epoch of each member that may have executed the call without responding.
+  std::set<std::pair<std::string, std::uint64_t>> unresponsive_;
+};
+
+/// Creates a reactor, which deletes itself, and makes its first attempt.
+template <class Reactor, class... Arguments>
+Reactor* start(Arguments&&... arguments) {
+  auto* const reactor = new Reactor(std::forward<Arguments>(arguments)...);
+  reactor->attempt();
+  return reactor;
+}
+
+template <class Request, class Response>
+class unary_call : public routed_call {
+ public:
+  unary_call(call_target target, const Request* request, Response* response)
+      : routed_call(std::move(target), false), request_(request), response_(response) {}
+
+ protected:
+  void clear_response() { *response_ = Response(); }
+
+ private:
+  void send(const outgoing_call& call) final {
+    grpc::TemplatedGenericStub<Request, Response>(call.channel)
+        .UnaryCall(call.context.get(), target().method, {}, request_, response_,
+                   [this](const grpc::Status& status) { on_forwarded(status); });
+  }
+
+  const Request* const request_;
+  Response* const response_;
+};
+
+/// A unary call of the synchronous API.
+template <class Request, class Response>
+class blocking_call final : public unary_call<Request, Response> {
+ public:
+  using unary_call<Request, Response>::unary_call;
+
+  grpc::Status run() {
+    auto status = status_.get_future();
+    this->attempt();
+    return status.get();
+  }
+
+ private:
+  void finish(const grpc::Status& status) override {
+    std::promise(std::move(status_))
+        .set_value(status);  // This object may be gone before it returns.
+  }
+
+  std::promise<grpc::Status> status_;
+};
+
+/// A unary call of the callback API.
+template <class Request, class Response>
+class unary_reactor : public unary_call<Request, Response>, public grpc::ServerUnaryReactor {
+ public:
+  using unary_call<Request, Response>::unary_call;
+
+ protected:
+  void finish(const grpc::Status& status) final { Finish(status); }
+
+ private:
+  void OnDone() final { delete this; }
+};
+
+/// A unary call that runs under a guard of the ownership component, here or on the key's holder.
+template <class Request, class Response, class Handler>
+class guarded_reactor final : public unary_reactor<Request, Response> {
+ public:
+  guarded_reactor(call_target target, const Request* request, Response* response, ownership& keys,
+                  Handler handler)
+      : unary_reactor<Request, Response>(std::move(target), request, response),
+        keys_(keys),
+        handler_(std::move(handler)) {}
+
+  void attempt() override {
+    keys_.enter(this->target().key, this->time_left(),
+                [this](result<entry> entered) { on_entered(std::move(entered)); });
+  }
+
+ private:
+  /// While a key moves, ownership::enter() can return a member that only knows the holder.
+  static constexpr std::size_t max_hops = 4;
+
+  void on_entered(result<entry> entered) {
+    if (entered.value.guard) return execute(std::move(entered.value.guard));
+    if (entered && this->hops() < max_hops) return this->forward_to(entered.value.holder->name);
+    if (entered) return this->retry("the call was forwarded too many times");
+    if (entered.error == errc::empty_key || entered.error == errc::message_too_large)
+      return this->fail({grpc::INVALID_ARGUMENT, entered.message});
+    if (entered.error == errc::busy) return this->fail({grpc::RESOURCE_EXHAUSTED, entered.message});
+    this->retry(entered.message);
+  }
+
+  void execute(guard granted) {
+    if (this->target().incoming.IsCancelled()) return this->fail(grpc::Status::CANCELLED);
+    guard_ = std::move(granted);
+    // The handler gets copies, because this object may be gone before the handler returns.
+    Handler handler = handler_;
+    handler(tenure(*guard_), std::function<void(grpc::Status)>(
+                                 [this](const grpc::Status& status) { on_executed(status); }));
+  }
+
+  void on_executed(const grpc::Status& status) {
+    if (!std::exchange(guard_, {})->valid()) {
+      this->clear_response();
+      const std::string& name = this->target().pool.members().name();
+      return this->on_no_response(name, 0, "member " + name + " lost ownership of the key");
+    }
+    if (this->hops() > 0) this->target().incoming.AddTrailingMetadata(served_trailer, "1");
+    this->finish(status);
+  }
+
+  ownership& keys_;
+  const Handler handler_;
+  guard guard_;
+};
+
+/// Relays a stream of the callback API. `Reactor` is gRPC's server reactor for the kind of stream.
+///
+/// Each direction reads its next message only after it has written the previous one, so flow
+/// control reaches from end to end, and the relay holds one message for each direction.
+template <class Request, class Response, class Reactor>
+class stream_relay : public routed_call, public Reactor {
+ public:
+  /// Pass the call's only request or response, if its kind has one.
+  stream_relay(call_target target, const Request* only_request, Response* only_response)
+      : routed_call(std::move(target), true),
+        only_request_(only_request),
+        only_response_(only_response) {}
+
+ private:
+  static constexpr bool streams_requests =
+      !std::is_same_v<Reactor, grpc::ServerWriteReactor<Response>>;
+  static constexpr bool streams_responses =
+      !std::is_same_v<Reactor, grpc::ServerReadReactor<Request>>;
+
+  /// The outgoing call. On the wire, every kind of call is a bidirectional stream.
+  struct upstream final : grpc::ClientBidiReactor<Request, Response> {
+    explicit upstream(stream_relay& parent) : relay(parent) {}
+
+    void OnReadInitialMetadataDone(bool ok) override {
+      if (ok) {
+        relay.copy_initial_metadata();
+        relay.StartSendInitialMetadata();
+      }
+      this->StartRead(streams_responses ? &relay.response_ : relay.only_response_);
+    }
+    void OnReadDone(bool ok) override {
+      if constexpr (streams_responses) {
+        if (ok) return relay.StartWrite(&relay.response_);
+      }
+      relay.close_upstream();
+    }
+    void OnWriteDone([[maybe_unused]] bool ok) override {
+      if constexpr (streams_requests) {
+        if (ok) relay.StartRead(&relay.request_);
+      }
+    }
+    void OnDone(const grpc::Status& status) override { relay.on_forwarded(status); }
+
+    stream_relay& relay;
+  };
+
+  void send(const outgoing_call& call) final {
+    grpc::TemplatedGenericStub<Request, Response>(call.channel)
+        .PrepareBidiStreamingCall(call.context.get(), target().method, {}, &upstream_);
+    upstream_.AddHold();  // Lets the client's side start operations until close_upstream().
+    if constexpr (streams_requests) {
+      this->StartRead(&request_);
+    } else {
+      upstream_.StartWriteLast(only_request_, {});
+    }
+    upstream_.StartCall();
+  }
+
+  // The next two functions override those of `Reactor` only if its kind has them, so they can't be
+  // marked `override`.
+
+  void OnReadDone(bool ok) {
+    // If the client has canceled, the owner must not take its requests for complete.
+    if (!ok && target().incoming.IsCancelled()) return;
+    const std::lock_guard lock(mutex_);
+    if (is_upstream_open_) ok ? upstream_.StartWrite(&request_) : upstream_.StartWritesDone();
+  }
+
+  void OnWriteDone(bool ok) {
+    if (ok) return upstream_.StartRead(&response_);
+    outgoing_context().TryCancel();
+    close_upstream();
+  }
+
+  void close_upstream() {
+    std::unique_lock lock(mutex_);
+    is_upstream_open_ = false;
+    lock.unlock();
+    upstream_.RemoveHold();
+  }
+
+  void finish(const grpc::Status& status) final { this->Finish(status); }
+  void OnDone() final { delete this; }
+
+  const Request* const only_request_;
+  Response* const only_response_;
+  Request request_;
+  Response response_;
+  upstream upstream_{*this};
+  std::mutex mutex_;
+  bool is_upstream_open_ = true;  ///< Guarded by `mutex_`.
+};
+
+}  // namespace lifering::grpc_detail

@@ -1,0 +1,235 @@
+// Internal. The channels of <lifering/grpc.hpp>, and the calls that are running on them.
+#pragma once
+
+#include <grpcpp/alarm.h>
+#include <grpcpp/grpcpp.h>
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/grpc/options.hpp>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace lifering::grpc_detail {
+
+/// Limits a timeout, so that adding it to a time point can't overflow.
+inline std::chrono::milliseconds clamp_timeout(std::chrono::milliseconds timeout) {
+  return std::clamp<std::chrono::milliseconds>(timeout, {}, std::chrono::years(1));
+}
+
+/// One attempt to forward a call to one run of a member.
+struct outgoing_call {
+  void cancel(const char* reason) {
+    cancel_reason = reason;
+    context->TryCancel();
+  }
+
+  std::string member{};
+  std::uint64_t epoch = 0;
+  std::string stream_key{};  ///< The key of a stream. Empty for a unary call.
+  std::shared_ptr<grpc::Channel> channel{};
+  std::unique_ptr<grpc::ClientContext> context{};
+  std::atomic<const char*> cancel_reason{};
+  /// Set when the member has left. Only the thread of the cluster's listeners uses it.
+  std::optional<grpc::Alarm> shutdown_timer{};
+};
+
+/// Keeps one channel for each run of a member, and cancels the calls that the cluster's events have
+/// made pointless. Thread-safe.
+class channel_pool {
+ public:
+  /// An outgoing call that is ready to be sent, or the reason why there is none.
+  struct route {
+    std::shared_ptr<outgoing_call> call{};
+    std::string error_message{};
+    bool is_permanent = false;  ///< Waiting would not resolve the error.
+  };
+
+  channel_pool(cluster& members, std::shared_ptr<grpc::ChannelCredentials> credentials,
+               grpc_options options)
+      : cluster_(members), credentials_(std::move(credentials)), options_(std::move(options)) {
+    if (!credentials_)
+      throw_if(problem{errc::invalid_option, "the gRPC channel credentials must not be null"});
+    options_.routing_timeout = clamp_timeout(options_.routing_timeout);
+    options_.shutdown_timeout = clamp_timeout(options_.shutdown_timeout);
+
+    // If an argument is set twice, gRPC uses the first value, which is the application's.
+    grpc::ChannelArguments& arguments = options_.channel_arguments;
+    arguments.SetMaxReceiveMessageSize(-1);  // The client enforces its own limit.
+    arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
+    arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
+    // By default, all channels to an address share a connection. A new run of a member would then
+    // inherit the reconnect backoff or the dead connection of the previous run.
+    arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+
+    ring_listener_ = routing(cluster_, options_.service).on_change([this](const ring_event&) {
+      cancel_calls("the key has moved", [this](const outgoing_call& call) {
+        return !call.stream_key.empty() && !is_owner(call.member, call.stream_key);
+      });
+    });
+    event_listener_ = cluster_.on_event([this](const event& change) { on_event(change); });
+  }
+
+  ~channel_pool() {
+    ring_listener_.remove();
+    event_listener_.remove();
+  }
+
+  cluster& members() const noexcept { return cluster_; }
+  const grpc_options& options() const noexcept { return options_; }
+
+  bool is_owner(std::string_view name, std::string_view key) const {
+    return cluster_.ring(options_.service).owns(name, key);
+  }
+
+  /// The name of the key's owner, or an empty string.
+  std::string owner_of(std::string_view key) const {
+    const auto ring = cluster_.ring(options_.service);
+    const ring_node* const owner = ring.owner(key);
+    return owner != nullptr ? owner->name : std::string();
+  }
+
+  /// Prepares a call to the member `name` on behalf of `incoming`. Pass it to end_call()
+  /// afterwards.
+  ///
+  /// This succeeds only if the channel is connected. gRPC would queue a call on any other channel,
+  /// and if it then failed, we could not tell whether it had been sent.
+  route begin_call(const std::string& name, const grpc::ServerContextBase& incoming,
+                   std::string_view stream_key) {
+    // A change is visible in the member list and the ring before its event is delivered. Under the
+    // lock, we therefore either see the change here, or the event's listener finds the call.
+    const std::lock_guard lock(mutex_);
+    if (has_terminated_ && (name.empty() || !stream_key.empty()))
+      return {.error_message = "this member has left the cluster", .is_permanent = true};
+    if (name.empty()) return {.error_message = "the key has no owner"};
+    const member_list present = cluster_.members();
+    const member* const target = present.find(name);
+    if (target == nullptr || (!stream_key.empty() && !is_owner(name, stream_key)))
+      return {.error_message = "the key is moving away from member " + name};
+    const std::string address = address_of(*target);
+    if (address.empty()) return {.error_message = "member " + name + " has no service address"};
+
+    peer& known = peers_[name];
+    if (!known.channel || known.epoch != target->epoch || known.address != address) {
+      known = {target->epoch, address,
+               grpc::CreateCustomChannel(address, credentials_, options_.channel_arguments)};
+    }
+    if (known.channel->GetState(/*try_to_connect=*/true) != GRPC_CHANNEL_READY) {
+      return {.error_message = "no gRPC connection to member " + name + " at " + address +
+                               "; check that address and the channel credentials"};
+    }
+    const auto call = std::make_shared<outgoing_call>();
+    call->member = name;
+    call->epoch = target->epoch;
+    call->stream_key = stream_key;
+    call->channel = known.channel;
+    call->context = grpc::ClientContext::FromServerContext(incoming);  // Deadline and cancellation.
+    calls_.insert(call);
+    return {call};
+  }
+
+  void end_call(const std::shared_ptr<outgoing_call>& call) {
+    const std::lock_guard lock(mutex_);
+    calls_.erase(call);
+  }
+
+ private:
+  struct peer {
+    std::uint64_t epoch = 0;
+    std::string address;
+    std::shared_ptr<grpc::Channel> channel;
+  };
+
+  std::string address_of(const member& target) const {
+    if (options_.service.empty()) return target.service;
+    const auto found = target.services.find(options_.service);
+    return found != target.services.end() ? found->second : std::string();
+  }
+
+  void on_event(const event& change) {
+    const auto* const link = std::get_if<connectivity_event>(&change);
+    if (const auto* const about = std::get_if<member_event>(&change)) {
+      on_member_event(*about);
+    } else if (link != nullptr && link->connectivity == connectivity::isolated) {
+      // An isolated member declares no peer failed, so nothing else would end these calls.
+      drop_channels(
+          [this](const std::string& name, std::uint64_t) { return name != cluster_.name(); });
+      cancel_calls("this member has lost contact with its peers",
+                   [this](const outgoing_call& call) { return call.member != cluster_.name(); });
+    } else if (std::holds_alternative<end_event>(change)) {
+      // The ring is no longer updated, so we could not tell when the key of a stream moves.
+      std::unique_lock lock(mutex_);
+      has_terminated_ = true;
+      lock.unlock();
+      cancel_calls("this member has left the cluster",
+                   [](const outgoing_call& call) { return !call.stream_key.empty(); });
+    }
+  }
+
+  void on_member_event(const member_event& change) {
+    const bool has_left = change.kind == event_kind::left;
+    if (!has_left && change.kind != event_kind::failed && !change.restarted) return;
+    // The event may be late, so the member list decides which run of the member is over.
+    const auto is_over = [&, present = cluster_.members()](const std::string& name,
+                                                           std::uint64_t epoch) {
+      const member* const current = present.find(name);
+      return name == change.subject.name && (current == nullptr || current->epoch != epoch);
+    };
+    drop_channels(is_over);
+    for (const auto& call : running_calls()) {
+      if (!is_over(call->member, call->epoch) || call->shutdown_timer) continue;
+      if (!has_left) {
+        call->cancel("the member has failed");
+        continue;
+      }
+      // A member that has left completes its calls, but nobody would report it if it hung now.
+      call->shutdown_timer.emplace().Set(
+          std::chrono::system_clock::now() + options_.shutdown_timeout,
+          [weak = std::weak_ptr(call)](bool) {
+            if (const auto late = weak.lock()) late->cancel("the member has left");
+          });
+    }
+  }
+
+  template <class Predicate>
+  void drop_channels(Predicate matches) {
+    const std::lock_guard lock(mutex_);
+    std::erase_if(peers_, [&](const auto& each) { return matches(each.first, each.second.epoch); });
+  }
+
+  template <class Predicate>
+  void cancel_calls(const char* reason, Predicate matches) {
+    for (const auto& call : running_calls())
+      if (matches(*call)) call->cancel(reason);
+  }
+
+  /// A copy, so that calls can be canceled without the lock, which their completions take.
+  std::vector<std::shared_ptr<outgoing_call>> running_calls() {
+    const std::lock_guard lock(mutex_);
+    return {calls_.begin(), calls_.end()};
+  }
+
+  cluster& cluster_;
+  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  grpc_options options_;
+  listener ring_listener_;
+  listener event_listener_;
+
+  std::mutex mutex_;  ///< Guards the following fields.
+  std::map<std::string, peer> peers_;
+  std::set<std::shared_ptr<outgoing_call>> calls_;
+  bool has_terminated_ = false;
+};
+
+}  // namespace lifering::grpc_detail

@@ -1,0 +1,199 @@
+// Experimental. Routes the calls of a gRPC service to the owners of their keys. This header
+// compiles against your own gRPC, version 1.51 or later. Link lifering::grpc and gRPC.
+//
+//     lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials());
+//
+//     // At the start of each method:
+//     if (auto* forwarded = router.forward(context, "/shop.Carts/Add", request->user(), request,
+//                                          response))
+//       return forwarded;
+//
+//     // Instead of server->Wait():
+//     router.serve(*server).or_throw();
+//
+// Every member must publish its gRPC address as `options::service`. examples/guide/grpc.md has a
+// complete example.
+//
+// Guarantees:
+//   - A forwarded call keeps its deadline, cancellation, metadata, trailers and status. The member
+//     that receives it serves it, and never forwards it again.
+//   - If the owner is not connected, the call waits until it is, or until the key has a new owner.
+//     A call that may have reached an owner is sent again only if you allow that; see grpc_retry.
+//     A status that your method returns after its routing statement is never retried.
+//   - If the owner is declared failed, its calls end with UNAVAILABLE, even without a deadline.
+//   - A stream ends with UNAVAILABLE when its key moves, so that the client reconnects.
+//
+// Limits:
+//   - As with any use of the ring, two members can briefly serve the same key. If they must not,
+//     use grpc_router::dispatch().
+//   - The owner sees the forwarding member as the call's peer, including its TLS identity.
+//   - The router trusts the metadata `lifering-forwarded`. If a client sets it, the member serves
+//     the call even if it doesn't own the key, and a stream doesn't end when its key moves. Remove
+//     that metadata from the calls of untrusted clients in your proxy. dispatch() is not affected:
+//     it never executes a call on a member that doesn't hold the key.
+#pragma once
+
+#include <grpcpp/grpcpp.h>
+#include <grpcpp/health_check_service_interface.h>
+
+#include <chrono>
+#include <lifering/cluster.hpp>
+#include <lifering/detail/grpc_calls.hpp>
+#include <lifering/detail/grpc_channels.hpp>
+#include <lifering/grpc/options.hpp>
+#include <lifering/ownership.hpp>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+namespace lifering {
+
+/// Forwards calls to the other members. It is thread-safe, and starts no threads. One router can
+/// serve all services of a gRPC server.
+///
+/// Each function takes the call's `context`, the full name of its `method`, such as
+/// "/package.Service/Method", and its routing `key`. A call with an empty key fails with
+/// INVALID_ARGUMENT. Route a call before you add metadata to its context.
+class grpc_router {
+ public:
+  /// Connects to a member with `credentials` when the first call is forwarded to it. The cluster
+  /// need not have been started. It must outlive the router, and the router must outlive the gRPC
+  /// server. Throws errc::invalid_option if `credentials` is null.
+  grpc_router(cluster& members, std::shared_ptr<grpc::ChannelCredentials> credentials,
+              grpc_options options = {})
+      : pool_(members, std::move(credentials), std::move(options)) {}
+
+  /// Routes a unary call of the callback API. Returns null if this member must serve the call.
+  /// Otherwise returns the reactor that forwards it, which your method must return. Never blocks.
+  template <class Request, class Response>
+  [[nodiscard]] grpc::ServerUnaryReactor* forward(grpc::CallbackServerContext* context,
+                                                  std::string_view method, std::string_view key,
+                                                  const Request* request, Response* response,
+                                                  grpc_retry retry = grpc_retry::if_not_executed) {
+    if (accept_forwarded(*context) || owns(key)) return nullptr;
+    return grpc_detail::start<grpc_detail::unary_reactor<Request, Response>>(
+        target_of(context, method, key, retry), request, response);
+  }
+
+  /// Routes a unary call of the synchronous API. Returns nothing if this member must serve the
+  /// call. Otherwise blocks until the owner has responded, and returns the status that your method
+  /// must return. A forwarded call thus occupies a thread on both members.
+  template <class Request, class Response>
+  [[nodiscard]] std::optional<grpc::Status> forward(
+      grpc::ServerContext* context, std::string_view method, std::string_view key,
+      const Request* request, Response* response, grpc_retry retry = grpc_retry::if_not_executed) {
+    if (accept_forwarded(*context) || owns(key)) return std::nullopt;
+    return grpc_detail::blocking_call<Request, Response>(target_of(context, method, key, retry),
+                                                         request, response)
+        .run();
+  }
+
+  /// Routes a server-streaming call of the callback API, and returns null or a reactor as forward()
+  /// does. A stream is never sent twice. If this member owns the key, it relays the stream to its
+  /// own port, so that it can end the stream when the key moves. Your method is then called a
+  /// second time, and sees a cancellation when the key moves.
+  template <class Response, class Request>
+  [[nodiscard]] grpc::ServerWriteReactor<Response>* forward_server_stream(
+      grpc::CallbackServerContext* context, std::string_view method, std::string_view key,
+      const Request* request) {
+    return relay<Request, Response, grpc::ServerWriteReactor<Response>>(context, method, key,
+                                                                        request, nullptr);
+  }
+
+  /// Like forward_server_stream(), for a client-streaming call. No request has arrived yet, so take
+  /// the key from the call's metadata.
+  template <class Request, class Response>
+  [[nodiscard]] grpc::ServerReadReactor<Request>* forward_client_stream(
+      grpc::CallbackServerContext* context, std::string_view method, std::string_view key,
+      Response* response) {
+    return relay<Request, Response, grpc::ServerReadReactor<Request>>(context, method, key, nullptr,
+                                                                      response);
+  }
+
+  /// Like forward_client_stream(), for a bidirectional stream.
+  template <class Request, class Response>
+  [[nodiscard]] grpc::ServerBidiReactor<Request, Response>* forward_bidi_stream(
+      grpc::CallbackServerContext* context, std::string_view method, std::string_view key) {
+    return relay<Request, Response, grpc::ServerBidiReactor<Request, Response>>(
+        context, method, key, nullptr, nullptr);
+  }
+
+  /// Executes a unary call of the callback API on the member that holds its key in `keys`, which
+  /// must outlive the gRPC server. Link lifering::ownership. Returns the reactor that your method
+  /// must return. Never blocks. While a key moves, the call can be forwarded up to four times, as
+  /// ownership::enter() requires.
+  ///
+  /// On the holder, the router calls `handler(const tenure&, std::function<void(grpc::Status)>
+  /// done)` under a guard for the key. The handler must be copyable, and must neither block nor
+  /// throw. It must call `done` once, on any thread, and must not use the call afterwards. If the
+  /// guard has become invalid by then, the call counts as one whose owner has failed.
+  template <class Request, class Response, class Handler>
+  [[nodiscard]] grpc::ServerUnaryReactor* dispatch(ownership& keys,
+                                                   grpc::CallbackServerContext* context,
+                                                   std::string_view method, std::string_view key,
+                                                   const Request* request, Response* response,
+                                                   Handler handler,
+                                                   grpc_retry retry = grpc_retry::if_not_executed) {
+    return grpc_detail::start<grpc_detail::guarded_reactor<Request, Response, Handler>>(
+        target_of(context, method, key, retry), request, response, keys, std::move(handler));
+  }
+
+  /// Runs a started server until the member has terminated, and returns the result of
+  /// cluster::wait_for_termination(). The cluster must have been started, preferably in the phase
+  /// `joining`. The steps are:
+  ///   1. The server's health service, if it has one, follows cluster::readiness() from now on.
+  ///   2. The member takes its share of the keys; see cluster::serve_when_joined().
+  ///   3. When a leave begins, the health service reports NOT_SERVING. The server keeps serving and
+  ///      forwarding calls until the leave is complete.
+  ///   4. The server shuts down, and waits up to `shutdown_timeout` for its running calls.
+  result<> serve(grpc::Server& server) {
+    cluster& members = pool_.members();
+    std::mutex mutex;  // Keeps an older status from overwriting a newer one.
+    const auto update_health = [&] {
+      const std::lock_guard lock(mutex);
+      if (auto* health = server.GetHealthCheckService())
+        health->SetServingStatus(members.readiness().ready);
+    };
+    // The callback form doesn't wait for the seeds. It comes first, because it can throw.
+    members.serve_when_joined([](const result<>&) {});
+    const listener on_readiness =
+        members.on_event([&](const readiness_event&) { update_health(); });
+    update_health();
+    result<> outcome = members.wait_for_termination();
+    on_readiness.remove();
+    update_health();
+    server.Shutdown(std::chrono::system_clock::now() + pool_.options().shutdown_timeout);
+    return outcome;
+  }
+
+ private:
+  bool owns(std::string_view key) const { return pool_.is_owner(pool_.members().name(), key); }
+
+  /// Returns whether another member has forwarded the call, and if so, marks it as served here.
+  static bool accept_forwarded(grpc::ServerContextBase& context) {
+    if (grpc_detail::hops_of(context) == 0) return false;
+    context.AddTrailingMetadata(grpc_detail::served_trailer, "1");
+    return true;
+  }
+
+  grpc_detail::call_target target_of(grpc::ServerContextBase* context, std::string_view method,
+                                     std::string_view key,
+                                     grpc_retry retry = grpc_retry::if_not_executed) {
+    return {pool_, *context, std::string(method), std::string(key), retry};
+  }
+
+  template <class Request, class Response, class Reactor>
+  Reactor* relay(grpc::CallbackServerContext* context, std::string_view method,
+                 std::string_view key, const Request* request, Response* response) {
+    if (accept_forwarded(*context)) return nullptr;
+    return grpc_detail::start<grpc_detail::stream_relay<Request, Response, Reactor>>(
+        target_of(context, method, key), request, response);
+  }
+
+  grpc_detail::channel_pool pool_;
+};
+
+}  // namespace lifering

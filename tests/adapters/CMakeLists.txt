@@ -1,0 +1,40 @@
+# What a service expects of the library: the header-only adapters for Asio and gRPC, and the handling of its deadlines.
+
+if(LIFERING_CACHE AND LIFERING_CONTROL AND LIFERING_OWNERSHIP)
+  lifering_test(timeouts SOURCES timeouts_test.cpp LINKS lifering::cache lifering::control lifering::ownership LABELS unit long WAITS)
+endif()
+
+if(LIFERING_CACHE)
+  lifering_test(asio SOURCES asio_test.cpp LINKS lifering::cache WAITS)
+
+  find_package(Boost 1.74 CONFIG QUIET)
+  if(Boost_FOUND AND NOT LIFERING_SANITIZE MATCHES thread)
+    lifering_test(boost_asio SOURCES asio_test.cpp LINKS lifering::cache Boost::headers LABELS unit long WAITS)
+    target_compile_definitions(boost_asio_test PRIVATE LIFERING_TEST_BOOST)
+  endif()
+endif()
+
+if(NOT LIFERING_SANITIZE)
+  set(versions ${PROJECT_BINARY_DIR}/tests/package/newest)
+  lifering_add_test(adapters.newest_versions LABELS long release TIMEOUT 3600
+    COMMAND nice bash ${PROJECT_SOURCE_DIR}/tests/package/with_versions.sh newest ${versions}
+      bash ${CMAKE_CURRENT_SOURCE_DIR}/newest_versions.sh ${versions}/adapters
+    PROPERTIES SKIP_RETURN_CODE 77 RESOURCE_LOCK newest_versions)
+endif()
+
+if(NOT LIFERING_HAS_GRPC OR NOT TARGET lifering::ownership)
+  message(STATUS "Skipping the gRPC tests: requires LIFERING_BUILD_SERVICES, and gRPC 1.51 or later with its protoc plugin")
+  return()
+endif()
+
+lifering_grpc_service(echo_protocol echo.proto)
+lifering_test(grpc SOURCES grpc_test.cpp LINKS echo_protocol lifering::grpc lifering::ownership LABELS unit long WAITS)
+
+find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+if(LIFERING_PYTHON AND NOT LIFERING_SANITIZE)
+  # Many gRPC services are built without exceptions.
+  lifering_program(echo_member SOURCES echo_member.cpp LINKS echo_protocol lifering::grpc)
+  target_compile_options(echo_member PRIVATE -fno-exceptions)
+  lifering_add_test(grpc.load COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/grpc_load_test.py $<TARGET_FILE:echo_member>
+    LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+endif()

@@ -1,0 +1,763 @@
+// <lifering/grpc.hpp> on members in one process. Gossip uses the in-memory network, and gRPC uses
+// loopback, so a member can fail while its gRPC connections stay open, as those of a hung one do.
+#include <arpa/inet.h>
+
+#include <atomic>
+#include <cstdio>
+#include <fstream>
+#include <future>
+#include <lifering/grpc.hpp>
+#include <lifering/testing.hpp>
+#include <list>
+
+#include "echo.grpc.pb.h"
+#include "support/catch.hpp"
+#include "support/eventually.hpp"
+#include "support/own_host.hpp"
+#include "support/thrown_by.hpp"
+
+namespace {
+
+using namespace std::chrono_literals;
+using Catch::Matchers::ContainsSubstring;
+using echo::Request;
+using echo::Response;
+using grpc::CallbackServerContext;
+using lifering::grpc_retry;
+using lifering_test::eventually;
+using std::chrono::system_clock;
+
+constexpr auto patience = 60s;
+
+std::string value_in(const std::multimap<grpc::string_ref, grpc::string_ref>& metadata,
+                     const char* name) {
+  const auto found = metadata.find(name);
+  return found == metadata.end() ? "" : std::string(found->second.begin(), found->second.end());
+}
+
+/// What the methods of one member do and have done.
+struct application {
+  /// Returns the request's text and the token from its metadata. Some texts ask for more.
+  grpc::Status execute(grpc::ServerContextBase& call, const Request& request, Response& response) {
+    call.AddInitialMetadata("member", name);
+    call.AddTrailingMetadata("token-bin", value_in(call.client_metadata(), "token-bin"));
+    deadline = call.deadline();
+    response.set_member(name);
+    response.set_text(request.text() == "large" ? std::string(5 << 20, 'x') : request.text());
+    ++executed;
+    if (request.text() == "fail") return {grpc::UNAVAILABLE, "overloaded", "the details"};
+    return grpc::Status::OK;
+  }
+
+  /// Blocks while `hangs` is set, unless the call is canceled.
+  void hang(const grpc::ServerContextBase& call) {
+    static_cast<void>(eventually([&] { return !hangs || call.IsCancelled(); }));
+    if (call.IsCancelled()) ++canceled;
+  }
+
+  const std::string name;
+  lifering::grpc_router& router;
+  lifering::ownership* keys = nullptr;  ///< If set, unary calls use dispatch().
+  std::atomic<bool> hangs = false;
+  std::atomic<const char*> write_method = "/echo.Echo/Write";
+  std::atomic<int> executed = 0;
+  std::atomic<int> canceled = 0;
+  std::atomic<int> completed_uploads = 0;
+  std::atomic<system_clock::time_point> deadline{};
+};
+
+class blocking_service final : public echo::Echo::Service {
+ public:
+  explicit blocking_service(application& app) : app_(app) {}
+
+  grpc::Status Write(grpc::ServerContext* call, const Request* request,
+                     Response* response) override {
+    return unary(call, app_.write_method, request, response, grpc_retry::if_not_executed);
+  }
+  grpc::Status Read(grpc::ServerContext* call, const Request* request,
+                    Response* response) override {
+    return unary(call, "/echo.Echo/Read", request, response, grpc_retry::if_no_response);
+  }
+
+ private:
+  grpc::Status unary(grpc::ServerContext* call, const char* method, const Request* request,
+                     Response* response, grpc_retry retry) {
+    if (auto status = app_.router.forward(call, method, request->key(), request, response, retry))
+      return *status;
+    const grpc::Status status = app_.execute(*call, *request, *response);
+    app_.hang(*call);
+    return status;
+  }
+
+  application& app_;
+};
+
+/// Sends three responses, and then ends the call unless the request's text is "endless".
+struct watcher final : grpc::ServerWriteReactor<Response> {
+  watcher(application& app, CallbackServerContext& call, const Request& request)
+      : status(app.execute(call, request, response)), is_endless(request.text() == "endless") {
+    StartWrite(&response);
+  }
+  void OnWriteDone(bool ok) override {
+    if (ok && ++sent < 3) return StartWrite(&response);
+    if (!is_endless) Finish(status);
+  }
+  void OnCancel() override {
+    if (is_endless) Finish(grpc::Status::CANCELLED);
+  }
+  void OnDone() override { delete this; }
+
+  Response response;
+  const grpc::Status status;
+  const bool is_endless;
+  int sent = 0;
+};
+
+/// Responds with the concatenated texts.
+struct collector final : grpc::ServerReadReactor<Request> {
+  collector(application& owner, CallbackServerContext& context, Response& result)
+      : app(owner), call(context), response(result) {
+    response.set_member(app.name);
+    StartRead(&request);
+  }
+  void OnReadDone(bool ok) override {
+    if (ok) {
+      *response.mutable_text() += request.text();
+      ++app.executed;
+      return StartRead(&request);
+    }
+    ++(call.IsCancelled() ? app.canceled : app.completed_uploads);
+    Finish(grpc::Status::OK);
+  }
+  void OnDone() override { delete this; }
+
+  application& app;
+  CallbackServerContext& call;
+  Response& response;
+  Request request;
+};
+
+/// Responds to each request.
+struct chatter final : grpc::ServerBidiReactor<Request, Response> {
+  explicit chatter(application& owner) : app(owner) { StartRead(&request); }
+  void OnReadDone(bool ok) override {
+    if (!ok) return Finish(grpc::Status::OK);
+    response.set_member(app.name);
+    response.set_text(request.text());
+    StartWrite(&response);
+  }
+  void OnWriteDone(bool ok) override { ok ? StartRead(&request) : Finish(grpc::Status::CANCELLED); }
+  void OnCancel() override { ++app.canceled; }
+  void OnDone() override { delete this; }
+
+  application& app;
+  Request request;
+  Response response;
+};
+
+class callback_service final : public echo::Echo::CallbackService {
+ public:
+  explicit callback_service(application& app) : app_(app) {}
+
+  grpc::ServerUnaryReactor* Write(CallbackServerContext* call, const Request* request,
+                                  Response* response) override {
+    return unary(call, app_.write_method, request, response, grpc_retry::if_not_executed);
+  }
+  grpc::ServerUnaryReactor* Read(CallbackServerContext* call, const Request* request,
+                                 Response* response) override {
+    return unary(call, "/echo.Echo/Read", request, response, grpc_retry::if_no_response);
+  }
+  grpc::ServerWriteReactor<Response>* Watch(CallbackServerContext* call,
+                                            const Request* request) override {
+    if (auto* forwarded = app_.router.forward_server_stream<Response>(call, "/echo.Echo/Watch",
+                                                                      request->key(), request))
+      return forwarded;
+    return new watcher(app_, *call, *request);
+  }
+  grpc::ServerReadReactor<Request>* Collect(CallbackServerContext* call,
+                                            Response* response) override {
+    if (auto* forwarded = app_.router.forward_client_stream<Request>(
+            call, "/echo.Echo/Collect", value_in(call->client_metadata(), "key"), response))
+      return forwarded;
+    return new collector(app_, *call, *response);
+  }
+  grpc::ServerBidiReactor<Request, Response>* Chat(CallbackServerContext* call) override {
+    if (auto* forwarded = app_.router.forward_bidi_stream<Request, Response>(
+            call, "/echo.Echo/Chat", value_in(call->client_metadata(), "key")))
+      return forwarded;
+    return new chatter(app_);
+  }
+
+ private:
+  grpc::ServerUnaryReactor* unary(CallbackServerContext* call, const char* method,
+                                  const Request* request, Response* response, grpc_retry retry) {
+    const auto execute = [=, this](const std::function<void(grpc::Status)>& done) {
+      const std::lock_guard lock(mutex_);
+      threads_.emplace_back([=, this] {
+        const grpc::Status status = app_.execute(*call, *request, *response);
+        app_.hang(*call);
+        done(status);
+      });
+    };
+    if (app_.keys != nullptr) {
+      return app_.router.dispatch(
+          *app_.keys, call, method, request->key(), request, response,
+          [execute](const lifering::tenure&, const auto& done) { execute(done); }, retry);
+    }
+    if (auto* forwarded =
+            app_.router.forward(call, method, request->key(), request, response, retry))
+      return forwarded;
+    grpc::ServerUnaryReactor* const reactor = call->DefaultReactor();
+    execute([reactor](const grpc::Status& status) { reactor->Finish(status); });
+    return reactor;
+  }
+
+  application& app_;
+  std::mutex mutex_;
+  std::list<std::jthread> threads_;
+};
+
+enum class api { callback, blocking };
+
+struct settings {
+  api kind = api::callback;
+  lifering::grpc_options router{};
+  std::shared_ptr<lifering::lease_store> leases{};
+};
+
+/// The outcome of a unary call.
+struct reply {
+  grpc::Status status;
+  Response response;
+  std::string initial_member;
+  std::string trailing_token;
+  bool is_marked_not_executed = false;
+};
+
+struct node {
+  node(lifering::options options, const settings& given, int fixed_port = 0)
+      : cluster(std::move(options)),
+        router(cluster, grpc::InsecureChannelCredentials(), given.router),
+        app{cluster.name(), router},
+        port(fixed_port) {
+    cluster.start();
+    if (given.leases) {
+      app.keys = &keys.emplace(cluster, given.leases, lifering::ownership_handlers{},
+                               lifering::ownership_options{.shard_bits = 4, .release_timeout = 1s});
+    }
+    if (given.kind == api::callback) service = std::make_unique<callback_service>(app);
+    if (given.kind == api::blocking) service = std::make_unique<blocking_service>(app);
+    grpc::EnableDefaultHealthCheckService(true);
+    grpc::ServerBuilder builder;
+    builder.AddListeningPort(address(), grpc::InsecureServerCredentials(), &port);
+    server = builder.RegisterService(service.get()).BuildAndStart();
+    given.router.service.empty()
+        ? cluster.update({.service = address()})
+        : cluster.update({.services = {{given.router.service, address()}}});
+
+    grpc::ChannelArguments arguments;
+    arguments.SetMaxReceiveMessageSize(-1);
+    channel = grpc::CreateCustomChannel(address(), grpc::InsecureChannelCredentials(), arguments);
+    stub = echo::Echo::NewStub(channel);
+  }
+  ~node() {
+    close_port();
+    cluster.stop();
+  }
+
+  std::string address() const { return lifering_test::own_host() + ':' + std::to_string(port); }
+  void close_port() const { server->Shutdown(system_clock::now()); }
+
+  reply call(const std::string& method, const std::string& key, const std::string& text = "",
+             grpc::ClientContext&& context = {}) const {
+    Request request;
+    request.set_key(key);
+    request.set_text(text);
+    if (context.deadline() == system_clock::time_point::max())
+      context.set_deadline(system_clock::now() + patience);
+    reply result;
+    result.status = method == "Write" ? stub->Write(&context, request, &result.response)
+                                      : stub->Read(&context, request, &result.response);
+    const auto& trailers = context.GetServerTrailingMetadata();
+    result.initial_member = value_in(context.GetServerInitialMetadata(), "member");
+    result.trailing_token = value_in(trailers, "token-bin");
+    result.is_marked_not_executed = trailers.contains(lifering::grpc_not_executed_trailer);
+    return result;
+  }
+
+  std::future<reply> begin_call(std::string method, std::string key) const {
+    return std::async(std::launch::async, [=, this] { return call(method, key); });
+  }
+
+  lifering::cluster cluster;
+  std::optional<lifering::ownership> keys;
+  lifering::grpc_router router;
+  application app;
+  int port;
+  std::unique_ptr<grpc::Service> service;
+  std::unique_ptr<grpc::Server> server;
+  std::shared_ptr<grpc::Channel> channel;
+  std::unique_ptr<echo::Echo::Stub> stub;
+};
+
+struct three_members {
+  explicit three_members(const settings& given = {})
+      : ring_name(given.router.service),
+        a(options("a"), given),
+        b(options("b"), given),
+        c(options("c"), given) {
+    REQUIRE(eventually([&] { return agree_on(3); }));
+    for (node* each : {&a, &b, &c}) {
+      each->cluster.await_agreement(patience).or_throw();
+      if (each->keys) each->keys->wait_balanced(patience).or_throw();
+    }
+  }
+
+  lifering::options options(std::string name) {
+    auto result = network.options(std::move(name));
+    result.placement.segments = 12;
+    result.protocol.tolerated_outage = 3s;  // A busy machine must not cause a failure.
+    return result;
+  }
+
+  bool agree_on(std::size_t size) const {
+    return std::ranges::all_of(std::array{&a, &b, &c}, [&](auto* each) {
+      return each->cluster.ring(ring_name).size() == size;
+    });
+  }
+
+  /// A key whose first owners are these members, in this order.
+  std::string key_of(const std::vector<std::string>& owners) {
+    for (int number = 0;; ++number) {
+      const std::string key = "key-" + std::to_string(number);
+      const auto found = lifering::routing(a.cluster, ring_name).owners(key, owners.size());
+      if (std::ranges::equal(found, owners, {}, &lifering::member::name)) return key;
+    }
+  }
+
+  lifering::testing::network network;
+  std::string ring_name;
+  node a, b, c;
+};
+
+/// A bidirectional stream that has reached the owner of its key.
+struct chat {
+  chat(const node& entry, const std::string& key) {
+    context.AddMetadata("key", key);
+    context.set_deadline(system_clock::now() + patience);
+    stream = entry.stub->Chat(&context);
+    owner = say("hello").member();
+  }
+  ~chat() { context.TryCancel(); }
+
+  Response say(const std::string& text) const {
+    Request request;
+    request.set_text(text);
+    Response response;
+    if (stream->Write(request)) stream->Read(&response);
+    return response;
+  }
+
+  grpc::Status wait() const {
+    for (Response ignored; stream->Read(&ignored);) {
+    }
+    return stream->Finish();
+  }
+
+  grpc::ClientContext context;
+  std::unique_ptr<grpc::ClientReaderWriter<Request, Response>> stream;
+  std::string owner;
+};
+
+/// Counts the established TCP connections at a member's gRPC port.
+int connections_at(const node& server) {
+  char local[32];
+  std::snprintf(local, sizeof local, "%08X:%04X", ::inet_addr(lifering_test::own_host().c_str()),
+                static_cast<unsigned>(server.port));
+  int count = 0;
+  for (const char* path : {"/proc/net/tcp", "/proc/net/tcp6"}) {
+    std::ifstream table(path);
+    for (std::string number, from, to, state, rest;
+         table >> number >> from >> to >> state && std::getline(table, rest);)
+      count += from.ends_with(local) && state == "01";
+  }
+  return count;
+}
+
+// Unary calls.
+
+TEST_CASE("a call reaches its owner with its metadata and deadline, and returns the owner's") {
+  three_members all({.kind = GENERATE(api::callback, api::blocking),
+                     .router = {.service = GENERATE("", "grpc")}});
+  const std::string token("binary\0\xff", 8);
+  for (const node* owner : {&all.a, &all.b, &all.c}) {
+    const auto deadline = system_clock::now() + 100s;
+    grpc::ClientContext context;
+    context.AddMetadata("token-bin", token);
+    context.set_deadline(deadline);
+    const reply got =
+        all.a.call("Write", all.key_of({owner->app.name}), "text", std::move(context));
+    CHECK(got.status.error_message() == "");
+    CHECK(got.response.member() == owner->app.name);
+    CHECK(got.response.text() == "text");
+    CHECK(got.initial_member == owner->app.name);
+    CHECK(got.trailing_token == token);
+    CHECK(std::chrono::abs(owner->app.deadline.load() - deadline) < patience);
+    CHECK(owner->app.executed == 1);
+  }
+}
+
+TEST_CASE("the owner's error reaches the client unchanged, and is not retried") {
+  three_members all;
+  const reply got = all.a.call("Read", all.key_of({"b"}), "fail");
+  CHECK(got.status.error_code() == grpc::UNAVAILABLE);
+  CHECK(got.status.error_message() == "overloaded");
+  CHECK(got.status.error_details() == "the details");
+  CHECK_FALSE(got.is_marked_not_executed);
+  CHECK(all.b.app.executed == 1);
+}
+
+TEST_CASE("a call that is marked as forwarded is served by the member that receives it") {
+  three_members all;
+  grpc::ClientContext context;
+  context.AddMetadata(lifering::grpc_forwarded_header, "1");
+  CHECK(all.a.call("Write", all.key_of({"b"}), "", std::move(context)).response.member() == "a");
+}
+
+TEST_CASE("a response may have any size, unless the channel arguments limit it") {
+  const bool is_limited = GENERATE(false, true);
+  settings given;
+  if (is_limited) given.router.channel_arguments.SetMaxReceiveMessageSize(1 << 20);
+  three_members all(given);
+  CHECK(all.a.call("Read", all.key_of({"b"}), "large").status.error_code() ==
+        (is_limited ? grpc::RESOURCE_EXHAUSTED : grpc::OK));
+}
+
+TEST_CASE("an empty key, a wrong method name and null credentials get clear errors") {
+  three_members all;
+  const reply empty = all.a.call("Write", "");
+  CHECK(empty.status.error_code() == grpc::INVALID_ARGUMENT);
+  CHECK(empty.is_marked_not_executed);
+  all.a.app.write_method = "/Echo/Write";
+  const grpc::Status misnamed = all.a.call("Write", all.key_of({"b"})).status;
+  CHECK(misnamed.error_code() == grpc::UNIMPLEMENTED);
+  CHECK_THAT(misnamed.error_message(), ContainsSubstring("\"/Echo/Write\""));
+  CHECK(lifering_test::thrown_by([&] { lifering::grpc_router(all.a.cluster, nullptr); }) ==
+        lifering::errc::invalid_option);
+}
+
+TEST_CASE("metadata that gRPC receives but cannot send is dropped") {
+  three_members all;
+  const auto frame = [](char type, char flags, char stream, const std::string& payload) {
+    return std::string{0, 0, static_cast<char>(payload.size()), type, flags, 0, 0, 0, stream} +
+           payload;
+  };
+  const auto sized = [](const std::string& text) { return static_cast<char>(text.size()) + text; };
+  std::string headers;
+  for (const auto& [name, value] :
+       std::vector<std::pair<std::string, std::string>>{{":method", "POST"},
+                                                        {":scheme", "http"},
+                                                        {":path", "/echo.Echo/Write"},
+                                                        {":authority", "a"},
+                                                        {"te", "trailers"},
+                                                        {"content-type", "application/grpc"},
+                                                        {"city", "K\xc3\xb6ln"}})
+    headers += '\0' + sized(name) + sized(value);  // A literal field of HPACK.
+  const std::string bytes =
+      "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, "") + frame(1, 4, 1, headers) +
+      frame(0, 1, 1, std::string(4, '\0') + sized('\n' + sized(all.key_of({"b"}))));
+
+  const sockaddr_in address{AF_INET,
+                            htons(static_cast<std::uint16_t>(all.a.port)),
+                            {::inet_addr(lifering_test::own_host().c_str())},
+                            {}};
+  const int client = ::socket(AF_INET, SOCK_STREAM, 0);
+  REQUIRE(::connect(client, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0);
+  REQUIRE(::send(client, bytes.data(), bytes.size(), 0) == std::ssize(bytes));
+  CHECK(eventually([&] { return all.b.app.executed == 1; }));
+  ::close(client);
+}
+
+TEST_CASE("the client's cancellation reaches the owner") {
+  three_members all({.kind = GENERATE(api::callback, api::blocking)});
+  all.b.app.hangs = true;
+  grpc::ClientContext context;
+  auto call =
+      std::async([&] { return all.a.call("Read", all.key_of({"b"}), "", std::move(context)); });
+  REQUIRE(eventually([&] { return all.b.app.executed == 1; }));
+  context.TryCancel();
+  CHECK(call.get().status.error_code() == grpc::CANCELLED);
+  CHECK(eventually([&] { return all.b.app.canceled == 1; }));
+  all.a.server->Shutdown();  // Waits for the router's calls.
+  CHECK(all.b.app.executed == 1);
+}
+
+// Failures.
+
+TEST_CASE("when the owner fails, a write that it has received fails, and a read is retried") {
+  three_members all({.kind = GENERATE(api::callback, api::blocking)});
+  all.b.app.hangs = true;
+  auto write = all.a.begin_call("Write", all.key_of({"b"}));
+  auto read_at_peer = all.a.begin_call("Read", all.key_of({"b", "c"}));
+  auto read_at_self = all.a.begin_call("Read", all.key_of({"b", "a"}));
+  REQUIRE(eventually([&] { return all.b.app.executed == 3; }));
+  if (GENERATE(false, true)) all.b.close_port();
+  all.b.cluster.stop();
+  const reply failed = write.get();
+  CHECK(failed.status.error_code() == grpc::UNAVAILABLE);
+  CHECK_FALSE(failed.is_marked_not_executed);
+  CHECK(read_at_peer.get().response.member() == "c");
+  CHECK(read_at_self.get().response.member() == "a");
+  CHECK(all.a.app.executed + all.c.app.executed == 2);
+}
+
+TEST_CASE("a read is not sent to a third member after two have failed") {
+  three_members all;
+  all.b.app.hangs = all.c.app.hangs = true;
+  auto read = all.a.begin_call("Read", all.key_of({"b", "c"}));
+  for (node* victim : {&all.b, &all.c}) {
+    REQUIRE(eventually([&] { return victim->app.executed == 1; }));
+    victim->cluster.stop();
+  }
+  CHECK(read.get().status.error_code() == grpc::UNAVAILABLE);
+  CHECK(all.a.app.executed == 0);
+}
+
+TEST_CASE("a write for an owner without a connection waits for the next owner") {
+  three_members all({.router = {.routing_timeout = std::chrono::milliseconds::max()}});
+  all.b.close_port();
+  auto write = all.a.begin_call("Write", all.key_of({"b", "c"}));
+  CHECK(write.wait_for(300ms) == std::future_status::timeout);
+  all.b.cluster.stop();
+  CHECK(write.get().response.member() == "c");
+}
+
+TEST_CASE("a call that finds no reachable owner in time is marked as not executed") {
+  three_members all(
+      {.router = {.routing_timeout = GENERATE(200ms, std::chrono::milliseconds::min())}});
+  all.b.close_port();
+  const reply got = all.a.call("Write", all.key_of({"b"}));
+  CHECK(got.status.error_code() == grpc::UNAVAILABLE);
+  CHECK_THAT(got.status.error_message(), ContainsSubstring("member b at " + all.b.address()));
+  CHECK(got.is_marked_not_executed);
+}
+
+TEST_CASE("an isolated member ends the calls that it has forwarded") {
+  three_members all;
+  all.b.app.hangs = true;
+  auto write = all.a.begin_call("Write", all.key_of({"b"}));
+  REQUIRE(eventually([&] { return all.b.app.executed == 1; }));
+  all.network.partition({"a"});
+  CHECK_THAT(write.get().status.error_message(), ContainsSubstring("lost contact"));
+}
+
+TEST_CASE("a member that has left may complete its calls until the shutdown timeout") {
+  const bool completes = GENERATE(true, false);
+  three_members all({.router = {.shutdown_timeout = completes ? patience : 100ms}});
+  all.b.app.hangs = true;
+  auto write = all.a.begin_call("Write", all.key_of({"b"}));
+  REQUIRE(eventually([&] { return all.b.app.executed == 1; }));
+  std::promise<void> has_seen_leave;  // This listener runs after the router's.
+  const auto listener = all.a.cluster.on_event([&](const lifering::member_event& event) {
+    if (event.kind == lifering::event_kind::left) has_seen_leave.set_value();
+  });
+  all.b.cluster.leave().or_throw();
+  has_seen_leave.get_future().wait();
+  listener.remove();
+  if (completes) all.b.app.hangs = false;
+  CHECK(write.get().status.error_code() == (completes ? grpc::OK : grpc::UNAVAILABLE));
+}
+
+TEST_CASE("the channel to a member is closed when the member is gone") {
+  three_members all;
+  for (int i = 0; i < 3; ++i)
+    REQUIRE(all.a.call("Write", all.key_of({"b"})).status.ok());
+  CHECK(connections_at(all.b) == 1);
+  GENERATE(true, false) ? all.b.cluster.stop() : void(all.b.cluster.leave().or_throw());
+  CHECK(eventually([&] { return connections_at(all.b) == 0; }));
+}
+
+TEST_CASE("a restarted member does not inherit the reconnect backoff of its previous run") {
+  settings given{.router = {.routing_timeout = 20s}};
+  for (const char* name :
+       {GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, GRPC_ARG_MAX_RECONNECT_BACKOFF_MS})
+    given.router.channel_arguments.SetInt(name, 3'600'000);
+  three_members all(given);
+  const std::string key = all.key_of({"b"});
+  all.b.close_port();
+  auto waiting = all.a.begin_call("Write", key);  // Its attempt to connect starts the backoff.
+  CHECK(waiting.wait_for(300ms) == std::future_status::timeout);
+  all.b.cluster.stop();
+  const node restarted(all.options("b"), given, all.b.port);
+  CHECK(waiting.get().status.ok());
+  REQUIRE(eventually([&] { return all.a.cluster.ring().owns("b", key); }));
+  CHECK(all.a.call("Write", key).response.member() == "b");
+}
+
+// Streams.
+
+TEST_CASE("each kind of stream reaches the owner, through any member") {
+  three_members all;
+  const node& entry = GENERATE(true, false) ? all.a : all.b;
+  Request request;
+  request.set_key(all.key_of({"b"}));
+  Response response;
+
+  grpc::ClientContext watching;
+  watching.AddMetadata("token-bin", "token");
+  request.set_text("fail");
+  const auto reader = entry.stub->Watch(&watching, request);
+  std::string members;
+  while (reader->Read(&response))
+    members += response.member();
+  CHECK(members == "bbb");
+  CHECK(reader->Finish().error_message() == "overloaded");
+  CHECK(value_in(watching.GetServerInitialMetadata(), "member") == "b");
+  CHECK(value_in(watching.GetServerTrailingMetadata(), "token-bin") == "token");
+
+  grpc::ClientContext collecting;
+  collecting.AddMetadata("key", request.key());
+  const auto writer = entry.stub->Collect(&collecting, &response);
+  for (const char* text : {"one ", "two ", "three"}) {
+    request.set_text(text);
+    writer->Write(request);
+  }
+  writer->WritesDone();
+  CHECK(writer->Finish().ok());
+  CHECK(response.member() == "b");
+  CHECK(response.text() == "one two three");
+
+  const chat chatting(entry, request.key());
+  CHECK(chatting.owner == "b");
+  for (int i = 0; i < 100; ++i)
+    REQUIRE(chatting.say(std::to_string(i)).text() == std::to_string(i));
+  chatting.stream->WritesDone();
+  CHECK(chatting.wait().ok());
+}
+
+TEST_CASE("a stream ends with UNAVAILABLE when its key moves, and other streams continue") {
+  three_members all({.router = {.service = GENERATE("", "grpc")}});
+  const std::string moving_key = all.key_of({"b", "c"});
+  const chat relayed(all.a, moving_key), local(all.b, moving_key),
+      staying(all.a, all.key_of({"c"}));
+  grpc::ClientContext watching;
+  watching.set_deadline(system_clock::now() + patience);
+  Request request;
+  request.set_key(moving_key);
+  request.set_text("endless");
+  const auto reader = all.a.stub->Watch(&watching, request);
+  Response response;
+  for (int i = 0; i < 3; ++i)
+    REQUIRE(reader->Read(&response));
+
+  all.b.cluster.drain();
+  CHECK(relayed.wait().error_code() == grpc::UNAVAILABLE);
+  CHECK(local.wait().error_code() == grpc::UNAVAILABLE);
+  CHECK_FALSE(reader->Read(&response));
+  CHECK_THAT(reader->Finish().error_message(), ContainsSubstring("the key has moved"));
+  CHECK(eventually([&] { return all.b.app.canceled == 2; }));
+  CHECK(staying.say("still there").text() == "still there");
+  CHECK(chat(all.a, moving_key).owner == "c");
+}
+
+TEST_CASE("a stream ends with UNAVAILABLE when the member that relays it has left") {
+  three_members all;
+  const std::string key = all.key_of({"b"});
+  const chat relayed(all.a, key);
+  all.a.cluster.leave().or_throw();
+  CHECK(relayed.wait().error_code() == grpc::UNAVAILABLE);
+  CHECK_THAT(chat(all.a, key).wait().error_message(), ContainsSubstring("has left"));
+}
+
+TEST_CASE("the owner never takes a canceled upload for a complete one") {
+  three_members all;
+  constexpr int uploads = 50;
+  for (int i = 1; i <= uploads; ++i) {
+    grpc::ClientContext context;
+    context.AddMetadata("key", all.key_of({"b"}));
+    Response response;
+    const auto writer = all.a.stub->Collect(&context, &response);
+    writer->Write({});
+    REQUIRE(eventually([&] { return all.b.app.executed == i; }));
+    context.TryCancel();
+    writer->Finish();
+  }
+  CHECK(eventually([&] { return all.b.app.canceled + all.b.app.completed_uploads == uploads; }));
+  CHECK(all.b.app.completed_uploads == 0);
+}
+
+// The health service and the shutdown.
+
+TEST_CASE("serve() reports readiness, and completes the running calls after the leave") {
+  three_members all({.router = {.shutdown_timeout = patience}});
+  const std::string key = all.key_of({"b"});
+  // The health service's request is empty, and the only field of its response is 1 for SERVING.
+  const auto is_serving = [&] {
+    grpc::ClientContext context;
+    Response status;
+    std::promise<bool> is_ok;
+    auto ended_well = is_ok.get_future();
+    const Request empty;
+    grpc::TemplatedGenericStub<Request, Response>(all.b.channel)
+        .UnaryCall(&context, "/grpc.health.v1.Health/Check", {}, &empty, &status,
+                   [&](const grpc::Status& ended) {
+                     std::promise(std::move(is_ok)).set_value(ended.ok());
+                   });
+    return ended_well.get() && status.SerializeAsString() == "\x08\x01";
+  };
+  all.b.cluster.drain();
+  auto served = std::async(std::launch::async, [&] { return all.b.router.serve(*all.b.server); });
+  CHECK(eventually([&] { return all.b.cluster.readiness() && is_serving(); }));
+  all.b.cluster.drain();
+  CHECK(eventually([&] { return !is_serving(); }));
+  all.b.cluster.serve();
+  CHECK(eventually(is_serving));
+
+  all.b.app.hangs = true;
+  auto write = all.b.begin_call("Write", key);
+  CHECK(eventually([&] { return all.b.app.executed == 1; }));
+  all.b.cluster.leave().or_throw();
+  CHECK(served.wait_for(300ms) == std::future_status::timeout);
+  all.b.app.hangs = false;
+  CHECK(write.get().status.ok());
+  CHECK(served.get());
+  CHECK(all.b.call("Write", key).status.error_code() == grpc::UNAVAILABLE);
+}
+
+// Exclusive ownership.
+
+TEST_CASE("dispatch() executes a call only under a valid guard on the key's holder") {
+  three_members all({.leases = std::make_shared<lifering::testing::memory_lease_store>()});
+  all.ring_name = "ownership";
+  const std::string key = all.key_of({"b", "c"});
+  const reply forwarded = all.a.call("Write", key, "fail");
+  CHECK(forwarded.initial_member == "b");
+  CHECK(forwarded.status.error_message() == "overloaded");
+  CHECK(all.a.call("Write", "").status.error_code() == grpc::INVALID_ARGUMENT);
+
+  for (const int hops : {1, 4}) {
+    grpc::ClientContext context;
+    for (int i = 0; i < hops; ++i)
+      context.AddMetadata(lifering::grpc_forwarded_header, "1");
+    const reply marked = all.a.call("Write", key, "", std::move(context));
+    CHECK(marked.response.member() == (hops == 1 ? "b" : ""));
+    CHECK(marked.is_marked_not_executed == (hops == 4));
+  }
+
+  // The key moves after `release_timeout`, although calls are still running.
+  all.b.app.executed = 0;
+  all.b.app.hangs = true;
+  auto write = all.a.begin_call("Write", key);
+  auto read = all.a.begin_call("Read", key);
+  REQUIRE(eventually([&] { return all.b.app.executed == 2; }));
+  all.b.cluster.drain();
+  REQUIRE(eventually([&] { return all.b.keys->status().shards == 0; }));
+  all.b.app.hangs = false;
+  const reply failed = write.get();
+  CHECK_THAT(failed.status.error_message(), ContainsSubstring("lost ownership"));
+  CHECK_FALSE(failed.is_marked_not_executed);
+  CHECK(read.get().response.member() == "c");
+  CHECK(all.a.app.executed == 0);
+}
+
+}  // namespace
