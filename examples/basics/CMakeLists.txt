@@ -35,7 +35,8 @@ else()
 endif()
 
 # The quick start in the top-level README.md
-guide_program(route_request)
+guide_program(quick_start)
+lifering_program(route_request SOURCES route_request.cpp)
 
 lifering_program(hello_cluster SOURCES hello_cluster.cpp)
 

@@ -276,9 +276,16 @@ auto during(auto call, auto meanwhile) {
   return outcome.get();
 }
 
-double heap_mib() {
-  const auto used = mallinfo2();
-  return static_cast<double>(used.uordblks + used.hblkhd) / 0x1p20;
+/// The process's private resident memory. The heap alone would omit the ring's table, which is
+/// allocated with mmap(), and the stacks of the threads.
+double memory_mib() {
+  malloc_trim(0);
+  std::ifstream status("/proc/self/status");
+  for (std::string word; status >> word && word != "RssAnon:";) {
+  }
+  double kib = 0;
+  status >> kib;
+  return kib / 1024;
 }
 
 }  // namespace
@@ -297,7 +304,7 @@ int main(int argc, char** argv) {
   settings.transport = others;
   settings.level = log_level::off;
   if (steps.back().starts_with("serve:")) settings.control = steps.back().substr(6);
-  const double heap_before = heap_mib();
+  const double memory_before = memory_mib();
   cluster member(settings);
   member.on_event([](const event&) {});
   const auto began = steady::now();
@@ -305,7 +312,7 @@ int main(int argc, char** argv) {
     rest();
   std::printf("%zu members in the ring after %.2f s\n", size, seconds_since(began));
   others->run(1500ms);
-  std::printf("heap: %.2f MiB\n", heap_mib() - heap_before);
+  std::printf("memory: %.2f MiB\n", memory_mib() - memory_before);
 
   for (const std::string& step : steps) {
     if (step == "idle") {

@@ -13,9 +13,9 @@ import sys
 SIZES = [100, 300, 1000, 3000, 10000]
 TURNS = 3
 # The word before a figure in the output of bench_member, the title of its panel, and its unit.
-PANELS = [("heap", "Heap", "MiB"), ("idle", "Idle CPU usage", "% of a core"),
-          ("rollout", "CPU usage during a 10-minute rollout", "% of a core")]
-PANEL_WIDTH, TOP, BOTTOM = 290, 80, 210
+PANELS = [("memory", "Memory, including the ring", "MiB"), ("idle", "Idle CPU usage", "% of a core"),
+          ("rollout", "CPU usage in a 10-minute rollout", "% of a core")]
+PANEL_WIDTH, TOP, BOTTOM = 290, 85, 210
 
 
 def measure(size):
@@ -30,7 +30,7 @@ def panel(left, title, unit, values):
     """The sizes are on a logarithmic axis, and the values on a linear one that begins at zero."""
     points = [(left + 35 + 220 * math.log(size / SIZES[0], SIZES[-1] / SIZES[0]), BOTTOM - (BOTTOM - TOP) * value / max(values))
               for size, value in zip(SIZES, values)]
-    yield f'<text x="{left + 145}" y="50" font-weight="bold">{title}, {unit}</text>'
+    yield f'<text x="{left + 145}" y="46" font-weight="bold">{title}</text><text x="{left + 145}" y="60">{unit}</text>'
     yield f'<line x1="{left + 20}" y1="{BOTTOM}" x2="{left + 270}" y2="{BOTTOM}" stroke="#999"/>'
     yield f'<polyline points="{" ".join(f"{x:.0f},{y:.0f}" for x, y in points)}" fill="none" stroke="#0b6e4f" stroke-width="2"/>'
     for (x, y), size, value in zip(points, SIZES, values):

@@ -34,6 +34,15 @@ class PageChecks(unittest.TestCase):
             self.show(comment, text)
             self.assertEqual(len(pages.check(self.root)), 1, (comment, text))
 
+    def test_index_must_list_each_page_under_its_title(self):
+        self.show("", "", "text")
+        guide = self.root / "examples/guide"
+        guide.mkdir(parents=True)
+        (guide / "cache.md").write_text("# Distributed cache\n")
+        for entry, problems in ("- [Distributed cache](cache.md): Values.", 0), ("- [Use the cache](cache.md): Values.", 1), ("", 1):
+            (guide / "README.md").write_text(f"# Guide\n\n{entry}\n")
+            self.assertEqual(len(pages.check(self.root)), problems, entry)
+
     def test_update_changes_only_the_code(self):
         self.show("<!-- file: x.cpp -->", "int a;\n")
         self.assertEqual(pages.update(self.root, []), [])

@@ -1,6 +1,6 @@
 """Keeps the code and the output that the pages show equal to the real files and programs.
 
-    pages.py check               compares all code in the pages with its source files
+    pages.py check               compares all code in the pages with its source files, and the index with the pages' titles
     pages.py run PROGRAM         runs a program, and compares what it prints with the page
     pages.py update [PROGRAM...] copies whole files, and the output of these programs, into the pages
 
@@ -104,8 +104,19 @@ def output_of(program, block):
     return done.stdout
 
 
+def problems_of_index(root):
+    """The guide's index must list every page under the page's own title."""
+    index = root / "examples/guide/README.md"
+    entries = re.findall(r"^- \[([^\]]*)\]\(([^)#]+\.md)\)", index.read_text(), re.M) if index.exists() else []
+    listed = {index.parent / path: " ".join(title.split()) for title, path in entries}
+    for page in sorted({*listed, *index.parent.glob("*.md")} - {index}):
+        title = page.read_text().partition("\n")[0].removeprefix("# ")
+        if listed.get(page) != title:
+            yield f"{index}: expected an entry {title!r} for {page.name}, but found {listed.get(page)!r}"
+
+
 def check(root):
-    return [f"{block}: {problem}" for block in blocks_of(root) if (problem := problem_of(block))]
+    return [*(f"{block}: {problem}" for block in blocks_of(root) if (problem := problem_of(block))), *problems_of_index(root)]
 
 
 def run(root, program):

@@ -17,6 +17,7 @@ QUESTIONS = [
     ("rotate the key", "Rotate the key"),
     ("What happens in a network partition?", "What happens in a crash or a network partition"),
     ("Can I use Boost.Asio?", "Boost.Asio"),
+    ("shard a gRPC service", "gRPC"),
     ("use my own logger", "Logging"),
     ("Which threads does it start?", "Threads"),
     ("How do I simulate a crash in a unit test?", "Test your service"),

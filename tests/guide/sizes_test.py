@@ -10,6 +10,7 @@ PARTS = {
     "balancer": ["lib/balancer", "include/lifering/balancer*"],
     "control": ["lib/control", "lib/proxies", "include/lifering/control*"],
     "compat": ["lib/compat", "include/lifering/compat*"],
+    "grpc": ["include/lifering/grpc*", "include/lifering/detail/grpc*"],
     "Command-line tools": ["lib/programs"],
     "lifering": ["lib", "include"],  # Whatever is left.
 }
