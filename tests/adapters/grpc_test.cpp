@@ -585,7 +585,12 @@ TEST_CASE("a restarted member does not inherit the reconnect backoff of its prev
   three_members all(given);
   const std::string key = all.key_of({"b"});
   all.b.close_port();
-  auto waiting = all.a.begin_call("Write", key);  // Its attempt to connect starts the backoff.
+  // This leaves a second channel in backoff, whose connection gRPC would share by default.
+  grpc::ClientContext brief;
+  brief.set_deadline(system_clock::now() + 300ms);
+  all.c.call("Write", key, "", std::move(brief));
+  all.c.cluster.stop();
+  auto waiting = all.a.begin_call("Write", key);
   CHECK(waiting.wait_for(300ms) == std::future_status::timeout);
   all.b.cluster.stop();
   const node restarted(all.options("b"), given, all.b.port);
