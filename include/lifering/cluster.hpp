@@ -210,9 +210,9 @@ class LIFERING_API cluster {
   ///   1. The member drains, which means that it releases its keys.
   ///   2. The member waits until all peers have removed it from their rings, and until components
   ///      such as `ownership` and the cache have handed off their data.
-  ///   3. The member waits for two probe intervals (1 s by default), so that proxies and clients
-  ///      outside the cluster receive the new ring too. It skips this step if it has no peers, or
-  ///      has neither a service address nor a named service.
+  ///   3. The member waits for two probe intervals (1 s by default), plus the time that its peers
+  ///      took in step 2, so that proxies and clients outside the cluster receive the new ring too.
+  ///      It skips this step if it has no peers, or neither a service address nor a named service.
   ///   4. The member announces that it has left.
   ///
   /// Steps 2 and 3 together may take up to three quarters of the timeout.

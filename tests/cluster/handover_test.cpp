@@ -90,6 +90,24 @@ TEST_CASE("a leave allows outside clients two probe intervals, if they can reach
   CHECK(left.get());
 }
 
+TEST_CASE("a leave allows outside clients more time if a peer was slow to confirm", "[handover]") {
+  auto options = never_failing_options("leaver");
+  options.service = "10.0.0.1:80";
+  cluster leaver(options);
+  cluster slow(never_failing_options("slow"));
+  slow.start().join(seeds_of(leaver.start())).or_throw();
+  REQUIRE(monitor(leaver).wait_for(2, patience));
+  std::future<lifering::result<lifering::leave_report>> left;
+  std::optional<freezer> frozen(slow);
+  leaver.leave(1h, into(left));
+  REQUIRE(eventually([&] { return leaver.self().phase == lifering::member_phase::draining; }));
+  std::this_thread::sleep_for(1s);
+  const auto thawed = std::chrono::steady_clock::now();
+  frozen.reset();
+  CHECK(left.get());
+  CHECK(std::chrono::steady_clock::now() - thawed > 2 * options.protocol.probe_interval + 1s);
+}
+
 TEST_CASE("a leave ends although the rings of its peers are never equal to its own", "[handover]") {
   cluster leaver(member_options("leaver"));
   leaver.start();

@@ -184,7 +184,9 @@ class life_cycle {
   /// A leave that has begun. A further call of leave() can only shorten its deadlines.
   struct leave_progress {
     std::vector<swim::command_id> calls;
-    base::time_point hand_over_end = base::never;  ///< When peers and components must be done.
+    base::time_point start = base::never;
+    std::optional<base::duration> confirmation_time{};  ///< How long the peers took to confirm.
+    base::time_point hand_over_end = base::never;       ///< When peers and components must be done.
     /// Until when we wait for a member that may be admitting us. It may never become a peer.
     base::time_point admission_end = base::never;
     /// A little later than `hand_over_end`, so that the components can still report what they
