@@ -178,6 +178,6 @@ function(lifering_grpc_service target proto)
   target_compile_features(${target} PUBLIC cxx_std_20)
   target_include_directories(${target} SYSTEM PUBLIC ${out})
   target_link_libraries(${target} PUBLIC PkgConfig::lifering_grpcpp)
-  # The system's gRPC isn't built with AddressSanitizer, which would change the layout of its classes.
-  target_compile_definitions(${target} PUBLIC GRPC_ASAN_SUPPRESSED)
+  # An installed gRPC is built without assertions and AddressSanitizer. Both would change its classes and those of Abseil.
+  target_compile_definitions(${target} PUBLIC GRPC_ASAN_SUPPRESSED NDEBUG)
 endfunction()
