@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <fstream>
 #include <future>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/grpc.hpp>
 #include <lifering/testing.hpp>
 #include <list>
@@ -542,13 +543,28 @@ TEST_CASE("a call that finds no reachable owner in time is marked as not execute
   CHECK(got.is_marked_not_executed);
 }
 
-TEST_CASE("an isolated member ends the calls that it has forwarded") {
-  three_members all;
+TEST_CASE("an isolated member ends its forwarded calls, unless the isolation is brief") {
+  constexpr auto routing_timeout = 6s;
+  three_members all({.router = {.routing_timeout = routing_timeout}});
+  const auto has_connectivity = [&](lifering::connectivity expected) {
+    return eventually([&] { return lifering::monitor(all.a.cluster).connectivity() == expected; });
+  };
   all.b.app.hangs = true;
   auto write = all.a.begin_call("Write", all.key_of({"b"}));
   REQUIRE(eventually([&] { return all.b.app.executed == 1; }));
   all.network.partition({"a"});
-  CHECK_THAT(write.get().status.error_message(), ContainsSubstring("lost contact"));
+  REQUIRE(has_connectivity(lifering::connectivity::isolated));
+  if (GENERATE(true, false)) {
+    CHECK_THAT(write.get().status.error_message(), ContainsSubstring("lost contact"));
+    return;
+  }
+  const auto expiry = system_clock::now() + routing_timeout;
+  all.network.heal();
+  REQUIRE(has_connectivity(lifering::connectivity::joined));
+  const bool was_brief = system_clock::now() < expiry - 2s;  // Not so on a very busy machine.
+  std::this_thread::sleep_until(expiry + 200ms);
+  all.b.app.hangs = false;
+  CHECK((write.get().status.ok() || !was_brief));
 }
 
 TEST_CASE("a member that has left may complete its calls until the shutdown timeout") {

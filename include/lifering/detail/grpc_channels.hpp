@@ -41,8 +41,9 @@ struct outgoing_call {
   std::shared_ptr<grpc::Channel> channel{};
   std::unique_ptr<grpc::ClientContext> context{};
   std::atomic<const char*> cancel_reason{};
-  /// Set when the member has left. Only the thread of the cluster's listeners uses it.
-  std::optional<grpc::Alarm> shutdown_timer{};
+  // Only the thread of the cluster's listeners uses the timers.
+  std::optional<grpc::Alarm> shutdown_timer{};   ///< Set when the call's member has left.
+  std::optional<grpc::Alarm> isolation_timer{};  ///< Set while this member is isolated.
 };
 
 /// Keeps one channel for each run of a member, and cancels the calls that the cluster's events have
@@ -158,15 +159,10 @@ class channel_pool {
   }
 
   void on_event(const event& change) {
-    const auto* const link = std::get_if<connectivity_event>(&change);
     if (const auto* const about = std::get_if<member_event>(&change)) {
       on_member_event(*about);
-    } else if (link != nullptr && link->connectivity == connectivity::isolated) {
-      // An isolated member declares no peer failed, so nothing else would end these calls.
-      drop_channels(
-          [this](const std::string& name, std::uint64_t) { return name != cluster_.name(); });
-      cancel_calls("this member has lost contact with its peers",
-                   [this](const outgoing_call& call) { return call.member != cluster_.name(); });
+    } else if (const auto* const link = std::get_if<connectivity_event>(&change)) {
+      on_isolation(link->connectivity == connectivity::isolated);
     } else if (std::holds_alternative<end_event>(change)) {
       // The ring is no longer updated, so we could not tell when the key of a stream moves.
       std::unique_lock lock(mutex_);
@@ -189,17 +185,37 @@ class channel_pool {
     drop_channels(is_over);
     for (const auto& call : running_calls()) {
       if (!is_over(call->member, call->epoch) || call->shutdown_timer) continue;
-      if (!has_left) {
+      if (has_left) {
+        // The member completes its calls, but nobody would report it if it hung now.
+        cancel_after(options_.shutdown_timeout, call, call->shutdown_timer, "the member has left");
+      } else {
         call->cancel("the member has failed");
-        continue;
       }
-      // A member that has left completes its calls, but nobody would report it if it hung now.
-      call->shutdown_timer.emplace().Set(
-          std::chrono::system_clock::now() + options_.shutdown_timeout,
-          [weak = std::weak_ptr(call)](bool) {
-            if (const auto late = weak.lock()) late->cancel("the member has left");
-          });
     }
+  }
+
+  /// An isolated member declares no peer failed, so nothing else would end its calls. They are not
+  /// canceled immediately, because a member is also isolated for a moment after a pause.
+  void on_isolation(bool is_isolated) {
+    const auto is_peer = [this](const std::string& name, std::uint64_t) {
+      return name != cluster_.name();
+    };
+    if (is_isolated) drop_channels(is_peer);
+    for (const auto& call : running_calls()) {
+      call->isolation_timer.reset();
+      if (is_isolated && is_peer(call->member, call->epoch))
+        cancel_after(options_.routing_timeout, call, call->isolation_timer,
+                     "this member has lost contact with its peers");
+    }
+  }
+
+  /// Cancels the call after the delay, unless it has ended or the timer has been reset.
+  static void cancel_after(std::chrono::milliseconds delay,
+                           const std::weak_ptr<outgoing_call>& call,
+                           std::optional<grpc::Alarm>& timer, const char* reason) {
+    timer.emplace().Set(std::chrono::system_clock::now() + delay, [call, reason](bool has_expired) {
+      if (const auto running = has_expired ? call.lock() : nullptr) running->cancel(reason);
+    });
   }
 
   template <class Predicate>

@@ -21,7 +21,8 @@ struct grpc_options {
 
   /// How long after its arrival a call may wait for an owner that this member can reach. The call
   /// then fails with UNAVAILABLE. The default is enough for a failed member's keys to move. It
-  /// doesn't limit how long the owner may take to respond.
+  /// doesn't limit how long the owner may take to respond, except that forwarded calls fail once
+  /// this member has been isolated for this time.
   std::chrono::milliseconds routing_timeout{15000};
 
   /// How long a member that has left may take to complete its calls. After this time,
