@@ -101,7 +101,7 @@ std::errc condition_of(errc code) {
       return std::errc::protocol_error;
     case would_deadlock:
       return std::errc::resource_deadlock_would_occur;
-    case keys_lost:
+    case keys_lost: case internal_error: case undecodable_state:
       break;
   }
   // clang-format on
@@ -150,7 +150,7 @@ bool may_have_taken_effect(std::error_code error) noexcept {
   constexpr errc rejections[]{errc::duplicate_node,  errc::unknown_node,    errc::unknown_member,
                               errc::not_started,     errc::already_started, errc::busy,
                               errc::would_deadlock,  errc::address_in_use,  errc::not_listening,
-                              errc::too_many_claims, errc::too_many_rings};
+                              errc::too_many_claims, errc::too_many_rings,  errc::internal_error};
   if (error.category() != error_category()) return true;
   return error != std::errc::invalid_argument &&
          std::ranges::count(rejections, static_cast<errc>(error.value())) == 0;
