@@ -21,6 +21,7 @@
 //     A call that may have reached an owner is sent again only if you allow that; see grpc_retry.
 //     A status that your method returns after its routing statement is never retried.
 //   - If the owner is declared failed, its calls end with UNAVAILABLE, even without a deadline.
+//     So do the calls that an isolated member has forwarded; see grpc_options::routing_timeout.
 //   - A stream ends with UNAVAILABLE when its key moves, so that the client reconnects.
 //
 // Limits:

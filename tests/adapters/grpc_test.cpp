@@ -1,6 +1,7 @@
 // <lifering/grpc.hpp> on members in one process. Gossip uses the in-memory network, and gRPC uses
 // loopback, so a member can fail while its gRPC connections stay open, as those of a hung one do.
 #include <arpa/inet.h>
+#include <grpcpp/generic/async_generic_service.h>
 
 #include <atomic>
 #include <cstdio>
@@ -555,7 +556,10 @@ TEST_CASE("an isolated member ends its forwarded calls, unless the isolation is 
   all.network.partition({"a"});
   REQUIRE(has_connectivity(lifering::connectivity::isolated));
   if (GENERATE(true, false)) {
+    write.wait_for(1s);  // Lets the router see the isolation before the next call begins.
+    auto later_write = all.a.begin_call("Write", all.key_of({"b"}));
     CHECK_THAT(write.get().status.error_message(), ContainsSubstring("lost contact"));
+    CHECK_THAT(later_write.get().status.error_message(), ContainsSubstring("lost contact"));
     return;
   }
   const auto expiry = system_clock::now() + routing_timeout;
@@ -779,6 +783,39 @@ TEST_CASE("dispatch() executes a call only under a valid guard on the key's hold
   CHECK_FALSE(failed.is_marked_not_executed);
   CHECK(read.get().response.member() == "c");
   CHECK(all.a.app.executed == 0);
+}
+
+TEST_CASE("a retried call does not contain the response of an interrupted attempt") {
+  // Sends a response, and then the status with which gRPC reports a broken connection.
+  struct interrupted_call final : grpc::ServerGenericBidiReactor {
+    interrupted_call() { StartWrite(&response); }
+    void OnWriteDone(bool) override { Finish({grpc::UNAVAILABLE, "connection reset"}); }
+    void OnDone() override { delete this; }
+
+    grpc::Slice unknown_field{std::string("\x78\x01")};
+    grpc::ByteBuffer response{&unknown_field, 1};
+  };
+  struct interrupting_service final : grpc::CallbackGenericService {
+    grpc::ServerGenericBidiReactor* CreateReactor(grpc::GenericCallbackServerContext*) override {
+      ++calls;
+      return new interrupted_call;
+    }
+    std::atomic<int> calls = 0;
+  } service;
+
+  three_members all({.router = {.routing_timeout = patience},
+                     .leases = std::make_shared<lifering::testing::memory_lease_store>()});
+  all.ring_name = "ownership";
+  all.b.close_port();
+  grpc::ServerBuilder builder;
+  builder.AddListeningPort(all.b.address(), grpc::InsecureServerCredentials());
+  const auto server = builder.RegisterCallbackGenericService(&service).BuildAndStart();
+  auto read = all.a.begin_call("Read", all.key_of({"b", "a"}));
+  REQUIRE(eventually([&] { return service.calls > 0; }));
+  all.b.cluster.drain();
+  Response expected;
+  expected.set_member("a");
+  CHECK(read.get().response.SerializeAsString() == expected.SerializeAsString());
 }
 
 }  // namespace

@@ -202,7 +202,12 @@ class unary_call : public routed_call {
   void send(const outgoing_call& call) final {
     grpc::TemplatedGenericStub<Request, Response>(call.channel)
         .UnaryCall(call.context.get(), target().method, {}, request_, response_,
-                   [this](const grpc::Status& status) { on_forwarded(status); });
+                   [this](const grpc::Status& status) {
+                     // A call can fail after its response has arrived. The next attempt may run a
+                     // handler on this member, which expects an empty response.
+                     if (!status.ok()) clear_response();
+                     on_forwarded(status);
+                   });
   }
 
   const Request* const request_;

@@ -41,7 +41,7 @@ struct outgoing_call {
   std::shared_ptr<grpc::Channel> channel{};
   std::unique_ptr<grpc::ClientContext> context{};
   std::atomic<const char*> cancel_reason{};
-  // Only the thread of the cluster's listeners uses the timers.
+  // Once the call is running, only the thread of the cluster's listeners uses the timers.
   std::optional<grpc::Alarm> shutdown_timer{};   ///< Set when the call's member has left.
   std::optional<grpc::Alarm> isolation_timer{};  ///< Set while this member is isolated.
 };
@@ -127,8 +127,10 @@ class channel_pool {
                grpc::CreateCustomChannel(address, credentials_, options_.channel_arguments)};
     }
     if (known.channel->GetState(/*try_to_connect=*/true) != GRPC_CHANNEL_READY) {
-      return {.error_message = "no gRPC connection to member " + name + " at " + address +
-                               "; check that address and the channel credentials"};
+      const char* const hint =
+          is_isolated_ ? isolation_reason : "check that address and the channel credentials";
+      return {.error_message =
+                  "no gRPC connection to member " + name + " at " + address + "; " + hint};
     }
     const auto call = std::make_shared<outgoing_call>();
     call->member = name;
@@ -136,6 +138,7 @@ class channel_pool {
     call->stream_key = stream_key;
     call->channel = known.channel;
     call->context = grpc::ClientContext::FromServerContext(incoming);  // Deadline and cancellation.
+    if (is_isolated_) start_isolation_timer(call);
     calls_.insert(call);
     return {call};
   }
@@ -146,6 +149,8 @@ class channel_pool {
   }
 
  private:
+  static constexpr const char* isolation_reason = "this member has lost contact with its peers";
+
   struct peer {
     std::uint64_t epoch = 0;
     std::string address;
@@ -197,16 +202,21 @@ class channel_pool {
   /// An isolated member declares no peer failed, so nothing else would end its calls. They are not
   /// canceled immediately, because a member is also isolated for a moment after a pause.
   void on_isolation(bool is_isolated) {
-    const auto is_peer = [this](const std::string& name, std::uint64_t) {
-      return name != cluster_.name();
-    };
-    if (is_isolated) drop_channels(is_peer);
+    std::unique_lock lock(mutex_);
+    is_isolated_ = is_isolated;
+    lock.unlock();
+    drop_channels([&](const std::string& name, std::uint64_t) {
+      return is_isolated && name != cluster_.name();
+    });
     for (const auto& call : running_calls()) {
       call->isolation_timer.reset();
-      if (is_isolated && is_peer(call->member, call->epoch))
-        cancel_after(options_.routing_timeout, call, call->isolation_timer,
-                     "this member has lost contact with its peers");
+      if (is_isolated) start_isolation_timer(call);
     }
+  }
+
+  void start_isolation_timer(const std::shared_ptr<outgoing_call>& call) const {
+    if (call->member == cluster_.name()) return;
+    cancel_after(options_.routing_timeout, call, call->isolation_timer, isolation_reason);
   }
 
   /// Cancels the call after the delay, unless it has ended or the timer has been reset.
@@ -245,6 +255,7 @@ class channel_pool {
   std::mutex mutex_;  ///< Guards the following fields.
   std::map<std::string, peer> peers_;
   std::set<std::shared_ptr<outgoing_call>> calls_;
+  bool is_isolated_ = false;
   bool has_terminated_ = false;
 };
 

@@ -21,8 +21,9 @@ struct grpc_options {
 
   /// How long after its arrival a call may wait for an owner that this member can reach. The call
   /// then fails with UNAVAILABLE. The default is enough for a failed member's keys to move. It
-  /// doesn't limit how long the owner may take to respond, except that forwarded calls fail once
-  /// this member has been isolated for this time.
+  /// doesn't limit how long the owner may take to respond, unless this member is isolated and
+  /// therefore can't detect the owner's failure. A forwarded call or stream fails with UNAVAILABLE
+  /// after it has spent this time in such an isolation.
   std::chrono::milliseconds routing_timeout{15000};
 
   /// How long a member that has left may take to complete its calls. After this time,
