@@ -267,7 +267,8 @@ struct tenants_status {
 ///
 /// A tenant's key has 1 to 1024 bytes. After these errors, the call has not been applied and never
 /// will be:
-///   - Any code for which is_rejection() is true: the tenant has rejected the request.
+///   - Any code for which is_rejection() is true: the tenant has rejected the request. Such a code
+///     is not an `errc`, so check for it before you call may_have_taken_effect().
 ///   - errc::internal_error: your function threw, and the message includes its what().
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
