@@ -126,10 +126,10 @@ inline std::string to_string(errc code) {
   return make_error_code(code).message();
 }
 
-/// Whether a call that returned this error may have taken effect, or may still do so later. If the
-/// result is false, the call was rejected and has changed nothing, as after `busy` or an invalid
-/// argument. If it is true, as after `timed_out`, retry only an idempotent call. It is true for any
-/// code that is not an `errc`, and for success.
+/// Whether a call that returned this error may have taken effect, or may still do so later. If not,
+/// the call has changed nothing, as after `busy` or an invalid argument. Otherwise, as after
+/// `timed_out`, retry only an idempotent call. It is true for success, and for any code that is not
+/// an `errc`. For a tenant's rejection, which is never applied, see tenants::is_rejection().
 LIFERING_API bool may_have_taken_effect(std::error_code error) noexcept;
 
 /// An invalid setting, as a `validate()` function reports it. Using the setting would throw this
