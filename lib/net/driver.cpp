@@ -461,12 +461,6 @@ void driver::datagram_failed(const endpoint& to, std::error_code error) {
   limited_log_(log_topic::send, log_level::warning, now(), [&] {
     return "Failed to send a packet to " + to.to_string() + ": " + error.message();
   });
-  // Tell the protocol that our own host can't send. The exception is a missing route to an address
-  // of the other IP version: a host that has only IPv4 or only IPv6 is not faulty.
-  const bool lacks_route =
-      error == std::errc::network_unreachable || error == std::errc::host_unreachable;
-  if (lacks_route && to.is_v4() != own_address_->get().is_v4()) return;
-  deferred_.emplace_back(swim::send_failed{to, error});
 }
 
 void driver::carry_out(const swim::send_datagram& effect) {

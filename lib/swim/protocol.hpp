@@ -189,7 +189,6 @@ class protocol {
   void handle(const stream_received& input);
   void handle(const stream_ended& input) { streams_.on_ended(input); }
   void handle(const peer_refused& input);
-  void handle(const send_failed& input);
   void handle(const seed_resolved& input) { joiner_.on_resolved(input); }
   void handle(const join_command& command);
   void handle(const leave_command& command);
@@ -224,8 +223,8 @@ class protocol {
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
   /// If this call comes much later than we asked for, our process was not running, and peers could
   /// not be heard meanwhile. A short delay only moves our deadlines. A delay of two probe intervals
-  /// or more is a stall: our probes start over, and we catch up with what the cluster has decided
-  /// meanwhile. No deadline moves without bound (see state/postponements.hpp).
+  /// or more is a stall: our probes start over. No deadline moves without bound (see
+  /// state/postponements.hpp). Evidence: the scenarios starved and starved-into-stalls.
   void handle_late_wakeup();
   /// Skips optional work while many members start at once and overload us (state/overload.hpp). We
   /// don't repeat pings to peers that are slow or don't know us yet. We also stop gossiping joins,
@@ -251,8 +250,6 @@ class protocol {
   inspector inspector_{shared_, streams_, joiner_};
 
   base::time_point next_deadline_;  ///< When advance() must next be called.
-  /// Failed sends before this time don't worsen our local health again.
-  base::time_point ignore_send_failures_until_{};
 
   // The state at begin_call(), from which finish_call() tells what the call has changed.
   std::size_t effects_before_ = 0;

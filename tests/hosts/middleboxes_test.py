@@ -62,7 +62,7 @@ def firewall_forgets():
         cleanup.enter_context(each.host.firewall("ct state invalid drop"))
         each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_loose", "0")
         each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established", "2")
-        each.start("--probe-interval", "5000")
+        each.start("--profile", "wan")
     wait_until_healthy(members)
     time.sleep(3)  # For the firewalls to forget.
     status = members[0].status()

@@ -93,8 +93,9 @@ set(manual_scenarios bootstrap-2000 hour-loss-20 hour-loss-5 hour-lossy-receiver
 set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy
   lossy-receiver lossy-senders one-change-1000 partition-half partition-three troubled vanish-after-mass-start)
 # These take milliseconds, and reproduce bugs that only one seed in many has shown.
-set(rare_scenarios leave-after-two-admissions leave-during-merge leave-through-a-leaver leave-while-finding-seed
-  leaver-suspects-its-peer witness-too-early)
+set(rare_scenarios crash-any-moment leave-after-two-admissions leave-during-merge leave-through-a-leaver
+  leave-while-finding-seed leave-while-reconnecting leaver-suspects-its-peer port-closes-after-takeover
+  vanish-any-moment witness-too-early)
 
 file(GLOB_RECURSE scenario_files CONFIGURE_DEPENDS scenarios/*.scenario)
 foreach(file IN LISTS scenario_files)
@@ -115,6 +116,10 @@ foreach(file IN LISTS scenario_files)
   lifering_add_test(sim.${scenario} COMMAND ${sweep} 1..1)
   lifering_add_test(sim.${scenario}.long COMMAND ${sweep} 2..${last_seed} LABELS long)
 endforeach()
+
+if(LIFERING_PYTHON AND NOT LIFERING_SANITIZE)
+  lifering_add_test(sim.evidence COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/evidence_test.py)
+endif()
 
 # Random scenarios.
 set(random_sweep lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --jobs 1)

@@ -120,16 +120,6 @@ TEST_CASE("a candidate that binds late is admitted although its host refused at 
   CHECK(tested.count(event_kind::joined, "newcomer") == 1);
 }
 
-TEST_CASE("a missing route to a newcomer doesn't affect local health", "[swim]") {
-  fixture tested(3);
-  const record_fields process = newcomer("newcomer", "192.0.2.1:7946");
-  request_by_stream(tested, process);
-  tested.handle(send_failed{process.address, errc::unreachable});
-  CHECK(tested.machine.local_health() == 0);
-  tested.handle(send_failed{tested.record_of(1)->address, errc::unreachable});
-  CHECK(tested.machine.local_health() == 1);
-}
-
 TEST_CASE("only the process that was asked can answer for itself", "[swim]") {
   quiet_fixture tested;
   const record_fields process = newcomer();

@@ -50,7 +50,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   cluster.leave(3);
   cluster.run_for(5s);
   CHECK(cluster.machine(0).present_members() == 3);
-  CHECK(agrees());
+  CHECK(cluster.run_until(agrees, 10s));  // Each exchange waits until its address has been checked.
   // Its address is put right.
   update_command there{};
   there.id = command_id{77};

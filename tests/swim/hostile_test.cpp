@@ -166,42 +166,6 @@ TEST_CASE("a flood of invented members stops at the limit, and real members stay
   CHECK(row.incarnation == 2);
 }
 
-TEST_CASE("a flood of suspicions by one accuser is bounded in each period", "[swim][hostile]") {
-  fixture tested(30, paper_settings());  // 31 members: 16 suspicions in ten probe intervals
-  for (std::size_t subject = 2; subject <= 30; ++subject)
-    tested.receive(1, tested.suspect(subject, 1));
-  CHECK(tested.count(event_kind::suspected) == 16);
-  CHECK(tested.machine.stats().dropped_accuser_limit == 29 - 16);
-  tested.receive(2, tested.suspect(30, 2));  // another accuser isn't concerned
-  CHECK(tested.state(30) == member_state::suspect);
-  tested.run_for(9s);
-  tested.receive(1, tested.suspect(29, 1));
-  CHECK(tested.state(29) == member_state::alive);
-  tested.run_for(1001ms);
-  tested.receive(1, tested.suspect(29, 1));
-  CHECK(tested.state(29) == member_state::suspect);
-}
-
-TEST_CASE("copies of one suspicion count once against its accuser", "[swim][hostile]") {
-  fixture tested(30, paper_settings());
-  for (int copy = 0; copy < 100; ++copy)
-    tested.receive(2, tested.suspect(9, 1));
-  tested.receive(2, tested.suspect(10, 1));
-  CHECK(tested.state(10) == member_state::suspect);
-  CHECK(tested.machine.stats().dropped_accuser_limit == 0);
-}
-
-TEST_CASE("late copies of refuted suspicions aren't held against their accuser",
-          "[swim][hostile]") {
-  fixture tested(30);
-  tested.receive(2, tested.suspect(9, 1));
-  tested.receive(9, tested.alive(9, 2));
-  for (int copy = 0; copy < 100; ++copy)
-    tested.receive(3, tested.suspect(9, 1));
-  tested.receive(2, tested.suspect(10, 1));
-  CHECK(tested.state(10) == member_state::suspect);
-}
-
 TEST_CASE("suspicions in our own name that we never raised are dropped", "[swim][hostile]") {
   fixture tested(30);
   for (std::size_t subject = 1; subject <= 30; ++subject)

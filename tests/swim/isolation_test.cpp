@@ -37,31 +37,6 @@ void pause_first_member(test_cluster& cluster, base::duration pause, int times) 
 
 }  // namespace
 
-TEST_CASE("a failure that arrives during a merge is verified before it is applied", "[swim]") {
-  const bool merging = GENERATE(true, false);
-  const bool is_running = GENERATE(true, false);
-  CAPTURE(merging, is_running);
-  fixture tested(20);
-  if (merging) {
-    tested.receive(1, tested.failed(8, 1, 3));
-    tested.receive(1, tested.alive(8, 2));
-  }
-  if (!is_running) tested.silent.insert(9);
-  tested.events.clear();
-  tested.datagrams.clear();
-  tested.receive(2, tested.failed(9, 2, 3));
-  if (!merging) {
-    CHECK(tested.state(9) == member_state::failed);
-    return;
-  }
-  CHECK(tested.state(9) == member_state::suspect);
-  CHECK(tested.mentions(9, update_kind::suspect) >= 1);  // It is told.
-  if (is_running) tested.receive(9, tested.alive(9, 2));
-  tested.run_for(4s);
-  CHECK(tested.state(9) == (is_running ? member_state::alive : member_state::failed));
-  CHECK(tested.count(event_kind::failed) == (is_running ? 0 : 1));
-}
-
 TEST_CASE("a failure without a closed port is applied at once only after a suspicion", "[swim]") {
   fixture tested(20);
   const auto suspected_for = GENERATE(0ms, 999ms, 1000ms);
@@ -110,32 +85,6 @@ TEST_CASE("an old accusation is no witness, since its refutation may have been l
   tested.receive(1, tested.suspect(9, 1));
   tested.run_for(10s);
   CHECK(tested.state(9) == member_state::failed);
-}
-
-TEST_CASE("a failure declared by an absent member only has its subject notified and probed",
-          "[swim]") {
-  const bool is_running = GENERATE(true, false);
-  const bool is_suspected = GENERATE(true, false);
-  CAPTURE(is_running, is_suspected);
-  fixture tested(20);
-  tested.receive(1, tested.failed(8, 1, 3));
-  if (!is_running) tested.silent.insert(9);
-  tested.sends_nacks = true;
-  if (is_suspected) tested.receive(1, tested.suspect(9, 1));
-  tested.run_for(100ms);
-  tested.events.clear();
-  tested.datagrams.clear();
-  // The sender declared it during a partition; this is its first update afterwards.
-  tested.receive(8, tested.failed(9, 8, 3));
-  CHECK(tested.state(9) == (is_suspected ? member_state::suspect : member_state::alive));
-  CHECK(tested.mentions(9, update_kind::suspect) >= 1);
-  CHECK(tested.mentions(9, update_kind::failed) == 0);
-  tested.run_for(1ms);
-  const auto asked = tested.with<ping>();
-  CHECK(std::ranges::any_of(asked, [&](const auto& each) { return tested.peer_at(each.to) == 9; }));
-  if (is_running) tested.receive(9, tested.alive(9, 2));
-  tested.run_for(is_running ? 4s : 60s);
-  CHECK(tested.state(9) == (is_running ? member_state::alive : member_state::failed));
 }
 
 TEST_CASE("one cut path between two members of many removes neither", "[swim][isolation]") {
@@ -343,30 +292,6 @@ TEST_CASE("with fewer accusers than needed, a suspicion lasts for its longest ti
   CHECK(tested.state(9) == member_state::suspect);
   tested.run_to(start + after);
   CHECK(tested.state(9) == member_state::failed);
-}
-
-TEST_CASE("a suspect with too few accusers is probed again two intervals before it fails",
-          "[swim][isolation]") {
-  // 200 members, so that the suspect's own turn doesn't come meanwhile: 11.505 s to 69.03 s.
-  fixture tested(199);
-  tested.silent.insert(9);
-  REQUIRE(tested.run_until([&] { return tested.state(9) == member_state::suspect; }, 400s));
-  const auto start = tested.now();
-  const auto pings = [&] {
-    const auto all = tested.with<ping>();
-    return std::count_if(all.begin(), all.end(),
-                         [&](const auto& one) { return one.to == tested.record_of(9)->address; });
-  };
-  tested.silent.clear();
-  tested.run_to(start + 1s);  // The tries of the probe that failed.
-  tested.datagrams.clear();
-  tested.run_to(start + 67'029ms);
-  CHECK(pings() == 0);
-  tested.run_to(start + 67'031ms);
-  CHECK(pings() == 1);
-  tested.run_to(start + 75s);
-  CHECK(tested.state(9) == member_state::suspect);  // It answered; only its refutation is missing.
-  CHECK(tested.count(event_kind::failed) == 0);
 }
 
 TEST_CASE("two hosts with one address cause no other failure, and the cluster becomes stable",

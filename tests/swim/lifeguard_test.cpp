@@ -87,8 +87,7 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
   tested.run_to(direct.at + 500ms * factor - 1ms);
   CHECK(tested.with<ping_request>().empty());
   tested.run_to(direct.at + 500ms * factor);
-  // Unlike in the paper, more indirect probers are asked, up to all eight.
-  CHECK(std::ssize(tested.with<ping_request>()) == std::min<std::int64_t>(3 * factor, 8));
+  CHECK(tested.with<ping_request>().size() == 3);
   tested.run_to(direct.at + 1s * factor - 1ms);
   CHECK(tested.machine.stats().probes == 1);
   tested.run_to(direct.at + 1s * factor);

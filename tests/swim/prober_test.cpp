@@ -169,24 +169,6 @@ TEST_CASE("a host that refuses what indirect probers send is reported to the ask
   CHECK(std::get<nack>(answers.front().content.body).sequence == 7);
 }
 
-TEST_CASE("an indirect prober that reached the target is asked first the next time", "[swim]") {
-  fixture tested(9);
-  tested.silent.insert(9);
-  std::size_t indirect_prober = 0;
-  for (int round = 0; round < 5; ++round) {
-    tested.datagrams.clear();
-    REQUIRE(tested.run_until([&] { return !tested.with<ping_request>().empty(); }, 60s));
-    const auto asked = tested.with<ping_request>();
-    if (round > 0) CHECK(tested.peer_at(asked.front().to) == indirect_prober);
-    indirect_prober = tested.peer_at(asked.back().to);  // the last of them reaches it
-    tested.receive(
-        indirect_prober,
-        tested.packet_with(indirect_prober,
-                           ack{std::get<ping_request>(asked.back().content.body).sequence}));
-    CHECK(tested.state(9) == member_state::alive);
-  }
-}
-
 TEST_CASE("a failed member returns by answering at its address, not by an update alone", "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.failed(5, 1, 3));
@@ -200,19 +182,6 @@ TEST_CASE("a failed member returns by answering at its address, not by an update
   tested.run_for(1s);
   CHECK(tested.state(5) == member_state::alive);
   CHECK(tested.count(event_kind::joined, tested.name(5)) == 1);
-}
-
-TEST_CASE("a refusal outside a probe starts a probe, not a suspicion", "[swim]") {
-  fixture tested(9);
-  tested.run_for(2s);
-  tested.datagrams.clear();
-  tested.silence();
-  tested.handle(peer_refused{tested.record_of(7)->address});
-  CHECK(tested.state(7) == member_state::alive);
-  REQUIRE(tested.with<ping>().size() == 1);
-  CHECK(tested.peer_at(tested.datagrams.front().to) == 7);
-  tested.handle(peer_refused{*endpoint::parse("10.9.9.9:9")});  // No member has this address.
-  CHECK(tested.with<ping>().size() == 1);
 }
 
 TEST_CASE("refusals seen by three members cut the suspicion timeout to a quarter", "[swim]") {

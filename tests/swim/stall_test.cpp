@@ -91,22 +91,7 @@ TEST_CASE("lateness of two probe intervals is a stall, less is not", "[swim][sta
   CHECK(tested.machine.stats().stalls == (stalled ? 1 : 0));
 }
 
-TEST_CASE(
-    "a member refutes unprompted after a stall long enough to fail it, else only if suspected",
-    "[swim][stall]") {
-  const bool may_be_failed = GENERATE(false, true);
-  fixture tested(5);  // Six members: failed after 5 s at the soonest.
-  tested.next_ping();
-  tested.skip_to(tested.machine.next_deadline() + 5s - (may_be_failed ? 0ns : 1ns));
-  tested.run_for(0s);
-  REQUIRE(tested.machine.stats().stalls == 1);
-  CHECK(tested.machine.self()->incarnation == (may_be_failed ? 2 : 1));
-  tested.receive(1, tested.suspect(0, 1));
-  CHECK(tested.machine.self()->incarnation == 2);
-}
-
-TEST_CASE("after a stall a member refutes first, and accuses no peer for an interval",
-          "[swim][stall]") {
+TEST_CASE("after a stall a member accuses no peer for a probe interval", "[swim][stall]") {
   fixture tested(5);
   tested.run_for(3s);
   tested.silence();
@@ -118,8 +103,6 @@ TEST_CASE("after a stall a member refutes first, and accuses no peer for an inte
   tested.run_for(20ms);
   CHECK(tested.machine.local_health() == 0);
   CHECK(tested.machine.stats().stalls == 1);
-  CHECK(tested.mentions(0, update_kind::alive) >= 1);  // with a higher incarnation
-  CHECK(tested.machine.self()->incarnation == 2);
   const auto woke = tested.now();
   // Not even a closed port leads to an accusation now.
   for (std::size_t peer = 1; peer <= 5; ++peer)
@@ -146,27 +129,6 @@ TEST_CASE("a stall extends a running suspicion by more than the stall's length",
   CHECK(tested.state(5) == member_state::suspect);
   tested.run_to(start + 5s + length + 5s);
   CHECK(tested.state(5) == member_state::failed);
-}
-
-TEST_CASE("a refusal while accusations are suspended starts no storm of pings", "[swim][stall]") {
-  fixture tested(5);
-  tested.run_for(3s);
-  tested.skip_to(tested.now() + 60s);
-  tested.run_for(1ms);
-  REQUIRE(tested.machine.stats().stalls == 1);
-  tested.silent.insert(3);
-  tested.datagrams.clear();
-  tested.handle(peer_refused{tested.record_of(3)->address});
-  std::size_t refused = 0;  // its host refuses whatever it is sent
-  for (int ms = 0; ms < 900; ++ms) {
-    const auto sent = static_cast<std::size_t>(
-        std::count_if(tested.datagrams.begin(), tested.datagrams.end(),
-                      [&](const auto& d) { return tested.peer_at(d.to) == 3; }));
-    for (; refused < sent; ++refused)
-      tested.handle(peer_refused{tested.record_of(3)->address});
-    tested.run_for(1ms);
-  }
-  CHECK(refused < 20);
 }
 
 TEST_CASE("after a late wake-up, expired timers wait until buffered packets are read",
@@ -231,54 +193,6 @@ TEST_CASE("during failure detection, a pause of a quarter of the probe timeout i
     REQUIRE(tested.machine.next_deadline() <= tested.now() + 125ms);
     tested.run_for(7ms);
   }
-}
-
-TEST_CASE("accusations that may have been buffered during a stall are verified first",
-          "[swim][stall]") {
-  fixture tested(5);
-  tested.run_for(3s);
-  tested.skip_to(tested.now() + 20s);
-  tested.run_for(0s);
-  REQUIRE(tested.machine.stats().stalls == 1);
-  const bool is_failure = GENERATE(false, true);
-  tested.datagrams.clear();
-  if (is_failure) {
-    tested.receive(1, tested.failed(5, 1, 3));
-  } else {
-    for (std::size_t by = 1; by <= 4; ++by)
-      tested.receive(by, tested.suspect(5, by));
-  }
-  CHECK(tested.state(5) == member_state::alive);
-  const auto pings = tested.with<ping>();
-  CHECK(std::any_of(pings.begin(), pings.end(),
-                    [&](const auto& p) { return tested.peer_at(p.to) == 5; }));
-  tested.run_for(1100ms);
-  tested.receive(1, tested.suspect(5, 1));  // Accusations count again from now on.
-  CHECK(tested.state(5) == member_state::suspect);
-}
-
-TEST_CASE(
-    "after a stall a member syncs with a peer: by datagram, or by stream if it may have failed",
-    "[swim][stall]") {
-  const bool may_be_failed = GENERATE(false, true);
-  fixture tested(5);
-  tested.run_for(3s);
-  tested.streams.clear();
-  tested.datagrams.clear();
-  // The shortest suspicion: 5 s.
-  tested.skip_to(tested.machine.next_deadline() + (may_be_failed ? 60s : 4s));
-  tested.run_for(0s);
-  REQUIRE(tested.machine.stats().stalls == 1);
-  CHECK(tested.with<view_compare>().size() == (may_be_failed ? 0 : 1));
-  REQUIRE(tested.streams.size() == (may_be_failed ? 1 : 0));
-
-  // As long as nobody has answered that, no other stream is opened for it.
-  for (int again = 0; again < 3; ++again) {
-    tested.skip_to(tested.machine.next_deadline() + (may_be_failed ? 6s : 4s));
-    tested.run_for(0s);
-    CHECK(tested.streams.size() == (may_be_failed ? 1 : 0));
-  }
-  CHECK(tested.machine.stats().stalls == 4);
 }
 
 TEST_CASE("a late member suspends view comparisons for twice its delay, up to a bound",

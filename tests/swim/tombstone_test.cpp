@@ -207,33 +207,3 @@ TEST_CASE("members of an old cluster join, restart and find each other again",
   cluster.heal();
   REQUIRE(cluster.run_until([&] { return cluster.all_see(6) && cluster.same_view(); }, 120s));
 }
-
-TEST_CASE("after a stall longer than tombstones last, a member shares no view until it has synced",
-          "[swim][tombstone]") {
-  fixture tested(5, with_tombstones_of(30s));
-  tested.run_for(3s);
-  tested.skip_to(tested.now() + 60s);
-  tested.datagrams.clear();
-  tested.frames.clear();
-  tested.run_for(10ms);
-  REQUIRE(tested.machine.stats().stalls == 1);
-  REQUIRE_FALSE(tested.frames.empty());
-  for (const auto& frame : tested.frames) {
-    if (const auto* view = std::get_if<view_rows>(&frame.content.body)) {
-      REQUIRE(view->rows.size() == 1);
-      CHECK(view->rows.front().subject->name() == "m0");
-    }
-  }
-  view_delta want;
-  want.wanted.push_back(hash_bytes("m2"));
-  tested.receive(1, tested.packet_with(1, want));
-  CHECK(tested.with<view_delta>().empty());
-  // Once somebody's view was merged it answers again.
-  const auto stream = tested.streams.front().stream;
-  tested.handle(stream_received{stream, tested.packet_with(1, sync_reply{})});
-  view_rows all;
-  all.last = true;
-  tested.handle(stream_received{stream, tested.packet_with(1, all)});
-  tested.receive(1, tested.packet_with(1, want));
-  CHECK(tested.with<view_delta>().size() == 1);
-}

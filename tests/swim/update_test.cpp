@@ -182,15 +182,6 @@ TEST_CASE("a member that repeats an accusation that we refuted is told again, af
   CHECK(tested.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("a member that still suspects a member that refuted is told by others too", "[swim]") {
-  fixture tested(9);
-  tested.receive(1, tested.suspect(9, 1));
-  tested.receive(9, tested.alive(9, 2));
-  REQUIRE(tested.state(9) == member_state::alive);
-  repeat(tested, 9, tested.suspect(9, 2), 3s);
-  CHECK(tested.state(9) == member_state::alive);
-}
-
 TEST_CASE("a lone member keeps its updates for its first peer, and sleeps", "[swim]") {
   test_cluster cluster(2);
   cluster.command(

@@ -59,6 +59,7 @@ void agreement_tracker::on_packet(row_id peer, const packet& content) {
   if (request != nullptr && request->target_epoch != epoch_) return;
   // A peer whose member list differs may know a newcomer that has us in its ring, and whose
   // confirmation we need too before we stop. We give the lists a moment to converge.
+  // Evidence: the scenario leave-during-merge.
   const base::duration convergence_time =
       2 * shared_.probe_interval() +
       5 * std::chrono::microseconds(shared_.table.at(peer).round_trip);

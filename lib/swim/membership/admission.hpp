@@ -179,6 +179,7 @@ class admission {
   /// a faulty key rotation a healthy member does that, and the operator needs time to repair the
   /// keys. Such packets can be forged, so they count only for one minute after the last readable
   /// one.
+  /// Evidence: the test "A member whose packets can't be decrypted any more stays for a while".
   bool try_presume_ack(row_id id) noexcept;
 
   // View exchanges.
@@ -209,8 +210,6 @@ class admission {
   bool on_probe_ended(row_id id, bool answered);
   /// Called when a record has been stored in row `id` of the member table.
   void on_record(row_id id);
-  /// Whether we are pinging a candidate at this address.
-  bool is_pinging(const endpoint& address) const noexcept;
 
   /// Returns whether any candidate was admitted or refused since the last call, and forgets the
   /// decided candidates that no stream is waiting for.
@@ -277,6 +276,8 @@ class admission {
   /// The row of the alive member whose name this record's process wants to take, or no_row. There
   /// is no such conflict if both have the same address, since the old process must then be gone, or
   /// if both epochs belong to the same process.
+  /// Evidence: the test "a copied configuration is refused at each restart, until the member with
+  /// that name is gone".
   row_id incumbent_of(const record& subject) const noexcept;
   void admit(candidate& waiting);
   void refuse(candidate& waiting, refusal reason);

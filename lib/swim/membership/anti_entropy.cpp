@@ -32,7 +32,7 @@ std::size_t anti_entropy::body_budget() const {
 void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   // We compare member lists only after a member has accepted us. The exception is when the cluster
   // refuses us: we then get no gossip, and can learn of changes only by comparing.
-  if ((!shared_.epoch_confirmed && !shared_.is_refused()) || shared_.view_outdated) return;
+  if (!shared_.epoch_confirmed && !shared_.is_refused()) return;
   ++shared_.counters.digest_mismatches;
   const std::uint64_t own_members = shared_.table.present();
   // If we know far more members than the peer, we leave it to the peer to fetch our list.
@@ -54,15 +54,12 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
       shared_.now - deferred_since_ < 10 * shared_.probe_interval())
     return;
   deferred_since_ = base::never;
-  if (next_compare_ < shared_.view_changed_at) compares_without_change_ = 0;
   next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
   if (is_far_behind) return catch_up_with(peer);
-  // Whole views are exchanged if one side knows at most half as many members as the other, or if
-  // several comparisons in a row have changed nothing.
+  // Whole views are exchanged if one side knows at most half as many members as the other.
   const bool far_apart =
       2 * peer_members <= own_members || 2 * own_members <= peer_members || shared_.is_refused();
-  const bool needs_whole_views = far_apart || ++compares_without_change_ % 4 == 0;
-  if (needs_whole_views && exchange_or_introduce(peer, false)) return;
+  if (far_apart && exchange_or_introduce(peer, false)) return;
   tries_ = 0;
   compare_with(peer);
 }
@@ -112,16 +109,9 @@ base::duration anti_entropy::push_pull_period() noexcept {
 }
 
 void anti_entropy::advance() {
-  if (shared_.view_outdated && shared_.now >= next_refresh_) {
-    next_refresh_ = shared_.now + shared_.probe_interval();
-    if (shared_.peer_count() > 0) {
-      const row_id peer = shared_.random_peer();
-      streams_.exchange(shared_.address_of(peer), shared_.addressee_of(peer));
-    }
-  }
   if (awaited_peer_ != no_row && shared_.now >= retry_at_) {
     const row_id peer = std::exchange(awaited_peer_, no_row);
-    const bool can_ask = shared_.is_present(peer) && !shared_.view_outdated;
+    const bool can_ask = shared_.is_present(peer);
     if (can_ask && tries_ < tries_max) {
       compare_with(peer);
     } else if (can_ask) {  // No datagram was answered, so we try TCP.
@@ -130,17 +120,8 @@ void anti_entropy::advance() {
   }
   if (shared_.now < next_push_pull_) return;
   next_push_pull_ = shared_.now + push_pull_period();
-  if (is_periodic() && shared_.running() && !shared_.view_outdated) compare_with_random_peer();
-}
-
-void anti_entropy::compare_with_random_peer() {
-  const row_id peer = shared_.random_peer();
-  if (peer != no_row) send_compare(peer);
-}
-
-void anti_entropy::after_stall(bool may_be_failed) {
-  if (!may_be_failed) return compare_with_random_peer();
-  if (shared_.peer_count() > 0) exchange_whole_views(shared_.random_peer());
+  if (is_periodic() && shared_.running() && shared_.peer_count() > 0)
+    send_compare(shared_.random_peer());
 }
 
 void anti_entropy::exchange_whole_views(row_id peer) {
@@ -149,9 +130,8 @@ void anti_entropy::exchange_whole_views(row_id peer) {
 }
 
 base::time_point anti_entropy::next_deadline() const noexcept {
-  return std::min({shared_.view_outdated ? next_refresh_ : base::never,
-                   awaited_peer_ != no_row ? retry_at_ : base::never,
-                   is_periodic() ? next_push_pull_ : base::never});
+  return std::min(awaited_peer_ != no_row ? retry_at_ : base::never,
+                  is_periodic() ? next_push_pull_ : base::never);
 }
 
 view_compare anti_entropy::make_compare(std::size_t bytes) const {
@@ -179,24 +159,12 @@ void anti_entropy::send_summary_to_new_member(row_id peer, std::uint64_t peer_me
   on_compare(peer, peer_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
-// The peer does not know us, so we send it our record again. This is needed only while no member
-// has accepted us, as when we have founded the cluster. Later, the regular comparison of member
-// lists repairs such a gap.
-void anti_entropy::on_denial(row_id peer) {
-  if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
-  // While the cluster refuses us, the joiner already resends our record, so nothing is needed here.
-  if (shared_.is_refused()) return;
-  next_compare_ = shared_.now + shared_.gossip_interval();
-  introduce_to(peer);
-}
-
 void anti_entropy::check_tombstone(row_id tombstone) {
   const row_id peer = shared_.random_peer();
-  if (peer != no_row && !shared_.view_outdated) send_delta(peer, {tombstone}, {});
+  if (peer != no_row) send_delta(peer, {tombstone}, {});
 }
 
 bool anti_entropy::take_answer_quota() {
-  if (shared_.view_outdated) return false;
   if (shared_.now >= quota_period_end_) {
     quota_period_end_ = shared_.now + shared_.probe_interval();
     rows_scanned_ = 0;
@@ -233,9 +201,7 @@ std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) 
 void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
                               const view_compare& received) {
   const std::size_t peer_buckets = received.buckets.size();
-  if (!std::has_single_bit(peer_buckets) || peer_buckets > view_buckets_max ||
-      shared_.view_outdated)
-    return;
+  if (!std::has_single_bit(peer_buckets) || peer_buckets > view_buckets_max) return;
   const std::vector<bool> differs = differing_buckets(received);
   const std::size_t count = differs.size();
   // We send an empty summary if nothing differs or we are too busy. Without an answer, the peer

@@ -29,6 +29,7 @@ class anti_entropy {
 
   /// A peer's packet carried a digest that differs from ours. `peer_members` is the number of
   /// alive and suspect members in the peer's view.
+  /// Evidence: the scenario restart-seeds-meet-first.
   void digest_differs(row_id peer, std::uint64_t peer_members);
 
   /// A peer's packet carried the same digest as ours.
@@ -46,18 +47,14 @@ class anti_entropy {
   }
 
   /// Sends a summary of our view to a newly admitted member that knows few others.
+  /// Evidence: the test "a candidate that asked by datagram gets our view once it is admitted".
   void send_summary_to_new_member(row_id peer, std::uint64_t peer_members);
-  /// A member's ack has said that it does not count us as a member.
-  void on_denial(row_id peer);
 
   /// Asks a random peer whether it has newer information about this failed member. The member may
   /// in fact have left, in which case we should stop trying to reconnect to it. Ordinary
   /// comparisons cannot reveal that, because they cover only alive and suspect members.
+  /// Evidence: the test "the force-leave of a suspect reaches every member".
   void check_tombstone(row_id tombstone);
-
-  /// Catches up after our process has stalled. If we may have been declared failed meanwhile, whole
-  /// views are exchanged.
-  void after_stall(bool may_be_failed);
 
   /// Answers a peer's bucket digests with a summary of our members in the buckets that differ.
   void on_compare(row_id peer, std::uint64_t peer_members, const view_compare& received);
@@ -87,8 +84,8 @@ class anti_entropy {
   std::size_t body_budget() const;
   void send_compare(row_id peer);
   /// Sends the peer a view_compare, and schedules a retry in case it does not answer.
+  /// Evidence: the test "without TCP, a member that lacks most of the view still learns it soon".
   void compare_with(row_id peer);
-  void compare_with_random_peer();
   /// A view_compare with as many digests of our member table's buckets as fit into `bytes`.
   view_compare make_compare(std::size_t bytes) const;
   /// Marks the hash buckets whose digests differ from the peer's. In a large cluster each of the
@@ -101,7 +98,7 @@ class anti_entropy {
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);
   /// Counts one more request of a peer. Returns false if we must not answer it, because the limits
-  /// for this probe interval are reached or our member list is outdated.
+  /// for this probe interval are reached.
   bool take_answer_quota();
   /// Whether periodic comparisons are enabled.
   bool is_periodic() const noexcept { return shared_.timing.push_pull_interval.count() > 0; }
@@ -117,8 +114,6 @@ class anti_entropy {
   base::time_point next_push_pull_ = shared_.now + push_pull_period();
   /// Since when we have deferred a comparison because of overload.
   base::time_point deferred_since_ = base::never;
-  /// When we next fetch a peer's whole member table, as long as ours is marked as outdated.
-  base::time_point next_refresh_{};
   row_id awaited_peer_ = no_row;  ///< The peer that has not answered our view_compare yet.
   base::time_point retry_at_{};
   unsigned tries_ = 0;  ///< How many view_compare messages we have sent to `awaited_peer_`.
@@ -126,9 +121,6 @@ class anti_entropy {
   base::time_point quota_period_end_{};
   std::size_t rows_scanned_ = 0;  ///< Member table rows scanned for peers in this period.
   unsigned answers_given_ = 0;    ///< Requests of peers that we have answered in this period.
-  /// How many comparisons we have started since our member list last changed. They seem not to
-  /// help, so every fourth time we exchange the whole lists over TCP instead.
-  unsigned compares_without_change_ = 0;
 
   /// The most view_compare messages that a silent peer gets before we try TCP.
   static constexpr unsigned tries_max = 3;

@@ -52,15 +52,6 @@ void disseminator::gossip_round() {
     if (!waiting()) return;
     send_to(target);
   }
-  // Now and then we also gossip to a member that has failed recently. If it is in fact alive, it
-  // thus learns of its failure and can refute it.
-  if (shared_.random.chance(1, 4)) {
-    const row_id failed = shared_.table.random_failed(shared_.random, 32);
-    if (failed != no_row &&
-        shared_.now - shared_.table.at(failed).since < 60 * shared_.probe_interval()) {
-      send_to(failed);
-    }
-  }
 }
 
 void disseminator::send_to(row_id id) {

@@ -16,6 +16,7 @@ class disseminator {
 
   /// Schedules an extra gossip round ahead of the periodic one, if an update or broadcast is queued
   /// that has never been sent.
+  /// Evidence: the scenario crash-any-moment.
   void schedule_early_round();
 
   /// Runs the periodic gossip round and the extra round for new updates, if they are due.
@@ -29,6 +30,7 @@ class disseminator {
 
   /// The time until the next round. If the queue holds more than fits into one packet, rounds come
   /// more often, so that each update still reaches gossip_peers members per interval.
+  /// Evidence: the test "updates that overflow a packet each spread as fast as a single one".
   base::duration next_round_pause(base::duration interval) const noexcept;
 
   /// The number of queued updates and broadcasts that have not been sent to anybody yet.

@@ -7,16 +7,11 @@
 
 namespace lifering::swim {
 
-void flap_damping::on_declared_failed(std::uint64_t peer_failures) {
+void flap_damping::on_declared_failed() {
   if (!std::exchange(has_seen_local_fault_, false)) return;
   const base::duration memory = 5 * shared_.timing.flap_damping_time;
   const bool is_repeated = std::exchange(failed_at_, shared_.now) > shared_.now - memory;
-  // The peers that have failed since our last failure may be about to drain too. On either side of
-  // a flapping partition they are so many that nobody does. Evidence: the scenario
-  // flapping-partition.
-  const std::uint64_t also_failed =
-      peer_failures - std::exchange(peer_failures_then_, peer_failures);
-  if (is_active_ || !is_repeated || !can_be_spared(also_failed)) return;
+  if (is_active_ || !is_repeated || !can_be_spared()) return;
   ++shared_.counters.flap_dampings;
   is_active_ = true;
 }
@@ -24,7 +19,7 @@ void flap_damping::on_declared_failed(std::uint64_t peer_failures) {
 void flap_damping::update(base::time_point last_accepted) {
   if (!is_active_) return;
   const bool has_view_changed = shared_.view_changed_at == shared_.now;
-  if (last_accepted >= end() || (has_view_changed && !can_be_spared(0))) is_active_ = false;
+  if (last_accepted >= end() || (has_view_changed && !can_be_spared())) is_active_ = false;
 }
 
 void flap_damping::reset() noexcept {
@@ -32,7 +27,7 @@ void flap_damping::reset() noexcept {
   failed_at_ = base::time_point::min();
 }
 
-bool flap_damping::can_be_spared(std::uint64_t absent) const {
+bool flap_damping::can_be_spared() const {
   struct ring_size {
     std::uint64_t members = 1;
     std::uint64_t serving_peers = 0;
@@ -49,8 +44,8 @@ bool flap_damping::can_be_spared(std::uint64_t absent) const {
       if (peer.phase == member_phase::serving) ++size.serving_peers;
     }
   }
-  return std::ranges::all_of(rings, [absent](const auto& ring) {
-    return 4 * ring.second.serving_peers > 3 * ring.second.members + 4 * absent;
+  return std::ranges::all_of(rings, [](const auto& ring) {
+    return 4 * ring.second.serving_peers > 3 * ring.second.members;
   });
 }
 

@@ -7,8 +7,6 @@
 // Evidence: the scenario flip-flop.
 #pragma once
 
-#include <cstdint>
-
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
@@ -27,10 +25,9 @@ class flap_damping {
 
   /// Peers have declared us failed. That counts only if we have seen a local fault since the last
   /// failure, so that neither a forged report nor a faulty peer can drain a healthy member.
-  /// `peer_failures` is the number of failures of other members that we have seen so far.
   ///
   /// Evidence: the test "forged failures cause no flap damping of a healthy member".
-  void on_declared_failed(std::uint64_t peer_failures);
+  void on_declared_failed();
 
   /// Ends the damping if the cluster needs us, or if a peer has accepted us as a member at or after
   /// end(). An isolated member thus never takes back keys that its peers are serving.
@@ -42,15 +39,14 @@ class flap_damping {
   void reset() noexcept;
 
  private:
-  /// Whether more than three quarters of the members of each of our rings take keys without us,
-  /// even if `absent` of them don't count. Otherwise the rest might be overloaded.
-  bool can_be_spared(std::uint64_t absent) const;
+  /// Whether more than three quarters of the members of each of our rings take keys without us.
+  /// Otherwise the rest might be overloaded.
+  bool can_be_spared() const;
 
   shared_state& shared_;
   bool is_active_ = false;
   bool has_seen_local_fault_ = false;
   base::time_point failed_at_ = base::time_point::min();  ///< Our last failure that counted.
-  std::uint64_t peer_failures_then_ = 0;  ///< The number of peer failures at `failed_at_`.
 };
 
 }  // namespace lifering::swim

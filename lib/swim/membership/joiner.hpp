@@ -193,6 +193,7 @@ class joiner {
   base::time_point next_reconnect_ = shared_.now + reconnect_pause();
   /// A failed member that seems to have restarted: a new process without peers has answered under
   /// its name and address. The next reconnect checks that process again.
+  /// Evidence: the test "a failed member that restarts without seeds is found at its address".
   record_ptr possible_restart_;
   std::vector<seed_report> reports_;  ///< Why seeds have failed lately, for diagnostics.
   seed_lookups lookups_;

@@ -78,6 +78,7 @@ class membership {
   /// we tell our member of the report, and apply it only if the member stays silent for two probe
   /// intervals. A running member answers by raising its epoch above the reported one, which takes
   /// several round trips if the new epoch requires an encryption handshake.
+  /// Evidence: the scenario leave-during-merge.
   struct pending_tombstone {
     row_id id;
     view_row newer;  ///< The peer's row for the later process, which has failed or left.

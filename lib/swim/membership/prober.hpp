@@ -106,20 +106,12 @@ class prober {
     }
   };
 
-  /// Remembers that our last probe of `target` was answered only through this indirect prober,
-  /// which we will then ask first the next time.
-  struct preferred_prober {
-    row_id target;
-    row_id via;  ///< The indirect prober.
-  };
-
   /// An indirect probe that we make for another member.
   struct relay {
     endpoint requester;  ///< The address of the member that has asked us to ping the target.
     ping_request request;
     bool not_a_member = false;  ///< We don't count the requester as a member; our ack will say so.
     std::uint64_t sequence = 0;
-    base::time_point retry_at{};  ///< When we ping the target a second time.
     /// When we tell the requester that the target has not answered (a nack).
     base::time_point nack_at{};
     base::time_point expires{};  ///< When we stop waiting for the target's ack.
@@ -128,6 +120,7 @@ class prober {
   /// Chooses the member that the next regular probe goes to.
   row_id next_target();
   /// The member that follows us when all members are ordered in a circle by their names' hashes.
+  /// Evidence: the scenario crash-any-moment.
   row_id successor();
   /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
   /// wake up at the same moments, and waking up is most of what an idle member costs.
@@ -143,19 +136,22 @@ class prober {
   /// Updates our round-trip estimates from the ack of a direct ping. Ignores the ack if our own
   /// process was just paused, since that may have delayed it.
   void measure_round_trip(std::uint64_t sequence, row_id peer);
+  /// How many rounds of indirect probes this member gets. A suspect gets only one, because many
+  /// members probe it at the same time. Evidence: the scenario link-narrow.
+  unsigned rounds_for(row_id target) const noexcept;
   /// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
   void retry(probe& pending);
   /// Asks `indirect_probers` members to ping the target for us, and pings the target over TCP.
+  /// Evidence: the scenario no-datagrams-restart.
   void try_other_paths(probe& pending, std::size_t indirect_probers);
-  /// Asks up to `wanted` alive members to ping the target. One that has reached the target for us
-  /// before is asked first.
+  /// Asks up to `wanted` alive members to ping the target.
   void request_indirect_probes(probe& pending, std::size_t wanted);
   /// Handles the result of a probe's ping over TCP.
   void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
   /// Handles the success of a probe. `not_a_member` says that the ack denied our membership.
   void on_answered(const probe& pending, bool not_a_member);
-  /// Notes whether the target's UDP ack came directly or through the indirect prober `peer`.
-  void note_working_path(const probe& pending, row_id peer);
+  /// The target has acked by UDP, so if a TCP connection to it has just failed, TCP is blocked.
+  void confirm_blocked_tcp(const probe& pending);
   /// Shortens the probe if the target's UDP and TCP ports are both closed. We then wait only as
   /// long as the indirect probers need to answer.
   void shorten_if_refused(probe& pending) const noexcept;
@@ -177,7 +173,7 @@ class prober {
   /// tell the requester that it is silent (nack) or has answered (ack).
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
-  void send_ack(const relay& pending, std::uint64_t target_age_ms = 0);
+  void send_ack(const relay& pending, std::uint64_t target_age_ms);
   /// Runs the timers of the indirect probes that we make for other members.
   void advance_relays();
   /// Removes the indirect probe at this index of `relays_`.
@@ -193,9 +189,6 @@ class prober {
   /// the others are kept so that their strings can be reused without allocating.
   std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
-  /// For each target that we could reach only indirectly, the member that relayed our probe. The
-  /// oldest entry comes first.
-  std::vector<preferred_prober> preferred_;
   base::time_point next_probe_ = probe_time_after(shared_.jitter(shared_.probe_interval()));
   /// Every second probe goes to successor(), and the others follow a shuffled round robin.
   bool is_successors_turn_ = shared_.random.chance(1, 2);
@@ -205,7 +198,6 @@ class prober {
   static constexpr std::size_t probes_max = 64;  ///< The most probes of ours that run at once.
   /// The most indirect probes that we make for other members at once.
   static constexpr std::size_t relays_max = 512;
-  static constexpr std::size_t preferred_probers_max = 64;  ///< The most entries in `preferred_`.
 };
 
 }  // namespace lifering::swim

@@ -248,7 +248,7 @@ void stream_handler::send_view(stream_id stream, bool own_row_only) {
   LIFERING_CHECK(shared_.self_row == 0);
   view_rows* batch = nullptr;
   std::size_t used = 0;
-  const std::size_t rows = own_row_only || shared_.view_outdated ? 1 : shared_.table.id_limit();
+  const std::size_t rows = own_row_only ? 1 : shared_.table.id_limit();
   for (row_id id = 0; id < rows; ++id) {
     if (!shared_.table.at(id).subject) continue;
     view_row row = shared_.row_of(id);
@@ -309,7 +309,6 @@ void stream_handler::resume_exchange(stream_state& state) {
   }
   if (shared_.self->epoch != state.epoch) send_own_row(state);
   shared_.epoch_confirmed = true;
-  shared_.view_outdated = false;
   close(state);
 }
 

@@ -10,6 +10,7 @@
 // it by a short time, and so does each member by which a peer's view differs in size from ours. It
 // ends at most twelve probe intervals after the last such event, even if we are still late, and at
 // the latest two minutes after our own start.
+// Evidence: the scenario join-overloaded.
 #pragma once
 
 #include <algorithm>

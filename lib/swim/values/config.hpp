@@ -53,9 +53,6 @@ struct config {
   /// A suspicion's timeout reaches its minimum when this many further members have confirmed the
   /// suspicion (Lifeguard's K).
   unsigned suspicion_confirmations = 3;
-  /// Limits the harm of a faulty member: in ten probe intervals we accept at most this many new
-  /// suspicions from one accuser, or half the cluster's size if that is more.
-  unsigned suspicions_per_accuser = 16;
   unsigned leave_acks = 3;  ///< Peers that must acknowledge a leave.
 
   /// Whether a member may have this address (options::allow). Empty: every address is allowed.

@@ -88,13 +88,6 @@ struct peer_refused {
   endpoint address;
 };
 
-/// A send failed for a local reason, such as no route or no buffer space. That says something about
-/// our own health, and nothing about the peer's.
-struct send_failed {
-  endpoint to;
-  std::error_code error;
-};
-
 /// The result of resolving a seed's name: its addresses, or the error.
 struct seed_resolved {
   std::string seed;
@@ -209,9 +202,9 @@ struct inspect_command {
 /// to their packet, so a caller may keep any input for later except those two.
 using any_input =
     std::variant<packet_received, packet_undecryptable, stream_opened, stream_accepted,
-                 stream_received, stream_ended, peer_refused, send_failed, seed_resolved,
-                 join_command, leave_command, agree_command, probe_command, cancel_command,
-                 update_command, forget_command, resume_command, send_command, query_command,
-                 answer_command, inspect_command>;
+                 stream_received, stream_ended, peer_refused, seed_resolved, join_command,
+                 leave_command, agree_command, probe_command, cancel_command, update_command,
+                 forget_command, resume_command, send_command, query_command, answer_command,
+                 inspect_command>;
 
 }  // namespace lifering::swim

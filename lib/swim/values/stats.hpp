@@ -92,7 +92,6 @@ struct stats {
   /// A suspicion or failure reported in the name of an unknown or implausible member.
   base::counter dropped_bad_accuser = base::dropped("bad_accuser");
   /// One member has raised too many suspicions in a short time.
-  base::counter dropped_accuser_limit = base::dropped("accuser_limit");
   /// A member's record has an address that the option `allow` does not permit.
   base::counter dropped_not_allowed = base::dropped("member_not_allowed");
   base::counter dropped_bad_record = base::dropped("bad_record");

@@ -106,8 +106,6 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
   if (name == "tolerated_outage") return assign(timing.tolerated_outage, value);
   if (name == "flap_damping_time") return assign(timing.flap_damping_time, value);
   if (name == "local_health_max") return assign(machine.local_health_max, value);
-  if (name == "suspicions_per_accuser")
-    return assign(machine.suspicions_per_accuser, value, zero::refused);
   if (name == "serve_alone") return assign(machine.serve_alone, value);
   if (name == "bootstrap_expect") return assign(machine.bootstrap_expect, value);
   if (name == "take_all_when_isolated") return assign(machine.take_all_when_isolated, value);

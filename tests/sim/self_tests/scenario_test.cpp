@@ -124,9 +124,8 @@ TEST_CASE("a parameter that would stop the protocol or overflow it is refused", 
       GENERATE(as<std::string>{}, "probe_interval 0s", "probe_timeout 0s", "gossip_interval 0s",
                "stream_timeout 0s", "tombstone_time 0s", "suspicion_multiplier 0",
                "suspicion_max_timeout_multiplier 0", "retransmit_multiplier 0", "members 0",
-               "tombstones 0", "streams 0", "suspicions_per_accuser 0", "probe_interval 1000h",
-               "suspicion_multiplier 1000001", "members 18446744073709551616", "indirect_probes -1",
-               "probe_interval 0.1ms");
+               "tombstones 0", "streams 0", "probe_interval 1000h", "suspicion_multiplier 1000001",
+               "members 18446744073709551616", "indirect_probes -1", "probe_interval 0.1ms");
   CHECK(fault_of("nodes 3\nuntil 9s\nset " + text) == "x:3: \"" + text + "\" sets no parameter");
   CHECK(fault_of("nodes 3\nuntil 9s\nset flap_damping_time 0s\nset push_pull_interval 0s\n"
                  "set leave_acks 0\nset members 1000000") == "no fault");

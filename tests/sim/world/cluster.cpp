@@ -277,16 +277,6 @@ void cluster::forget(member_id which, member_id subject) {
 
 void cluster::transmit(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram) {
   largest_datagram_ = std::max(largest_datagram_, datagram.size());
-  if (faults.path(from, hosts.owner(to).value_or(0), protocol::datagrams) == passage::no_route) {
-    // As in the I/O driver, the protocol hears of the error after its current step.
-    world.after({}, [this, from, to, process_number = hosts.process_number(from)] {
-      if (!running(from) || hosts.process_number(from) != process_number) return;
-      hosts.deliver(from, 0, [this, from, to] {
-        members_[from]->handle(
-            swim::send_failed{to, std::make_error_code(std::errc::network_unreachable)});
-      });
-    });
-  }
   if (!hosts.blocked(from)) return network.send(from, to, datagram);
   hosts.emit(from, [this, from, to, kept = std::vector(datagram.begin(), datagram.end())] {
     network.send(from, to, kept);

@@ -31,13 +31,13 @@ record_fields named(const std::string& name, std::uint8_t host) {
 TEST_CASE("incoming streams leave a quarter of the stream limit for our own", "[swim][bounds]") {
   config settings = paper_settings();
   settings.limits.streams = 16;
-  fixture tested(3, settings);
+  fixture tested(6, settings);
   for (std::uint64_t i = 0; i < 40; ++i)
     tested.handle(stream_accepted{accepted(i), tested.record_of(1)->address});
   CHECK(tested.machine.stats().dropped_stream_limit == 40 - 12);
   tested.streams.clear();
-  for (std::uint64_t i = 0; i < 6; ++i)
-    tested.handle(send_command{command_id{i}, "m2", true, "reliable"});
+  for (std::uint64_t i = 1; i <= 6; ++i)
+    tested.handle(send_command{command_id{i}, 'm' + std::to_string(i), true, "reliable"});
   CHECK(tested.streams.size() == 4);
   CHECK(std::count_if(tested.done.begin(), tested.done.end(),
                       [](const completed& c) { return c.error == errc::busy; }) == 2);
@@ -74,6 +74,19 @@ TEST_CASE("packets of the longest names keep to their datagram", "[swim][bounds]
   CHECK(cluster.count(0, event_kind::failed, cluster.name(3)) == 1);
   CHECK(largest > 500);
   CHECK(largest <= 900);
+}
+
+TEST_CASE("a member whose UDP is blocked completes its leave over TCP", "[swim][bounds]") {
+  test_cluster cluster(3);
+  cluster.form();
+  cluster.filter = [](std::size_t from, std::size_t to, const packet&) {
+    return from != 0 && to != 0;
+  };
+  cluster.at(0).done.clear();
+  cluster.leave(0);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 20s));
+  CHECK_FALSE(cluster.at(0).done.back().error);
+  CHECK(cluster.at(0).done.back().count == 2);
 }
 
 TEST_CASE("a leave waits only briefly for a suspect", "[swim][bounds]") {
@@ -148,23 +161,6 @@ TEST_CASE("a comparison whose bucket count isn't a power of two is ignored", "[s
   }
   tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(4, 1)}));
   CHECK(tested.with<view_summary>().size() == 1);
-}
-
-TEST_CASE("local send errors raise the local health score, once per interval", "[swim][bounds]") {
-  fixture tested(3);
-  tested.silence();
-  const send_failed failed{tested.record_of(1)->address,
-                           std::make_error_code(std::errc::network_unreachable)};
-  for (int i = 0; i < 5; ++i)
-    tested.handle(failed);
-  CHECK(tested.machine.local_health() == 1);
-  tested.skip_to(tested.now() + 999ms);
-  tested.handle(failed);
-  CHECK(tested.machine.local_health() == 1);
-  tested.skip_to(tested.now() + 1ms);
-  tested.handle(failed);
-  CHECK(tested.machine.local_health() == 2);
-  CHECK(tested.count(event_kind::suspected) == 0);
 }
 
 TEST_CASE("a query asks 64 members in a round, and has at most 16 streams open", "[swim][bounds]") {

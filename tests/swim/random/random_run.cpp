@@ -89,7 +89,6 @@ config random_run::some_settings() {
   settings.limits.tombstones = one_of<std::size_t>({1000, 1000, 1});
   settings.datagram_budget = one_of<std::size_t>({1400, 1400, 500});
   settings.frame_budget = one_of<std::size_t>({20'000, 200});
-  settings.suspicions_per_accuser = one_of({16u, 1u});
   settings.serve_alone = one_in(2);
   settings.bootstrap_expect = one_of({0u, 0u, 0u, 3u});
   settings.take_all_when_isolated = one_in(6);
@@ -207,7 +206,6 @@ void random_run::add_faults() {
   });
   add([this](std::size_t member) { command(member, peer_refused{some_address()}); });
   add([this](std::size_t member) { command(member, packet_undecryptable{some_address()}); });
-  add([this](std::size_t member) { command(member, send_failed{some_address(), errc::busy}); });
   add([this](std::size_t member) {
     const auto error = one_of<std::error_code>(
         {{}, errc::unreachable, errc::timed_out, errc::wrong_cluster, errc::wrong_version});
