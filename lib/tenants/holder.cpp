@@ -151,14 +151,17 @@ void holder::run(pass& current) {
   has_erased_ = false;
   deadline_ = known_.version == 0 ? time_ + creation_time : store_time::max();
   const std::uint64_t began = current.now.steady();
+  std::size_t response_size = 0;
   for (const request& asked : batch_) {
     const std::uint64_t steady = current.now.steady();
     if (!replies_.empty() && steady >= began + batch_time_max) break;
+    if (response_size >= max_batch_response_size) break;
     if (!has_valid_ticket(asked, current.now.clocks.member, steady))
       replies_.push_back({reply_type::needs_ticket});
     else
       replies_.push_back(asked.type == operation::read ? read(asked.body) : serve(asked, current));
     if (current.must_rerun) return;
+    response_size += replies_.back().text.size();
   }
   current.must_rerun = current.has_changes && encode_state(current);
   const auto undecodable = std::ranges::find(replies_, reply_type::undecodable, &reply::type);

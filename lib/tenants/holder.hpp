@@ -74,6 +74,9 @@ class holder {
   /// Once the application's functions have run for this many milliseconds, the batch is saved and
   /// answered, and its other requests are left for the next.
   static constexpr std::uint64_t batch_time_max = 50;
+  /// The same applies once the responses have this many bytes, because all of them stay in memory
+  /// until the batch ends.
+  static constexpr std::size_t max_batch_response_size = 8 << 20;
 
   /// The options and the factory must outlive all calls.
   holder(std::string key, const tenants_options& options, const tenant_factory& make, base::rng rng)

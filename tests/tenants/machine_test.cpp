@@ -225,6 +225,13 @@ TEST_CASE("The response to a read may be as large as a state and a request toget
         "the response is too large: 3025 bytes, but max_state_size plus max_request_size is 3024");
 }
 
+TEST_CASE("A batch ends once its responses have 8 MiB") {
+  holder_fixture at;
+  at.ask(std::string(1 << 20, 'x'));
+  CHECK(at.run(std::vector(20, at.reading())).size() == 8);
+  CHECK(at.machine->batch().size() == 20);
+}
+
 TEST_CASE("Only a save that may have succeeded makes its requests uncertain") {
   holder_fixture at;
   const auto is_uncertain_after = [&](const result<bool>& saved, bool is_held) {
