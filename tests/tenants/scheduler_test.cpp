@@ -85,6 +85,21 @@ struct member_fixture {
     while (const auto call = next_save())
       finish(*call);
   }
+  /// Lets the scheduler measure that its only worker finishes one task a second.
+  void measure_slow_tasks() {
+    for (int key = 0; key < 5; ++key)
+      ask("slow" + std::to_string(key));
+    run_tasks();
+    now += store_queue::gather_time;
+    const scheduler::store_call loads = machine.next_call(now).value();
+    machine.loaded(loads, {{}, std::vector<state_record>(5)}, now);
+    REQUIRE(starts_worker());
+    while (resident* task = machine.next_task(now)) {
+      task->run(snapshot());
+      machine.finish_task(*task, now += 1s);
+    }
+    REQUIRE(replies().size() == 5);
+  }
   /// The origin and the text of each new reply.
   strings replies() {
     strings all;
@@ -269,6 +284,61 @@ TEST_CASE("An overloaded member rejects a request before it opens the tenant") {
   CHECK_FALSE(at.machine.reject_early(at.make_request(""), 1, at.now += 1s));
   CHECK(at.machine.reject_early(at.make_request(""), 1, at.now += 10s));
   CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
+}
+
+TEST_CASE("A rejection of one tenant's request doesn't turn the others' burst into an overload") {
+  member_fixture at;
+  at.measure_slow_tasks();
+  REQUIRE(at.machine.begin_read(at.tenant_of("hung"), at.now));
+  at.ask("hung");
+  at.now += 11s;
+  at.ask("hung");
+  CHECK(at.replies() == strings{"1:the tenant is overloaded or hung"});
+  at.ask_many(30, "");  // These would take 30 s if they were as slow as the earlier tasks.
+  CHECK(at.replies() == strings{});
+}
+
+TEST_CASE("A request is rejected if its tenant's current batch and its own would take too long") {
+  member_fixture at;
+  at.measure_slow_tasks();
+  at.ask("a");
+  at.run_tasks();  // The batch now waits for its load, and then for a worker.
+  at.ask_many(7, "");
+  at.now += 2s;
+  at.ask("b");
+  CHECK(at.replies() == strings{});
+  at.ask("a");
+  CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
+}
+
+TEST_CASE("A slow save causes rejections only if its states are large") {
+  member_fixture at({.store_threads = 1});
+  const bool is_large = GENERATE(true, false);
+  at.ask("a", std::string(is_large ? store_queue::bytes_per_call_max : 1, 'x'));
+  REQUIRE(at.next_save());
+  at.now += 11s;
+  at.ask("b", "x");
+  CHECK(at.replies() ==
+        (is_large ? strings{"1:the state store is overloaded or unresponsive"} : strings{}));
+}
+
+TEST_CASE("The requests for which a batch had no time don't delay a handoff") {
+  member_fixture at;
+  at.ask("a");
+  at.run();
+  at.replies();
+  for (int i = 0; i < 3; ++i)
+    at.ask("a");
+  resident& task = *at.machine.next_task(at.now);
+  static std::uint64_t clock = 0;
+  clock = steady_of(at.now);
+  member_snapshot slow = at.snapshot();
+  slow.read_steady = [] { return clock += holder::batch_time_max; };
+  task.run(slow);
+  at.is_recalled = true;
+  at.machine.finish_task(task, at.now);
+  const std::string returned = "1:the tenant is moving to another member";
+  CHECK(at.replies() == strings{"1:", returned, returned});
 }
 
 TEST_CASE("Tenants that are being loaded use at most half of max_memory") {
