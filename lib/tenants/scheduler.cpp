@@ -170,8 +170,11 @@ scheduler::forecast scheduler::forecast_for(const resident* tenant, const reques
   const base::duration proven = is_overloaded ? last_overload_.delay : base::duration();
   const bool needs_store = asked.type != operation::read || tenant == nullptr || !tenant->is_loaded;
   backlog workers, store, own;
-  if (!ready_.empty())
-    workers = {now - ready_.front()->batch_began, ready_drain_.time_for(ready_.size(), now)};
+  if (!ready_.empty()) {
+    // The tasks that occupy the CPUs count too, which matters if each takes much of the timeout.
+    const std::size_t tasks = ready_.size() + std::min(running_tasks_, max_computing_tasks_);
+    workers = {now - ready_.front()->batch_began, ready_drain_.time_for(tasks, now)};
+  }
   if (needs_store && (is_overloaded || !store_queue_.keeps_up())) store = store_queue_.ahead(now);
   const base::duration shared = workers.delay + store.delay;
   base::duration delay = shared;
@@ -306,8 +309,10 @@ void scheduler::set_worker_limit(unsigned blocked_tasks, unsigned cpus, time_poi
     ++long_tasks;
     min_age *= 4;
   }
-  cpus_ = cpus;
-  worker_limit_ = std::min(cpus + blocked_tasks + long_tasks, options_.max_threads);
+  // A flooded tenant never runs out of work, so it must not occupy the only worker.
+  const auto has_backlog = [](const resident& tenant) { return tenant.origins.size() > 1; };
+  max_computing_tasks_ = std::max(cpus, std::ranges::any_of(running_, has_backlog) ? 2U : 1U);
+  worker_limit_ = std::min(max_computing_tasks_ + blocked_tasks + long_tasks, options_.max_threads);
   // The driver's check takes time for each task, so it is frequent only while the pool grows.
   next_worker_check_ = now + (workers_ < worker_limit_ ? 0us : 10ms + 200us * running_tasks_);
   next_worker_check_ += worker_delay;
@@ -317,7 +322,8 @@ void scheduler::set_worker_limit(unsigned blocked_tasks, unsigned cpus, time_poi
 resident* scheduler::next_task(time_point now) {
   if (ready_.empty() || (workers_ > worker_limit_ && !is_stopped_)) {
     --workers_;
-    worker_limit_ = std::min(worker_limit_, workers_ + cpus_);  // Its task is no longer blocked.
+    // The task of this worker is no longer blocked.
+    worker_limit_ = std::min(worker_limit_, workers_ + max_computing_tasks_);
     return nullptr;
   }
   resident& tenant = *ready_.front();
@@ -395,7 +401,7 @@ void scheduler::end_batch(resident& tenant, time_point now) {
     batch[i].asked = std::move(requests[i]);
   for (std::size_t i = 0; i < replies.size(); ++i)
     end_request(tenant, batch[i], std::move(replies[i]));
-  // The batch has run out of time before these requests; see holder::batch_time_max.
+  // The batch has reached a limit before these requests; see holder::batch_time_max.
   const bool has_leftovers = batch.size() > replies.size();
   for (; batch.size() > replies.size(); batch.pop_back()) {
     tenant.queued_bytes += queued_size_of(batch.back().asked);

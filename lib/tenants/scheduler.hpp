@@ -70,7 +70,7 @@ struct resident {
   /// of its attempts.
   std::map<std::pair<std::uint64_t, std::uint64_t>, std::vector<origin_id>> origins{};
   drain_rate drain{};  ///< In batches, because the requests of a batch share one save.
-  /// How many requests its last batch had time for, or 0 if it had time for all.
+  /// How many requests its last batch has served before it reached a limit, or 0 if it served all.
   std::size_t batch_capacity = 0;
   bool is_loaded = false;          ///< holder::is_loaded() after the last batch.
   base::time_point batch_began{};  ///< When it became ready for its current batch.
@@ -230,7 +230,7 @@ class scheduler {
 
   unsigned workers_ = 0;
   unsigned running_tasks_ = 0;  ///< The other workers are about to call next_task().
-  unsigned cpus_ = 1;
+  unsigned max_computing_tasks_ = 1;
   unsigned worker_limit_ = 1;
   base::time_point next_worker_check_{};
   effects out_;

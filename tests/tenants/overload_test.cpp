@@ -131,6 +131,14 @@ TEST_CASE("A store that is too slow for a full call within the timeout still ser
   CHECK(overload({"the store", {.save_time = 60}, 66}, 10, 1000).throughput(5000, 15'000) >= 33);
 }
 
+TEST_CASE("Functions that compute for much of the timeout still reach most of the capacity") {
+  const std::uint64_t factor = GENERATE(2U, 10U);
+  const limit one_cpu{"one CPU", {.function_time = 200}, 5};
+  const limit two_cpus{"two CPUs", {.cpus = 2, .function_time = 300}, 7};
+  CHECK(overload(one_cpu, factor, 1000).throughput(5000, 15'000) >= 4);
+  CHECK(overload(two_cpus, factor, 1000).throughput(5000, 15'000) >= 5);
+}
+
 TEST_CASE("Requests wait through a stall of the store, and its backlog is absorbed") {
   const outcomes got = simulator({}).run_load({.store_time = 5}, {{300, 0, 12'000}},
                                               {fault::store_stall, 2000, 7000});
@@ -149,6 +157,19 @@ TEST_CASE("A flooded or hung tenant causes no rejections for others, and nothing
   CHECK(outcomes(history, 1).failures() == 0);
   CHECK(outcomes(history, 0).count(errc::busy) > 4000);
   CHECK(world.requests_on_links < history.size() * 7 / 10);  // A third needs no link.
+}
+
+TEST_CASE("On one CPU, cheap tenants don't wait for a tenant that is flooded with expensive work") {
+  const std::uint64_t cost = GENERATE(100U, 240U);
+  INFO("each request of the flood computes for " << cost << " ms");
+  const stream flood{20, 0, 5000, 3000, 1};
+  const stream others{
+      .per_second = 200, .begins = 0, .ends = 5000, .timeout = 500, .first_tenant = 1};
+  const auto history = simulator({}).run_load({.function_time = 1, .expensive_function_time = cost},
+                                              {flood, others});
+  CHECK(outcomes(history, 0).count(errc::busy) > 0);
+  CHECK(outcomes(history, 1).failures() == 0);
+  CHECK(outcomes(history, 1).latency({}, 99) < 50);
 }
 
 TEST_CASE("Reads from memory are served while the store is overloaded") {

@@ -538,15 +538,17 @@ void simulator::run_worker(member& at) {
   member_snapshot seen = seen_by(at);
   seen.read_steady = [] { return task_clock; };
   task_clock = seen.clocks.steady;
-  const bool hangs =
-      has(fault::hung_functions) || (has(fault::hung_tenant) && task->machine.known().key == "0");
+  const bool is_first_tenant = task->machine.known().key == "0";
+  const bool hangs = has(fault::hung_functions) || (has(fault::hung_tenant) && is_first_tenant);
   const bool blocks = hangs || capacities_.functions_block;
   unsigned& tasks = blocks ? at.blocked_tasks : at.computing_tasks;
   ++tasks;
   most_tasks = std::max(most_tasks, at.blocked_tasks + at.computing_tasks);
   // The tasks that compute share the CPUs.
-  function_time =
-      capacities_.function_time * std::max(blocks ? 0 : tasks, capacities_.cpus) / capacities_.cpus;
+  const std::uint64_t cost = is_first_tenant && capacities_.expensive_function_time != 0
+                                 ? capacities_.expensive_function_time
+                                 : capacities_.function_time;
+  function_time = cost * std::max(blocks ? 0 : tasks, capacities_.cpus) / capacities_.cpus;
   task->run(seen);
   const std::uint64_t time = task_clock - seen.clocks.steady + (hangs ? fault_.ends - now_ : 0);
   at_member(at, time, [this, &at, task, &tasks] {

@@ -82,9 +82,11 @@ struct capacities {
   unsigned cpus = 1;
   unsigned max_threads = 256;
   std::uint64_t function_time = 0;  ///< For a change. A read takes a quarter of it.
-  bool functions_block = false;     ///< They then use no CPU.
-  std::uint64_t store_time = 2;     ///< For each call.
-  std::uint64_t save_time = 0;      ///< For each tenant in a call that saves.
+  /// If not zero, it replaces `function_time` for the tenant "0".
+  std::uint64_t expensive_function_time = 0;
+  bool functions_block = false;  ///< They then use no CPU.
+  std::uint64_t store_time = 2;  ///< For each call.
+  std::uint64_t save_time = 0;   ///< For each tenant in a call that saves.
   std::uint64_t link_bytes_per_millisecond = 1'000'000;
 };
 
