@@ -319,8 +319,8 @@ class LIFERING_API tenants {
   tenants& operator=(const tenants&) = delete;
 
   /// Calls tenant::change() at the key's holder, saves the state, and returns the response. Changes
-  /// that arrive during a save are batched into the next save. A batch is limited to 256 changes,
-  /// and to as many changes as can be applied in 50 ms. Concurrent changes have no defined order.
+  /// that arrive during a save are batched into the next save. A batch ends after 256 requests,
+  /// 50 ms of your functions' time or 8 MiB of responses. Concurrent changes have no defined order.
   result<std::string> change(std::string_view key, std::string_view request,
                              const request_options& options = {});
   pending_call change(std::string_view key, std::string_view request,
@@ -354,6 +354,7 @@ class LIFERING_API tenants {
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);
 
   /// Whether `error` is a tenant's rejection of a request, rather than a success or an `errc`.
+  /// Check this before you compare `error` with a std::errc, because each `errc` equals one too.
   static bool is_rejection(std::error_code error) noexcept {
     return error && error.category() != error_category();
   }
