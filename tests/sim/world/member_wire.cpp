@@ -178,7 +178,7 @@ void member_wire::end(swim::stream_id stream, std::error_code error) {
 
 void member_wire::on_ended(swim::stream_id stream, std::error_code error) {
   streams_.erase(stream);
-  const bool had_no_route = error == std::errc::host_unreachable;
+  const bool had_no_route = error == std::make_error_code(std::errc::host_unreachable);
   cluster_.at(id_).handle(
       swim::stream_ended{stream, had_no_route ? errc::unreachable : error, {}, had_no_route});
 }
