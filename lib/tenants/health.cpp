@@ -52,6 +52,7 @@ void health::add_notice(const holder::notice& found, const std::string& key, bas
   } else if (found.type == conflict) {
     ++counters_.conflicts;
     // The next load resolves a conflict, so the status doesn't show it.
+    // Runbook: "write conflict"
     event_log_(error_kind::other, log_level::warning, now, [&] { return found.text; });
   } else if (found.type == undecodable || found.type == tenant_error) {
     counters_.undecodable += found.type == undecodable;
