@@ -148,6 +148,8 @@ class protocol {
   /// Whether this member has joined a serving cluster, or its seeds have let it found one. Until
   /// then it must not be ready; see state/seniority.hpp.
   bool is_established() const noexcept { return shared_.seniority.is_established(); }
+  /// Whether a seed may still tell us of a running cluster.
+  bool awaits_seed() const noexcept { return bootstrapper_.awaits_seed(); }
   /// Whether this member is about to found a cluster, and waits for its seeds' objections.
   bool is_claiming() const noexcept { return shared_.seniority.is_claiming(); }
 

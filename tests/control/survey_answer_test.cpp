@@ -38,7 +38,7 @@ TEST_CASE("recorded answers keep their meaning, also with the fields of a later 
 
 TEST_CASE("a condition distinguishes elapsed flap damping from none") {
   lifering::member_condition damped{.flap_damping_left = std::chrono::seconds(0)};
-  CHECK(damped.encode() == lifering_test::bytes_from_hex("3800"));
+  CHECK(damped.encode() == lifering_test::bytes_from_hex("4000"));
   CHECK((lifering::member_condition::decode(damped.encode()) == damped));
 }
 

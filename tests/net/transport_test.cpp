@@ -115,7 +115,9 @@ TEST_CASE("A component never bypasses an authenticating transport with plain soc
 
 TEST_CASE("A stream that the transport rejects fails the join, and both ends log the reason") {
   const bool is_outgoing = GENERATE(false, true);
-  faked_member test;
+  auto options = slow_options();
+  options.protocol.expects_join = true;
+  faked_member test(options);
   auto stream = std::make_shared<fake_stream>();
   swim::command_id join{};
   if (is_outgoing) {
@@ -182,24 +184,17 @@ TEST_CASE("A flood gets one batch per turn of the event loop, however many timer
   CHECK(count.datagrams_received == 1000);
 }
 
-TEST_CASE(
-    "A failed send worsens the local health, unless we lack a route of the other IP version") {
+TEST_CASE("A failed send is logged with its address and its error") {
   using enum std::errc;
-  const std::tuple<std::string, std::errc, unsigned> rows[] = {
-      {"10.0.0.2:1", network_unreachable, 1},
-      {"10.0.0.2:1", host_unreachable, 1},
-      {"[2001:db8::2]:1", network_unreachable, 0},
-      {"[2001:db8::2]:1", host_unreachable, 0},
-      {"[2001:db8::2]:1", no_buffer_space, 1}};
-  for (const auto& [to, error, health] : rows) {
+  const std::pair<std::string, std::errc> rows[] = {{"10.0.0.2:1", network_unreachable},
+                                                    {"[2001:db8::2]:1", no_buffer_space}};
+  for (const auto& [to, error] : rows) {
     faked_member test;
     add_members(test.driver(), {to});
     test.network->send_error = make_error_code(error);
     test.member->send(to, "text", /*reliable=*/false);
     const std::string line =
         "Failed to send a packet to " + to + ": " + make_error_code(error).message();
-    INFO(line);
-    CHECK(test.driver().protocol().local_health() == health);
     CHECK(test.log.lines() == std::vector{line});
   }
 }

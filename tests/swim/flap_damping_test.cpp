@@ -116,7 +116,8 @@ TEST_CASE("flap damping ends when one of the member's rings can't spare it", "[s
     if (how == "drains") fields.phase = member_phase::draining;
     if (how == "is dedicated") fields.claims[""].dedicated = true;
   });
-  CHECK_FALSE(tested.machine.is_damped());
+  CHECK(tested.machine.is_damped());  // No peer has shown since then that we are reachable.
+  CHECK(tested.run_until([&] { return !tested.machine.is_damped(); }, 10s));
 }
 
 TEST_CASE("with flap_damping_time 0 a member is never damped", "[swim][damping]") {

@@ -184,6 +184,19 @@ TEST_CASE("a failed member returns by answering at its address, not by an update
   CHECK(tested.count(event_kind::joined, tested.name(5)) == 1);
 }
 
+TEST_CASE("a refusal outside a probe starts a probe, not a suspicion", "[swim]") {
+  fixture tested(9);
+  tested.run_for(2s);
+  tested.datagrams.clear();
+  tested.silence();
+  tested.handle(peer_refused{tested.record_of(7)->address});
+  CHECK(tested.state(7) == member_state::alive);
+  REQUIRE(tested.with<ping>().size() == 1);
+  CHECK(tested.peer_at(tested.datagrams.front().to) == 7);
+  tested.handle(peer_refused{*endpoint::parse("10.9.9.9:9")});  // No member has this address.
+  CHECK(tested.with<ping>().size() == 1);
+}
+
 TEST_CASE("refusals seen by three members cut the suspicion timeout to a quarter", "[swim]") {
   // Ten members of the papers' times: a quarter of 5 s.
   fixture tested(9);

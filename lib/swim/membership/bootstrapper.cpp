@@ -39,7 +39,13 @@ bootstrapper::bootstrapper(shared_state& shared, stream_handler& streams)
 
 void bootstrapper::on_join(const std::vector<std::string>& seeds) {
   expects_join_ = false;
-  if (!shared_.seniority.is_established()) unresolved_.insert(seeds.begin(), seeds.end());
+  seniority& own = shared_.seniority;
+  if (!own.is_established()) unresolved_.insert(seeds.begin(), seeds.end());
+  if (seeds.empty() || std::exchange(has_seeds_, true) || !own.is_established()) return;
+  deadline_ = shared_.now + max_wait;
+  // A process that has long served without seeds is a cluster of its own. Evidence: the test "a
+  // mistaken join doesn't make a serving member unready".
+  if (shared_.now - own.claimed_at() >= max_wait) own.confirm(shared_.now);
 }
 
 void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
@@ -88,8 +94,11 @@ void bootstrapper::on_seed_absent(const endpoint& address) {
 
 // Rejections.
 
-void bootstrapper::check_rejecting_seed(const seed_lookups& all) noexcept {
-  if (rejection_.error && !resolves_to(all, rejection_.seed)) doubt_rejection();
+std::optional<endpoint> bootstrapper::check_rejecting_seed(const seed_lookups& all) noexcept {
+  if (!rejection_.error) return std::nullopt;
+  if (resolves_to(all, rejection_.seed)) return rejection_.seed;
+  doubt_rejection();
+  return std::nullopt;
 }
 
 void bootstrapper::doubt_rejection() noexcept {
@@ -107,6 +116,17 @@ void bootstrapper::overrule_rejection() noexcept {
 bool bootstrapper::awaits_bootstrap() const noexcept {
   return !is_bootstrapped_ &&
          (!shared_.settings.serve_alone || shared_.settings.bootstrap_expect > 0);
+}
+
+bool bootstrapper::awaits_seed() const noexcept {
+  if (!shared_.seniority.is_established()) return true;
+  return shared_.now < deadline_ &&
+         std::ranges::any_of(seeds_, [this](const seed_state& seed) { return is_unheard(seed); });
+}
+
+bool bootstrapper::is_unheard(const seed_state& seed) const noexcept {
+  return seed.cleared_at < shared_.seniority.claimed_at() &&
+         shared_.table.find_address(seed.address) == no_row;
 }
 
 bool bootstrapper::has_serving_peer() const noexcept {
@@ -164,8 +184,7 @@ void bootstrapper::advance_claim(bool is_joining) {
   std::vector<endpoint> unheard;
   bool is_contested = false;
   for (const seed_state& seed : seeds_) {
-    const bool has_had_say = seed.cleared_at >= shared_.seniority.claimed_at();
-    if (has_had_say || shared_.table.find_address(seed.address) != no_row) continue;
+    if (!is_unheard(seed)) continue;
     unheard.push_back(seed.address);
     is_contested = is_contested || seed.is_contested;
   }

@@ -14,6 +14,7 @@
 #pragma once
 
 #include <chrono>
+#include <optional>
 #include <set>
 #include <string>
 #include <system_error>
@@ -53,6 +54,9 @@ class bootstrapper {
 
   /// Whether this member owns no keys yet because it has neither joined nor bootstrapped a cluster.
   bool awaits_bootstrap() const noexcept;
+  /// Whether a seed may still tell us of a running cluster. A process that started without seeds is
+  /// established at once, so it waits up to `max_wait` for those that it is given later.
+  bool awaits_seed() const noexcept;
   /// Whether we are in an established cluster in which another member has started to own keys.
   bool has_serving_peer() const noexcept;
 
@@ -62,8 +66,12 @@ class bootstrapper {
   ///
   /// Evidence: the scenarios wrong-key-outage and good-member-restarts.
   std::error_code rejection() const noexcept { return rejection_.error; }
-  /// Counts an attempt if no seed name resolves to the rejecting seed any more.
-  void check_rejecting_seed(const seed_lookups& all) noexcept;
+  bool is_rejected_by(const endpoint& seed) const noexcept {
+    return rejection_.error && seed == rejection_.seed;
+  }
+  /// Returns the rejecting seed, which is due for another attempt. If no seed name resolves to it
+  /// any more, that counts as the attempt.
+  std::optional<endpoint> check_rejecting_seed(const seed_lookups& all) noexcept;
   /// Forgets a rejection, unless the last attempt at that seed has repeated it.
   void overrule_rejection() noexcept;
 
@@ -83,6 +91,8 @@ class bootstrapper {
     unsigned doubts = 0;     ///< How many attempts since then have found `seed` gone.
   };
 
+  /// Whether this seed is not a peer, and has not responded since our claim.
+  bool is_unheard(const seed_state& seed) const noexcept;
   /// Whether the options allow this member to own keys; see the top of this file.
   bool may_own_keys(bool is_searching) const noexcept;
   /// Establishes this member if no seed can object any more, and otherwise asks the seeds again.
@@ -95,6 +105,7 @@ class bootstrapper {
   std::set<std::string> unresolved_;  ///< The seeds whose first lookup has not ended.
   /// The application is going to join, but has not told us its seeds yet.
   bool expects_join_ = shared_.settings.expects_join;
+  bool has_seeds_ = false;  ///< The application has told us at least one seed.
   bool is_only_seed_ = false;
   bool is_bootstrapped_ = false;  ///< We have emitted `bootstrapped`.
   /// Until when our claim waits for unresponsive seeds. `never` before it has a deadline.

@@ -11,6 +11,7 @@ void flap_damping::on_declared_failed() {
   if (!std::exchange(has_seen_local_fault_, false)) return;
   const base::duration memory = 5 * shared_.timing.flap_damping_time;
   const bool is_repeated = std::exchange(failed_at_, shared_.now) > shared_.now - memory;
+  end_ = shared_.now + shared_.timing.flap_damping_time;
   if (is_active_ || !is_repeated || !can_be_spared()) return;
   ++shared_.counters.flap_dampings;
   is_active_ = true;
@@ -19,7 +20,8 @@ void flap_damping::on_declared_failed() {
 void flap_damping::update(base::time_point last_accepted) {
   if (!is_active_) return;
   const bool has_view_changed = shared_.view_changed_at == shared_.now;
-  if (last_accepted >= end() || (has_view_changed && !can_be_spared())) is_active_ = false;
+  if (has_view_changed && !can_be_spared()) end_ = std::min(end_, shared_.now);
+  if (last_accepted >= end_ || shared_.peer_count() == 0) is_active_ = false;
 }
 
 void flap_damping::reset() noexcept {

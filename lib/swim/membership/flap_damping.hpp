@@ -18,7 +18,7 @@ class flap_damping {
 
   bool is_active() const noexcept { return is_active_; }
   /// The earliest end of the damping. Valid while is_active().
-  base::time_point end() const noexcept { return failed_at_ + shared_.timing.flap_damping_time; }
+  base::time_point end() const noexcept { return end_; }
 
   /// Our process has stalled, or no peer has responded to a probe in any way.
   void on_local_fault() noexcept { has_seen_local_fault_ = true; }
@@ -29,8 +29,9 @@ class flap_damping {
   /// Evidence: the test "forged failures cause no flap damping of a healthy member".
   void on_declared_failed();
 
-  /// Ends the damping if the cluster needs us, or if a peer has accepted us as a member at or after
-  /// end(). An isolated member thus never takes back keys that its peers are serving.
+  /// Brings end() forward if the cluster needs us. Ends the damping if no peer is left, or if one
+  /// has accepted us as a member at or after end(). An isolated member thus never takes back keys
+  /// that its peers are serving.
   ///
   /// Evidence: the scenarios damped-and-last and damped-and-isolated.
   void update(base::time_point last_accepted);
@@ -47,6 +48,7 @@ class flap_damping {
   bool is_active_ = false;
   bool has_seen_local_fault_ = false;
   base::time_point failed_at_ = base::time_point::min();  ///< Our last failure that counted.
+  base::time_point end_{};
 };
 
 }  // namespace lifering::swim

@@ -11,8 +11,8 @@
 //                older one wins, so a cold start with mixed settings yields one cluster.
 //   established  No seed has objected, so it serves. It still yields to an older cluster, which it
 //                may have been unable to reach.
-//   confirmed    It has been in an established cluster with a peer, and no seed can reject it any
-//                more. Otherwise a stranger at a seed's address could stop a whole cluster.
+//   confirmed    It has been in an established cluster with a peer, or has long had no seeds. No
+//                seed can reject it any more, or a stranger at a seed's address could stop it.
 //
 // Evidence: the scenarios in tests/sim/scenarios/conflict.
 #pragma once

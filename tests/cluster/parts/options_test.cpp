@@ -225,7 +225,7 @@ TEST_CASE("limits.datagram must hold the member's largest packet, to the byte", 
   struct member_size {
     std::size_t name, metadata, datagram;
   };
-  for (const auto [name, metadata, datagram] : {member_size{255, 0, 938}, {100, 512, 855}}) {
+  for (const auto [name, metadata, datagram] : {member_size{255, 0, 940}, {100, 512, 857}}) {
     auto config = valid();
     config.name = std::string(name, 'n');
     config.metadata = std::string(metadata, 'm');
