@@ -29,9 +29,9 @@ class status_log {
   void member_updated(const swim::record& before, const swim::record& after) const;
   /// Logs the result of a join.
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
-  /// Logs that this member has left the cluster, and what it failed to hand over.
+  /// Logs that flap damping has drained this member, or has ended.
   void damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const;
-  void left(const outcome& result) const;
+  void left(const outcome& result) const;  ///< Logs the leave, and what it failed to hand off.
   /// Logs that we have refused to let another process join. The line is rate-limited.
   void join_refused(const swim::join_refused& refusal, base::time_point now);
   /// Logs an exception that the application's code has thrown. The line is rate-limited.

@@ -11,8 +11,9 @@ void flap_damping::on_declared_failed() {
   if (!std::exchange(has_seen_local_fault_, false)) return;
   const base::duration memory = 5 * shared_.timing.flap_damping_time;
   const bool is_repeated = std::exchange(failed_at_, shared_.now) > shared_.now - memory;
-  end_ = shared_.now + shared_.timing.flap_damping_time;
-  if (is_active_ || !is_repeated || !can_be_spared()) return;
+  const bool is_spare = can_be_spared();
+  end_ = is_spare ? shared_.now + shared_.timing.flap_damping_time : shared_.now;
+  if (is_active_ || !is_repeated || !is_spare) return;
   ++shared_.counters.flap_dampings;
   is_active_ = true;
 }

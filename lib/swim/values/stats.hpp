@@ -91,8 +91,8 @@ struct stats {
   base::counter dropped_unknown_sequence = base::dropped("unknown_sequence");
   /// A suspicion or failure reported in the name of an unknown or implausible member.
   base::counter dropped_bad_accuser = base::dropped("bad_accuser");
-  /// One member has raised too many suspicions in a short time.
-  /// A member's record has an address that the option `allow` does not permit.
+  /// A member's record has an address that the option `allow` does not permit, so that member is
+  /// not admitted.
   base::counter dropped_not_allowed = base::dropped("member_not_allowed");
   base::counter dropped_bad_record = base::dropped("bad_record");
   /// An epoch or incarnation so high that it is probably forged.
