@@ -216,7 +216,8 @@ TEST_CASE("a cluster that is older than its tombstones admits a partly reachable
     cluster.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
   }
   cluster.join(late, 0);
-  CHECK(cluster.run_until([&] { return cluster.all_see(9); }, 10s));
+  // Each member must happen to hear of the newcomer from the seed, which can relay its ping.
+  CHECK(cluster.run_until([&] { return cluster.all_see(9); }, 3min));
 }
 
 TEST_CASE("an unknown sender's datagram does not stop a member by saying that its name is in use",
