@@ -308,6 +308,7 @@ struct three_members {
         a(options("a"), given),
         b(options("b"), given),
         c(options("c"), given) {
+    if (given.leases) ring_name = "ownership";
     REQUIRE(eventually([&] { return agree_on(3); }));
     for (node* each : {&a, &b, &c}) {
       each->cluster.await_agreement(patience).or_throw();
@@ -753,7 +754,6 @@ TEST_CASE("serve() reports readiness, and completes the running calls after the 
 
 TEST_CASE("dispatch() executes a call only under a valid guard on the key's holder") {
   three_members all({.leases = std::make_shared<lifering::testing::memory_lease_store>()});
-  all.ring_name = "ownership";
   const std::string key = all.key_of({"b", "c"});
   const reply forwarded = all.a.call("Write", key, "fail");
   CHECK(forwarded.initial_member == "b");
@@ -805,7 +805,6 @@ TEST_CASE("a retried call does not contain the response of an interrupted attemp
 
   three_members all({.router = {.routing_timeout = patience},
                      .leases = std::make_shared<lifering::testing::memory_lease_store>()});
-  all.ring_name = "ownership";
   all.b.close_port();
   grpc::ServerBuilder builder;
   builder.AddListeningPort(all.b.address(), grpc::InsecureServerCredentials());
