@@ -118,9 +118,8 @@ TEST_CASE("events of a member that don't alternate are found", "[sim][checkers]"
   CHECK_FALSE(misplaced_event(k::left, left, left).empty());
 }
 
-TEST_CASE("a superseded member is a violation, as scenarios run one process per name",
-          "[sim][checkers]") {
-  CHECK_FALSE(misplaced_event(event_kind::superseded, alive, alive).empty());
+TEST_CASE("a present member may report that it is superseded or isolated", "[sim][checkers]") {
+  CHECK(misplaced_event(event_kind::superseded, alive, alive).empty());
   CHECK(misplaced_event(event_kind::isolated, alive, alive).empty());
 }
 

@@ -69,7 +69,8 @@ const swim::update crash_of_2{
     .kind = swim::update_kind::failed, .name = "node-2", .refused = true, .accuser_count = 3};
 
 TEST_CASE("a member that never finds its cluster violates Convergence", "[guarantees]") {
-  check_noticed("nodes 3\nuntil 61s", "Convergence: 2 member lists",
+  // The seed starts last, or the missing wait for it would end the run with another violation.
+  check_noticed("nodes 3\nabsent 1\nat 1s start 1\nuntil 63s", "Convergence: 2 member lists",
                 [](sim::cluster& all) { all.initial(3).seeds.clear(); });
 }
 
@@ -178,7 +179,9 @@ TEST_CASE("a drain that is ignored violates Graceful changes", "[guarantees]") {
 TEST_CASE("a newcomer that serves without its seeds violates Safe joins", "[guarantees]") {
   const auto drop_seeds = [](sim::cluster& all) { all.initial(3).seeds.clear(); };
   const std::string encrypted = GENERATE("", "encrypted\n");
-  check_noticed(encrypted + "nodes 3\nabsent 3\nat 1s start 3 misconfigured\nuntil 22s",
+  // Without a route at first, the newcomer need not wait for its seed.
+  check_noticed(encrypted + "nodes 3\nabsent 3\nat 1s unroute 3 -> * for 11s\n" +
+                    "at 1s start 3 misconfigured\nuntil 70s",
                 "it is ready, although node-1 rejects it", drop_seeds);
   check_noticed(encrypted + "nodes 3\nuntil 2s", "its seeds have not admitted it yet", drop_seeds);
   check_noticed(encrypted + "nodes 3\nset serve_alone off\nuntil 2s",
