@@ -426,7 +426,12 @@ void driver::keep_if_trusted(stream& via, const swim::packet& received) {
   const auto is_local = [this](const endpoint& address) {
     return address.is_loopback() || address.bytes == own_address_->get().bytes;
   };
-  if (is_local(via.peer()) && !is_local(from)) has_sidecar_ = true;
+  if (is_local(via.peer()) && !is_local(from) && !std::exchange(has_sidecar_, true)) {
+    options_.log(log_level::info,
+                 "The member at " + from.to_string() +
+                     " connected from this host, which indicates a sidecar proxy. A refused "
+                     "connection no longer counts as a crash.");
+  }
   if (std::holds_alternative<swim::ack>(received.body)) pool_->ack_received(from);
 }
 
