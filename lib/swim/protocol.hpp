@@ -252,6 +252,9 @@ class protocol {
   inspector inspector_{shared_, streams_, joiner_};
 
   base::time_point next_deadline_;  ///< When advance() must next be called.
+  /// The member count that a peer has most recently reported. A newcomer knows the size of the
+  /// cluster from this before it knows the members.
+  std::size_t peer_view_size_ = 0;
 
   // The state at begin_call(), from which finish_call() tells what the call has changed.
   std::size_t effects_before_ = 0;

@@ -195,32 +195,6 @@ TEST_CASE("during failure detection, a pause of a quarter of the probe timeout i
   }
 }
 
-TEST_CASE("a late member suspends view comparisons for twice its delay, up to a bound",
-          "[swim][stall]") {
-  const base::duration late =
-      GENERATE(base::duration(200ms), base::duration(1500ms), base::duration(10min));
-  const base::duration behind = std::min(2 * late, base::duration(4s));  // Of two probe intervals.
-  fixture tested(5);
-  tested.run_for(3s);
-  tested.skip_to(tested.machine.next_deadline() + late);
-  tested.run_for(0s);
-  const auto woke = tested.now();
-  std::uint64_t sequence = 100;
-  const auto is_told_of_another_view = [&] {
-    packet differs = tested.packet_with(1, ping{++sequence, "m0", tested.machine.self()->epoch});
-    differs.from.view_digest ^= 1;
-    tested.receive(1, differs);
-  };
-  while (tested.now() + 50ms < woke + behind) {
-    is_told_of_another_view();
-    CHECK(tested.with<view_compare>().empty());
-    tested.run_for(50ms);
-  }
-  tested.run_to(woke + behind);
-  is_told_of_another_view();
-  CHECK(tested.with<view_compare>().size() == 1);
-}
-
 TEST_CASE("in a mass start a late member gossips no joins and suspects no silent peer",
           "[swim][stall]") {
   fixture tested(20);

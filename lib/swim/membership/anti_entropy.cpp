@@ -34,41 +34,19 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   // refuses us: we then get no gossip, and can learn of changes only by comparing.
   if (!shared_.epoch_confirmed && !shared_.is_refused()) return;
   ++shared_.counters.digest_mismatches;
-  const std::uint64_t own_members = shared_.table.present();
-  // If we know far more members than the peer, we leave it to the peer to fetch our list.
-  if (own_members > peer_members + mass_join_size) return;
-  const bool is_far_behind = shared_.is_large() && peer_members > own_members + mass_join_size / 2;
-  // While gossip is spreading an update, views differ for a moment and need no repair. So we wait
-  // until things are quiet, but only briefly, because on a lossy network they never are.
-  const base::duration gossip = shared_.gossip_interval();
-  const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed_at >= gossip;
-  if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   if (shared_.now < next_compare_) return;
-  // If the peer knows over 1.5 times as many members as we do, we fetch its list at once. A smaller
-  // lead can wait, because all lists are still growing while many members join.
-  if (is_far_behind && 2 * peer_members > 3 * own_members) return catch_up_with(peer);
-  // An overloaded member or network should not add to the load by comparing views. But overload may
-  // never end, as under a CPU quota, so we defer a comparison for at most ten probe intervals.
-  deferred_since_ = std::min(deferred_since_, shared_.now);
-  if ((shared_.is_late() || shared_.is_congested()) &&
-      shared_.now - deferred_since_ < 10 * shared_.probe_interval())
-    return;
-  deferred_since_ = base::never;
+  const base::duration gossip = shared_.gossip_interval();
   next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
-  if (is_far_behind) return catch_up_with(peer);
+  const std::uint64_t own_members = shared_.table.present();
   // Whole views are exchanged if one side knows at most half as many members as the other.
   const bool far_apart =
       2 * peer_members <= own_members || 2 * own_members <= peer_members || shared_.is_refused();
-  if (far_apart && exchange_or_introduce(peer, false)) return;
+  if (far_apart && exchange_or_introduce(peer)) return;
   tries_ = 0;
   compare_with(peer);
 }
 
-void anti_entropy::catch_up_with(row_id peer) {
-  exchange_or_introduce(peer, true);
-}
-
-bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
+bool anti_entropy::exchange_or_introduce(row_id peer) {
   // Only one exchange of member lists runs at a time. While the cluster refuses us we allow two, so
   // that our repeated requests to join don't keep us from fetching a list.
   if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return false;
@@ -80,7 +58,7 @@ bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
     const bool is_dropped = outcome.error == errc::timed_out && !shared_.is_late();
     if (outcome.error == errc::unreachable || is_dropped) introduce_to(address, addressee);
   };
-  return streams_.exchange(address, addressee, done, own_row_only);
+  return streams_.exchange(address, addressee, done);
 }
 
 void anti_entropy::send_compare(row_id peer) {

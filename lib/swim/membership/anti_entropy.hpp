@@ -1,7 +1,7 @@
 // Anti-entropy repairs what gossip has missed. Every packet carries a digest of its sender's view
-// (its member table). When a peer's digest differs from ours, and no update that is still being
-// gossiped explains it, the two find the members on which they differ and exchange only those. For
-// that, members are sorted into buckets by the hash of their name, and four datagrams follow:
+// (its member table). When a peer's digest differs from ours, the two find the members on which
+// they differ and exchange only those. For that, members are sorted into buckets by the hash of
+// their name, and four datagrams follow:
 //
 //     we   -> peer   view_compare   a digest of each of our buckets
 //     peer -> we     view_summary   a hash of each member in the buckets that differ
@@ -33,10 +33,7 @@ class anti_entropy {
   void digest_differs(row_id peer, std::uint64_t peer_members);
 
   /// A peer's packet carried the same digest as ours.
-  void digest_agrees() noexcept {
-    awaited_peer_ = no_row;
-    deferred_since_ = base::never;
-  }
+  void digest_agrees() noexcept { awaited_peer_ = no_row; }
 
   /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
   /// datagrams, for when TCP is slow or blocked.
@@ -74,12 +71,9 @@ class anti_entropy {
   void exchange_whole_views(row_id peer);
 
  private:
-  /// Fetches the whole member list of a peer that knows many more members than we do. It uses TCP,
-  /// which is much cheaper for that than datagrams, and sends only our own record.
-  void catch_up_with(row_id peer);
   /// Exchanges views over TCP, and falls back to a comparison by datagrams if TCP fails. Returns
   /// false if too many exchanges or streams are open.
-  bool exchange_or_introduce(row_id peer, bool own_row_only);
+  bool exchange_or_introduce(row_id peer);
   /// The bytes of a datagram that are available for a message body.
   std::size_t body_budget() const;
   void send_compare(row_id peer);
@@ -112,8 +106,6 @@ class anti_entropy {
   base::time_point next_compare_ = shared_.now;
   /// When we next compare member lists with a random peer, even if no difference was seen.
   base::time_point next_push_pull_ = shared_.now + push_pull_period();
-  /// Since when we have deferred a comparison because of overload.
-  base::time_point deferred_since_ = base::never;
   row_id awaited_peer_ = no_row;  ///< The peer that has not answered our view_compare yet.
   base::time_point retry_at_{};
   unsigned tries_ = 0;  ///< How many view_compare messages we have sent to `awaited_peer_`.

@@ -20,8 +20,7 @@ stream_handler::stream_state* stream_handler::open(const endpoint& to, purpose k
   return &streams_.back();
 }
 
-bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, completion done,
-                              bool own_row_only) {
+bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, completion done) {
   stream_state* created = open(to, purpose::exchange, std::move(done));
   if (created == nullptr) return false;
   created->epoch = shared_.self->epoch;
@@ -34,7 +33,7 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   // While the cluster refuses us, we send an empty member list and only fetch the peer's. Our own
   // record would make the peer refuse this exchange too.
   if (join || !shared_.is_refused()) {
-    send_view(created->stream, own_row_only);
+    send_view(created->stream);
   } else {
     shared_.frame(created->stream).body = view_rows{{}, true};
   }
@@ -244,12 +243,11 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
 
 // Exchanges.
 
-void stream_handler::send_view(stream_id stream, bool own_row_only) {
+void stream_handler::send_view(stream_id stream) {
   LIFERING_CHECK(shared_.self_row == 0);
   view_rows* batch = nullptr;
   std::size_t used = 0;
-  const std::size_t rows = own_row_only ? 1 : shared_.table.id_limit();
-  for (row_id id = 0; id < rows; ++id) {
+  for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
     if (!shared_.table.at(id).subject) continue;
     view_row row = shared_.row_of(id);
     const std::size_t bytes = size_bound(row);

@@ -59,9 +59,8 @@ class stream_handler {
   // ended. If too many streams are open, it returns false and never calls `done`.
 
   /// Exchanges member tables with a peer. `addressee` identifies the only process that may answer;
-  /// 0 lets any process answer, as in a join. With `own_row_only` we send only our own row.
-  bool exchange(const endpoint& to, std::uint32_t addressee, completion done = {},
-                bool own_row_only = false);
+  /// 0 lets any process answer, as in a join.
+  bool exchange(const endpoint& to, std::uint32_t addressee, completion done = {});
   /// Pings a member over TCP.
   bool probe(const record& target, std::uint64_t sequence, completion done);
   /// Sends an application message to a member, and waits for its ack.
@@ -145,7 +144,7 @@ class stream_handler {
   bool send_ping(const record& target, std::uint64_t sequence, purpose kind, completion done);
   /// Sends our member table. Our own row comes first, so that the peer can verify us before it
   /// decides whether to trust the other rows.
-  void send_view(stream_id stream, bool own_row_only = false);
+  void send_view(stream_id stream);
   /// Sends our own row again, after our epoch has risen.
   void send_own_row(stream_state& state);
   /// A frame on a stream that the peer opened.
