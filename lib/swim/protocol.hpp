@@ -37,6 +37,8 @@
 #include "swim/membership/local_member.hpp"
 #include "swim/membership/membership.hpp"
 #include "swim/membership/prober.hpp"
+#include "swim/membership/reconnector.hpp"
+#include "swim/membership/seed_list.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
@@ -156,9 +158,9 @@ class protocol {
   /// Whether a member that we don't know yet, such as a seed, may have admitted us.
   bool is_being_admitted() const noexcept { return shared_.is_being_admitted(); }
 
-  const seed_lookups& seeds() const noexcept { return joiner_.seeds(); }
+  const seed_lookups& seeds() const noexcept { return seeds_.lookups(); }
   /// The seeds whose last attempt failed, each with the reason.
-  std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
+  std::span<const seed_report> seed_reports() const noexcept { return seeds_.reports(); }
   /// The error with which a seed rejects us, such as wrong_key, if one does.
   std::error_code rejection() const noexcept { return bootstrapper_.rejection(); }
 
@@ -181,7 +183,8 @@ class protocol {
   /// The modules that have deadlines, in the order in which they are advanced.
   auto timed_modules() noexcept {
     return std::tie(prober_, detector_, local_, members_, anti_entropy_, broadcaster_, admission_,
-                    joiner_, leaver_, agreement_, querier_, inspector_, disseminator_);
+                    joiner_, reconnector_, leaver_, agreement_, querier_, inspector_,
+                    disseminator_);
   }
 
   void handle(const packet_received& input);
@@ -191,7 +194,7 @@ class protocol {
   void handle(const stream_received& input);
   void handle(const stream_ended& input) { streams_.on_ended(input); }
   void handle(const peer_refused& input);
-  void handle(const seed_resolved& input) { joiner_.on_resolved(input); }
+  void handle(const seed_resolved& input);
   void handle(const join_command& command);
   void handle(const leave_command& command);
   void handle(const agree_command& command) { agreement_.wait(command); }
@@ -244,12 +247,14 @@ class protocol {
   anti_entropy anti_entropy_{shared_, admission_, streams_};
   disseminator disseminator_{shared_};
   bootstrapper bootstrapper_{shared_, streams_};
-  joiner joiner_{shared_, local_, streams_, anti_entropy_, bootstrapper_};
+  seed_list seeds_{shared_, bootstrapper_};
+  joiner joiner_;
+  reconnector reconnector_{shared_, streams_, anti_entropy_, bootstrapper_, seeds_, joiner_};
   leaver leaver_{shared_, local_, streams_};
   broadcaster broadcaster_{shared_, local_};
   agreement_tracker agreement_{shared_};
   querier querier_{shared_, streams_};
-  inspector inspector_{shared_, streams_, joiner_};
+  inspector inspector_{shared_, streams_, seeds_};
 
   base::time_point next_deadline_;  ///< When advance() must next be called.
   /// The member count that a peer has most recently reported. A newcomer knows the size of the

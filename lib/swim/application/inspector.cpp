@@ -99,7 +99,7 @@ bool inspector::on_frame(stream_id stream, const packet& content) {
   reply.heard_datagram =
       std::ranges::find(recent_requests_, request->sequence) != recent_requests_.end();
   reply.placement = shared_.settings.placement_name.substr(0, name_max);
-  if (const auto& reports = joiner_.reports(); !reports.empty())
+  if (const auto& reports = seeds_.reports(); !reports.empty())
     reply.join_problem = (reports.back().seed + ": " + reports.back().why).substr(0, name_max);
   streams_.reply(stream, std::move(reply));
   return true;

@@ -10,7 +10,7 @@
 #include <cstdint>
 #include <map>
 
-#include "swim/membership/joiner.hpp"
+#include "swim/membership/seed_list.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
@@ -19,8 +19,8 @@ namespace lifering::swim {
 /// Asks an address over UDP and TCP who listens there, and answers such requests of others.
 class inspector {
  public:
-  inspector(shared_state& shared, stream_handler& streams, const joiner& joins)
-      : shared_(shared), streams_(streams), joiner_(joins) {}
+  inspector(shared_state& shared, stream_handler& streams, const seed_list& seeds)
+      : shared_(shared), streams_(streams), seeds_(seeds) {}
 
   void inspect(const inspect_command& command);
   void on_port_closed(const endpoint& address);
@@ -59,7 +59,7 @@ class inspector {
 
   shared_state& shared_;
   stream_handler& streams_;
-  const joiner& joiner_;
+  const seed_list& seeds_;
   std::map<std::uint64_t, attempt> attempts_;  ///< The pending inspections, by sequence number.
   /// The sequence numbers of the latest requests that reached us by UDP.
   std::array<std::uint64_t, 16> recent_requests_{};

@@ -1,0 +1,127 @@
+#include "swim/membership/reconnector.hpp"
+
+#include <algorithm>
+#include <bit>
+#include <lifering/error.hpp>
+#include <utility>
+
+namespace lifering::swim {
+namespace {
+
+constexpr unsigned max_backoff_doublings = 4;
+/// Only this many of the latest tombstones are candidates for a reconnect.
+constexpr std::size_t recent_tombstones = 1024;
+
+/// The most times that the pause between reconnects doubles while we look for a failed member. It
+/// grows with the cluster, because every member looks for the failed one.
+unsigned backoff_limit(std::size_t present) noexcept {
+  return std::clamp(static_cast<unsigned>(std::bit_width(present)), 2u, max_backoff_doublings + 1) -
+         1;
+}
+
+}  // namespace
+
+void reconnector::on_resolved(seed_addresses found) {
+  if (!found.should_reconnect) return;
+  std::vector<endpoint>& addresses = found.addresses;
+  if (addresses.empty()) {
+    if (found.includes_self) joiner_.start_background_join();
+    return;
+  }
+  // We skip the seeds that are in one cluster with us, since they can't lead us to other members.
+  // An isolated member skips none, because a new process may have taken a lost peer's address.
+  std::erase_if(addresses, [this](const endpoint& address) {
+    const bool is_peer = shared_.connectivity == connectivity::joined &&
+                         shared_.table.find_address(address) != no_row;
+    if (is_peer) seeds_.clear_report(address);
+    return is_peer || bootstrapper_.is_rejected_by(address);
+  });
+  if (!addresses.empty()) reconnect_to_seed(addresses[shared_.random_index(addresses.size())]);
+}
+
+void reconnector::restart() {
+  backoff_doublings_ = 0;
+  next_reconnect_ = shared_.now + next_pause();
+}
+
+void reconnector::reconnect_soon() {
+  backoff_doublings_ = 0;
+  next_reconnect_ = std::min(next_reconnect_, shared_.now + next_pause());
+}
+
+base::duration reconnector::next_pause() {
+  const base::duration first = 4 * shared_.probe_interval();
+  const std::size_t seekers = bootstrapper_.rejection() ? 1 : shared_.table.present();
+  const unsigned limit = seeks_members_ ? backoff_limit(seekers) : max_backoff_doublings;
+  const base::duration full = first * (std::int64_t{1} << std::min(backoff_doublings_, limit));
+  return full / 2 + shared_.jitter(full);
+}
+
+void reconnector::advance() {
+  if (next_reconnect_ > shared_.now) return;
+  if (shared_.running() && !joiner_.is_active()) reconnect();
+  backoff_doublings_ = std::min(backoff_doublings_ + 1, max_backoff_doublings);
+  next_reconnect_ = shared_.now + next_pause();
+}
+
+void reconnector::reconnect() {
+  // However many seeds there are, the one that has rejected us is asked each time. Evidence: the
+  // scenario rejecting-seeds-are-removed.
+  if (const auto seed = bootstrapper_.check_rejecting_seed(seeds_.lookups()))
+    reconnect_to_seed(*seed);
+  const row_id failed = shared_.table.random_failed(shared_.random, recent_tombstones);
+  seeks_members_ = failed != no_row || shared_.connectivity != connectivity::joined ||
+                   bootstrapper_.awaits_bootstrap() || !shared_.seniority.is_established();
+  // The members refuse us, so we ask for admission again; any of them can admit us.
+  if (shared_.is_refused() && shared_.peer_count() > 0 && streams_.exchanges() == 0)
+    reconnect_to_seed(shared_.address_of(shared_.random_peer()));
+  if (failed != no_row) {
+    anti_entropy_.check_tombstone(failed);
+    // Evidence: the scenario flapping-partition.
+    reconnect_to_failed(failed, false);
+  }
+  if (const record_ptr earlier = std::exchange(possible_restart_, nullptr)) {
+    const row_id id = shared_.find_epoch(*earlier);
+    if (id != no_row && !shared_.is_present(id)) reconnect_to_failed(id, true);
+  }
+  const std::vector<std::string>& names = seeds_.names();
+  for (std::size_t i = 0; i < std::min(names.size(), max_seeds_per_reconnect); ++i) {
+    const std::string& seed = names[next_seed_++ % names.size()];
+    seeds_.reconnect_when_resolved(seed);
+    shared_.emit(resolve_seed{seed});
+  }
+}
+
+void reconnector::reconnect_to_seed(const endpoint& address) {
+  streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
+    const bool has_won = seeds_.on_exchange(address, outcome) == conflict_result::won;
+    if (seeds_.may_be_balancer(address, outcome) || (has_won && is_refusal(outcome)))
+      joiner_.start_background_join();
+  });
+  anti_entropy_.introduce_to(address);
+}
+
+void reconnector::reconnect_to_failed(row_id id, bool was_alone) {
+  const record_ptr earlier = shared_.table.at(id).subject;
+  if (shared_.table.at(id).is_unconfirmed) shared_.datagram(*earlier);  // Is its port closed now?
+  const auto done = [this, earlier, was_alone](const stream_outcome& outcome) {
+    const sender* found = outcome.reply ? &outcome.reply->from : nullptr;
+    const bool has_name = found && found->name == earlier->name();
+    const bool is_alone = has_name && found->known_members <= 1;
+    if ((has_name && salt_of(found->epoch) == salt_of(earlier->epoch)) || (is_alone && was_alone)) {
+      streams_.exchange(earlier->address, salt_of(found->epoch));
+    } else if (is_alone) {  // It may be about to join another cluster, so we check again later.
+      possible_restart_ = earlier;
+      restart();
+    } else if (found || outcome.error == errc::wrong_cluster || outcome.error == errc::wrong_key ||
+               outcome.error == errc::wrong_transport || outcome.error == errc::not_a_member) {
+      const row_id current = shared_.find_epoch(*earlier);
+      if (current != no_row && shared_.table.at(current).state == member_state::failed)
+        shared_.table.mark_address_reused(current);
+    }
+  };
+  streams_.request(earlier->address, inspect_request{shared_.next_sequence()},
+                   shared_.timing.stream_timeout, done);
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,65 @@
+#include "swim/membership/seed_list.hpp"
+
+#include <algorithm>
+
+namespace lifering::swim {
+
+void seed_list::add(const std::vector<std::string>& seeds) {
+  for (const std::string& seed : seeds) {
+    if (std::ranges::find(names_, seed) == names_.end()) names_.push_back(seed);
+  }
+  bootstrapper_.on_join(seeds);
+}
+
+void seed_list::clear() noexcept {
+  names_.clear();
+  awaited_.clear();
+}
+
+seed_addresses seed_list::on_resolved(const seed_resolved& result) {
+  const bool is_definite = !result.error || result.is_unknown_name;
+  if (is_definite && !result.is_remembered) lookups_[result.seed] = result.addresses;
+  bootstrapper_.on_lookup(result.seed, lookups_);
+  const bool is_awaited = awaited_.erase(result.seed) > 0;
+  // Once we have joined, we drop the peer addresses that were saved before our restart. Unrelated
+  // processes may have those addresses by now.
+  if (result.is_remembered && shared_.seniority.is_confirmed()) {
+    std::erase(names_, result.seed);
+    return {.seed = result.seed, .is_obsolete = true};
+  }
+
+  seed_addresses found{.seed = result.seed,
+                       .addresses = result.addresses,
+                       .is_remembered = result.is_remembered,
+                       .should_reconnect = is_awaited};
+  found.includes_self = std::erase(found.addresses, shared_.self->address) > 0;
+  std::string reason;
+  if (result.error) {
+    reason = result.error.message();
+    found.error = "seed " + result.seed + ": " + reason;
+  } else if (result.addresses.empty()) {
+    reason = "the name has no address";
+    found.error = "seed " + result.seed + " has no address";
+  }
+  report(result.seed, reason);
+  return found;
+}
+
+conflict_result seed_list::on_exchange(const endpoint& address, const stream_outcome& outcome) {
+  report(address.to_string(), outcome.error && !outcome.met_ourselves ? outcome.why() : "");
+  return bootstrapper_.on_exchange(address, outcome);
+}
+
+bool seed_list::may_be_balancer(const endpoint& address,
+                                const stream_outcome& outcome) const noexcept {
+  return outcome.met_ourselves || (!outcome.error && shared_.table.find_address(address) == no_row);
+}
+
+void seed_list::report(const std::string& seed, const std::string& reason) {
+  std::erase_if(reports_, [&seed](const seed_report& entry) { return entry.seed == seed; });
+  if (reason.empty()) return;
+  if (reports_.size() == max_reports) reports_.erase(reports_.begin());
+  reports_.push_back({seed, reason});
+}
+
+}  // namespace lifering::swim
