@@ -88,7 +88,7 @@ class protocol {
   }
 
   /// Our own record as it is gossiped now.
-  const record_ptr& self() const noexcept { return shared_.self; }
+  const record_ptr& self() const noexcept { return shared_.self(); }
 
   /// Calls `visit(record, incarnation, state)` for every known member, ourselves and tombstones
   /// included, in no particular order.
@@ -130,7 +130,7 @@ class protocol {
 
   /// Whether other members currently accept us as a member of their cluster. Each change is also
   /// reported by a `connectivity_changed` effect.
-  lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
+  lifering::connectivity connectivity() const noexcept { return shared_.connectivity(); }
 
   /// Whether the other members refuse us, so that we own no keys. The application gets a `failed`
   /// event about this member when that begins, and a `joined` event when it ends.
@@ -145,7 +145,7 @@ class protocol {
 
   /// The peers that were recently reachable by only one of UDP and TCP. An entry's time is updated
   /// whenever we observe the same problem again.
-  std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
+  std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths(); }
 
   /// Whether this member has joined a serving cluster, or its seeds have let it found one. Until
   /// then it must not be ready; see state/seniority.hpp.
@@ -156,7 +156,7 @@ class protocol {
   bool is_claiming() const noexcept { return shared_.seniority.is_claiming(); }
 
   /// Whether a member that we don't know yet, such as a seed, may have admitted us.
-  bool is_being_admitted() const noexcept { return shared_.is_being_admitted(); }
+  bool is_being_admitted() const noexcept { return admission_.is_being_admitted(); }
 
   const seed_lookups& seeds() const noexcept { return seeds_.lookups(); }
   /// The seeds whose last attempt failed, each with the reason.

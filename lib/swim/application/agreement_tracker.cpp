@@ -8,8 +8,9 @@
 namespace lifering::swim {
 
 void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
-  if (std::exchange(shared_.ring_fingerprint, fingerprint) == fingerprint) return;
-  ring_changed_ = shared_.now;
+  if (fingerprint == shared_.ring_fingerprint()) return;
+  shared_.set_ring_fingerprint({}, fingerprint);
+  ring_changed_ = shared_.now();
   restart_idle_rounds();
 }
 
@@ -25,7 +26,7 @@ void agreement_tracker::restart_idle_rounds() noexcept {
 peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   const row& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
-  if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
+  if (peer.fingerprint != shared_.ring_fingerprint()) return peer_agreement::differs;
   // Equal ring checksums are not enough if the peer says that we are not a member. The checksum
   // covers only names, so the peer's ring may still have our previous process at another address.
   return peer.denies_us && !shared_.is_refused() ? peer_agreement::unknown : peer_agreement::agrees;
@@ -46,11 +47,11 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 // Commands.
 
 void agreement_tracker::reset_if_our_epoch_changed() {
-  if (epoch_ == shared_.self->epoch) return;
-  epoch_ = shared_.self->epoch;
+  if (epoch_ == shared_.self()->epoch) return;
+  epoch_ = shared_.self()->epoch;
   confirmed_.clear();
   for (waiter& waiting : waiters_)
-    waiting.incarnation = shared_.self->incarnation;
+    waiting.incarnation = shared_.self()->incarnation;
 }
 
 void agreement_tracker::on_packet(row_id peer, const packet& content) {
@@ -63,9 +64,9 @@ void agreement_tracker::on_packet(row_id peer, const packet& content) {
   const base::duration convergence_time =
       2 * shared_.probe_interval() +
       5 * std::chrono::microseconds(shared_.table.at(peer).round_trip);
-  if (shared_.self->phase == member_phase::draining &&
+  if (shared_.self()->phase == member_phase::draining &&
       content.from.view_digest != shared_.table.digest() &&
-      shared_.now - record_asked_at_ < convergence_time)
+      shared_.now() - record_asked_at_ < convergence_time)
     return;
   confirmed_.resize(shared_.table.id_limit());
   confirmed_[peer] = std::max(confirmed_[peer], content.from.ring_incarnation);
@@ -106,13 +107,13 @@ void agreement_tracker::complete_if(std::error_code error, Predicate should_comp
 
 void agreement_tracker::wait(const agree_command& command) {
   reset_if_our_epoch_changed();
-  if (waiters_.empty() || waiters_.back().incarnation != shared_.self->incarnation)
-    record_asked_at_ = shared_.now;
+  if (waiters_.empty() || waiters_.back().incarnation != shared_.self()->incarnation)
+    record_asked_at_ = shared_.now();
   waiters_.push_back(
-      {command.id, shared_.now + command.deadline, command.wanted, shared_.self->incarnation});
+      {command.id, shared_.now() + command.deadline, command.wanted, shared_.self()->incarnation});
   if (!shared_.active()) return stop();
   if (waiters_.size() > 1) return;
-  waiting_since_ = shared_.now;
+  waiting_since_ = shared_.now();
   ping_unconfirmed(pings_per_urgent_round);
 }
 
@@ -136,50 +137,50 @@ void agreement_tracker::complete_confirmed() {
 // Extra pings.
 
 std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
-  last_round_ = shared_.now;
+  last_round_ = shared_.now();
   sequence_ = shared_.next_sequence();
   // We start at a random position in the member table, so that the members don't all ping the same
   // peer at once.
   const std::size_t rows = shared_.table.id_limit();
   const auto first = shared_.random_index(rows);
   const bool is_overdue =
-      !waiters_.empty() && shared_.now - waiting_since_ >= shared_.probe_timeout();
+      !waiters_.empty() && shared_.now() - waiting_since_ >= shared_.probe_timeout();
   std::size_t sent = 0;
   for (std::size_t i = 0; i < rows && sent < limit; ++i) {
     const auto id = static_cast<row_id>((first + i) % rows);
     const row& peer = shared_.table.at(id);
-    if (id == shared_.self_row || !peer.present() || !needs_ping(id)) continue;
+    if (id == shared_.self_row() || !peer.present() || !needs_ping(id)) continue;
     ++sent;
     packet& outgoing = shared_.send_ping(*peer.subject, sequence_);
     // We attach our record to the ping. A waiting command usually needs the peers to learn of a
     // change of that record, and gossip would take longer.
     if (!waiters_.empty()) shared_.attach(outgoing, shared_.own_update());
     // If the peer stays silent we start a full probe, which also tries TCP or finds the peer dead.
-    if (is_overdue && shared_.now - peer.heard >= shared_.probe_timeout())
-      shared_.urgent_probes.push_back(id);
+    if (is_overdue && shared_.now() - peer.heard >= shared_.probe_timeout())
+      shared_.request_probe(id);
   }
   return sent;
 }
 
 bool agreement_tracker::on_ack(std::uint64_t sequence, row_id peer) noexcept {
   if (sequence != sequence_ || peer == no_row) return false;
-  shared_.table.mark_round_trip(peer, shared_.now - last_round_);
+  shared_.table.mark_round_trip(peer, shared_.now() - last_round_);
   return true;
 }
 
 void agreement_tracker::advance() {
   complete_if(errc::timed_out,
-              [this](const waiter& waiting) { return waiting.deadline <= shared_.now; });
-  if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
+              [this](const waiter& waiting) { return waiting.deadline <= shared_.now(); });
+  if (next_deadline() <= shared_.now()) ping_unconfirmed(pings_per_urgent_round);
   if (!waiters_.empty()) return;
   // No command is waiting, so we ping only a few unconfirmed peers, and set no timer for it: the
   // prober's timer calls us often enough. We begin one probe interval after the last change of the
   // ring or the member list, when the peers have had time to learn of it.
   const base::duration interval = shared_.probe_interval();
   const bool is_quiet =
-      shared_.now - std::max(ring_changed_, shared_.view_changed_at) >= interval &&
+      shared_.now() - std::max(ring_changed_, shared_.view_changed_at()) >= interval &&
       !shared_.is_late();
-  if (pings_left_ == 0 || !is_quiet || shared_.now - last_round_ < interval * 3 / 4) return;
+  if (pings_left_ == 0 || !is_quiet || shared_.now() - last_round_ < interval * 3 / 4) return;
   const std::size_t sent = ping_unconfirmed(std::min(pings_left_, pings_per_idle_round));
   pings_left_ = sent == 0 ? 0 : pings_left_ - sent;
 }

@@ -91,7 +91,7 @@ class agreement_tracker {
   /// peer's rings are known to contain. It is valid only for our epoch `epoch_`.
   std::vector<std::uint64_t> confirmed_;
   std::uint64_t epoch_ = 0;  ///< Our own epoch when the entries of `confirmed_` were collected.
-  base::time_point ring_changed_ = shared_.now;  ///< When the checksum of our rings last changed.
+  base::time_point ring_changed_ = shared_.now();  ///< When the checksum of our rings last changed.
   base::time_point waiting_since_{};    ///< When the first of the current commands began to wait.
   base::time_point record_asked_at_{};  ///< When a command began to wait for our latest record.
   base::time_point last_round_{};       ///< When we last sent a round of extra pings.

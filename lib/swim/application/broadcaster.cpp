@@ -8,8 +8,8 @@ namespace lifering::swim {
 
 std::size_t broadcaster::payload_max() const {
   const std::size_t budget = shared_.settings.datagram_budget;
-  const broadcast largest{std::string(shared_.self->name()), shared_.self->epoch, ~std::uint64_t{0},
-                          std::string(budget, ' '), ~std::uint64_t{0}};
+  const broadcast largest{std::string(shared_.self()->name()), shared_.self()->epoch,
+                          ~std::uint64_t{0}, std::string(budget, ' '), ~std::uint64_t{0}};
   // The member that relays it may have the longest possible name.
   const std::size_t sizes = size_bound(largest) + size_bound(sender{std::string(name_max, ' ')});
   return budget - std::min(budget, sizes - budget);
@@ -19,15 +19,15 @@ completed broadcaster::send(const send_command& command) {
   if (command.payload.size() > payload_max()) return {command.id, errc::message_too_large};
   const base::duration retention = retention_intervals * shared_.probe_interval();
   const broadcast_queue::entry* displaced = shared_.broadcasts.displaced_by_own();
-  if (displaced != nullptr && shared_.now - displaced->queued < retention) {
+  if (displaced != nullptr && shared_.now() - displaced->queued < retention) {
     return {command.id, errc::busy, 0,
             "broadcast rate limit reached: this member has sent " + std::to_string(window) +
                 " broadcasts within " + std::to_string(base::to_milliseconds(retention)) +
                 " ms; retry later"};
   }
-  record_fields changed = fields_of(*shared_.self);
+  record_fields changed = fields_of(*shared_.self());
   shared_.broadcasts.put({changed.name, changed.epoch, ++changed.broadcasts, command.payload}, true,
-                         shared_.now);
+                         shared_.now());
   local_.publish(std::move(changed), gossip_class::metadata);
   return {command.id, {}};
 }
@@ -75,7 +75,7 @@ void broadcaster::on_broadcast(const broadcast& received) {
     return;
   // This broadcast and all before it were sent before our start. An earlier process with our name
   // may have delivered them.
-  if (received.age_ms > shared_.uptime_ms()) {
+  if (received.age_ms > base::to_milliseconds(shared_.uptime())) {
     delivery.skip_to(received.sequence);
     return schedule_pull(delivery);
   }
@@ -89,10 +89,10 @@ void broadcaster::on_broadcast(const broadcast& received) {
   // We gossip the broadcast on only if it fits into one of our datagrams. It may be larger if it
   // came over TCP, or from a peer with a higher size limit. After a pause of our process, we don't
   // know how long it has waited in the socket, so we would pass on a wrong age.
-  if (shared_.now >= shared_.stale_until &&
+  if (!shared_.is_input_stale() &&
       broadcast_queue::size_at_any_age(received) + shared_.sender_size() <=
           shared_.settings.datagram_budget)
-    shared_.broadcasts.put(received, false, shared_.now);
+    shared_.broadcasts.put(received, false, shared_.now());
   shared_.emit(user_received{received.origin, received.payload, message_kind::broadcast});
 }
 
@@ -123,17 +123,18 @@ void broadcaster::schedule_pull(delivery_state& delivery) {
   }
   if (delivery.pull_at != base::never) return;
   // We wait a few gossip rounds first. If gossip has not brought the broadcast by then, it won't.
-  delivery.pull_at = shared_.now + 3 * shared_.gossip_interval();
+  delivery.pull_at = shared_.now() + 3 * shared_.gossip_interval();
   next_pull_ = std::min(next_pull_, delivery.pull_at);
 }
 
 void broadcaster::advance() {
-  if (next_pull_ > shared_.now) return;
+  if (next_pull_ > shared_.now()) return;
   next_pull_ = base::never;
   std::size_t pulls = 0;
   for (auto& [id, delivery] : deliveries_) {
-    if (delivery.pull_at <= shared_.now && ++pulls <= pulls_per_round) pull(id, delivery);
-    if (delivery.pull_at <= shared_.now) delivery.pull_at = shared_.now + shared_.gossip_interval();
+    if (delivery.pull_at <= shared_.now() && ++pulls <= pulls_per_round) pull(id, delivery);
+    if (delivery.pull_at <= shared_.now())
+      delivery.pull_at = shared_.now() + shared_.gossip_interval();
     next_pull_ = std::min(next_pull_, delivery.pull_at);
   }
 }
@@ -149,10 +150,11 @@ void broadcaster::pull(row_id id, delivery_state& delivery) {
   // member, because the sender may be unreachable.
   const bool from_origin = delivery.pulls++ % 2 == 0 && stored.present();
   const row_id peer = from_origin ? id : shared_.random_peer();
-  delivery.pull_at = shared_.now + shared_.gossip_interval() * std::min(delivery.pulls, 5u);
+  delivery.pull_at = shared_.now() + shared_.gossip_interval() * std::min(delivery.pulls, 5u);
   if (peer == no_row) return;
-  shared_.datagram(peer).body = broadcast_pull{std::string(stored.subject->name()), delivery.epoch,
-                                               delivery.delivered, shared_.uptime_ms()};
+  shared_.datagram(peer).body =
+      broadcast_pull{std::string(stored.subject->name()), delivery.epoch, delivery.delivered,
+                     base::to_milliseconds(shared_.uptime())};
 }
 
 void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_proven) {
@@ -163,7 +165,7 @@ void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_pr
   // that it can skip the others.
   std::uint64_t first = request.after + 1;
   for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
-    if (is_requested(kept) && kept.age_ms(shared_.now) > request.uptime_ms)
+    if (is_requested(kept) && kept.age_ms(shared_.now()) > request.uptime_ms)
       first = std::max(first, kept.content.sequence);
   }
   packet* answer = nullptr;
@@ -174,7 +176,7 @@ void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_pr
       if (datagrams++ == answer_datagrams_max) return;
       answer = &shared_.datagram(peer);
     }
-    answer->broadcasts.push_back(kept.as_of(shared_.now));
+    answer->broadcasts.push_back(kept.as_of(shared_.now()));
     if (!is_proven) return;
   }
 }

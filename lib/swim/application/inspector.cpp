@@ -20,7 +20,7 @@ void inspector::inspect(const inspect_command& command) {
 
 void inspector::send_datagram(std::uint64_t sequence, attempt& pending) {
   ++pending.tries;
-  pending.next_try = shared_.now + shared_.probe_timeout() / 2;
+  pending.next_try = shared_.now() + shared_.probe_timeout() / 2;
   packet& sent = shared_.datagram(pending.address);
   auto& request = sent.body.emplace<inspect_request>(inspect_request{sequence});
   // The receiver may not know us, and then sends no more bytes than it got. So we pad the request
@@ -78,7 +78,7 @@ bool inspector::on_datagram(const endpoint& from, const packet& content) {
   if (const auto* request = std::get_if<inspect_request>(&content.body)) {
     if (std::ranges::find(recent_requests_, request->sequence) == recent_requests_.end())
       *std::shift_left(recent_requests_.begin(), recent_requests_.end(), 1) = request->sequence;
-    shared_.datagram(from).body = inspect_reply{request->sequence, shared_.self->address, true};
+    shared_.datagram(from).body = inspect_reply{request->sequence, shared_.self()->address, true};
     return true;
   }
   const auto* reply = std::get_if<inspect_reply>(&content.body);
@@ -95,7 +95,7 @@ bool inspector::on_datagram(const endpoint& from, const packet& content) {
 bool inspector::on_frame(stream_id stream, const packet& content) {
   const auto* request = std::get_if<inspect_request>(&content.body);
   if (request == nullptr) return false;
-  inspect_reply reply{request->sequence, shared_.self->address};
+  inspect_reply reply{request->sequence, shared_.self()->address};
   reply.heard_datagram =
       std::ranges::find(recent_requests_, request->sequence) != recent_requests_.end();
   reply.placement = shared_.settings.placement_name.substr(0, name_max);
@@ -130,7 +130,7 @@ void inspector::report_finished_inspections() {
 
 void inspector::advance() {
   for (auto& [sequence, pending] : attempts_) {
-    if (pending.next_try > shared_.now) continue;
+    if (pending.next_try > shared_.now()) continue;
     pending.next_try = base::never;
     if (pending.tries < tries_max) send_datagram(sequence, pending);
   }

@@ -23,6 +23,7 @@
 //      has been given the address of a dead member.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <functional>
 #include <optional>
@@ -182,6 +183,18 @@ class admission {
   /// Evidence: the test "A member whose packets can't be decrypted any more stays for a while".
   bool try_presume_ack(row_id id) noexcept;
 
+  /// A peer's member list differs from ours, so it may name members that we don't know yet.
+  void on_view_differs() noexcept { view_differed_at_ = shared_.now(); }
+
+  // Our own admission.
+
+  /// Notes a ping by which the sender may be verifying our address.
+  void note_admission_ping(std::string_view sender, std::uint64_t epoch) noexcept;
+  /// Whether a process that we don't know yet has recently verified our address, and so may have us
+  /// in its ring.
+  /// Evidence: the scenario leave-while-joining.
+  bool is_being_admitted() const noexcept;
+
   // View exchanges.
 
   /// The reason to refuse a peer's request to exchange views, or nothing if we accept it.
@@ -301,6 +314,15 @@ class admission {
   bool spans_hosts_ = false;   ///< A member on another host has been admitted.
   /// A candidate was admitted or refused since the last collect_decisions().
   bool has_decided_ = false;
+  base::time_point view_differed_at_ = shared_.now();
+
+  struct admitter {
+    std::uint64_t name_hash = 0;
+    std::uint32_t salt = 0;  ///< Identifies the process; see salt_of().
+    base::time_point pinged = base::time_point::min();
+  };
+  /// The latest senders of admission pings. A join contacts several seeds concurrently.
+  std::array<admitter, 8> admitters_;
 
   /// The most processes that we check at once before admitting them as members.
   static constexpr std::size_t candidates_max = 1024;

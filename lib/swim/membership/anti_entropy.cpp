@@ -32,11 +32,11 @@ std::size_t anti_entropy::body_budget() const {
 void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   // We compare member lists only after a member has accepted us. The exception is when the cluster
   // refuses us: we then get no gossip, and can learn of changes only by comparing.
-  if (!shared_.epoch_confirmed && !shared_.is_refused()) return;
+  if (!shared_.is_epoch_confirmed() && !shared_.is_refused()) return;
   ++shared_.counters.digest_mismatches;
-  if (shared_.now < next_compare_) return;
+  if (shared_.now() < next_compare_) return;
   const base::duration gossip = shared_.gossip_interval();
-  next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
+  next_compare_ = shared_.now() + shared_.paced(gossip) + shared_.jitter(gossip);
   const std::uint64_t own_members = shared_.table.present();
   // Whole views are exchanged if one side knows at most half as many members as the other.
   const bool far_apart =
@@ -74,7 +74,7 @@ void anti_entropy::compare_with(row_id peer) {
     introduce_to(peer);
   awaited_peer_ = peer;
   ++tries_;
-  retry_at_ = shared_.now + shared_.ping_timeout(peer);
+  retry_at_ = shared_.now() + shared_.ping_timeout(peer);
 }
 
 base::duration anti_entropy::push_pull_period() noexcept {
@@ -87,7 +87,7 @@ base::duration anti_entropy::push_pull_period() noexcept {
 }
 
 void anti_entropy::advance() {
-  if (awaited_peer_ != no_row && shared_.now >= retry_at_) {
+  if (awaited_peer_ != no_row && shared_.now() >= retry_at_) {
     const row_id peer = std::exchange(awaited_peer_, no_row);
     const bool can_ask = shared_.is_present(peer);
     if (can_ask && tries_ < tries_max) {
@@ -96,8 +96,8 @@ void anti_entropy::advance() {
       exchange_whole_views(peer);
     }
   }
-  if (shared_.now < next_push_pull_) return;
-  next_push_pull_ = shared_.now + push_pull_period();
+  if (shared_.now() < next_push_pull_) return;
+  next_push_pull_ = shared_.now() + push_pull_period();
   if (is_periodic() && shared_.running() && shared_.peer_count() > 0)
     send_compare(shared_.random_peer());
 }
@@ -143,8 +143,8 @@ void anti_entropy::check_tombstone(row_id tombstone) {
 }
 
 bool anti_entropy::take_answer_quota() {
-  if (shared_.now >= quota_period_end_) {
-    quota_period_end_ = shared_.now + shared_.probe_interval();
+  if (shared_.now() >= quota_period_end_) {
+    quota_period_end_ = shared_.now() + shared_.probe_interval();
     rows_scanned_ = 0;
     answers_given_ = 0;
   }

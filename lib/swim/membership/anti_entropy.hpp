@@ -103,9 +103,9 @@ class anti_entropy {
   admission& admission_;
   stream_handler& streams_;
   /// The earliest time at which a differing digest may start another comparison.
-  base::time_point next_compare_ = shared_.now;
+  base::time_point next_compare_ = shared_.now();
   /// When we next compare member lists with a random peer, even if no difference was seen.
-  base::time_point next_push_pull_ = shared_.now + push_pull_period();
+  base::time_point next_push_pull_ = shared_.now() + push_pull_period();
   row_id awaited_peer_ = no_row;  ///< The peer that has not answered our view_compare yet.
   base::time_point retry_at_{};
   unsigned tries_ = 0;  ///< How many view_compare messages we have sent to `awaited_peer_`.

@@ -30,8 +30,8 @@ bool is_refusal(const stream_outcome& outcome) noexcept {
 bootstrapper::bootstrapper(shared_state& shared, stream_handler& streams)
     : shared_(shared), streams_(streams) {
   if (awaits_bootstrap()) return;
-  shared_.seniority.claim(shared_.now);
-  deadline_ = shared_.now + max_wait;
+  shared_.seniority.claim(shared_.now());
+  deadline_ = shared_.now() + max_wait;
   if (!expects_join_) shared_.seniority.establish();
 }
 
@@ -42,10 +42,10 @@ void bootstrapper::on_join(const std::vector<std::string>& seeds) {
   seniority& own = shared_.seniority;
   if (!own.is_established()) unresolved_.insert(seeds.begin(), seeds.end());
   if (seeds.empty() || std::exchange(has_seeds_, true) || !own.is_established()) return;
-  deadline_ = shared_.now + max_wait;
+  deadline_ = shared_.now() + max_wait;
   // A process that has long served without seeds is a cluster of its own. Evidence: the test "a
   // mistaken join doesn't make a serving member unready".
-  if (shared_.now - own.claimed_at() >= max_wait) own.confirm(shared_.now);
+  if (shared_.now() - own.claimed_at() >= max_wait) own.confirm(shared_.now());
 }
 
 void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
@@ -55,7 +55,7 @@ void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
   std::erase_if(seeds_, [&all](const seed_state& each) { return !resolves_to(all, each.address); });
   for (const auto& [name, addresses] : all) {
     for (const endpoint& address : addresses) {
-      if (seeds_.size() < max_seeds && address != shared_.self->address &&
+      if (seeds_.size() < max_seeds && address != shared_.self()->address &&
           std::ranges::count(seeds_, address, &seed_state::address) == 0)
         seeds_.push_back({address});
     }
@@ -68,7 +68,8 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
     // Any process can tell that our address is unreachable, whether or not it has ever served.
     const rank peer{outcome.peer_rank.is_starting && is_conflict(outcome.error),
                     outcome.peer_rank.age_ms};
-    result = shared_.seniority.compare_with_seed(peer, outcome.opened, shared_.now, shared_.random);
+    result =
+        shared_.seniority.compare_with_seed(peer, outcome.opened, shared_.now(), shared_.random);
   }
   if (result == conflict_result::lost) {
     rejection_ = {outcome.error, address};
@@ -89,7 +90,7 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
 }
 
 void bootstrapper::on_seed_absent(const endpoint& address) {
-  on_exchange(address, {.error = errc::unreachable, .opened = shared_.now});
+  on_exchange(address, {.error = errc::unreachable, .opened = shared_.now()});
 }
 
 // Rejections.
@@ -108,7 +109,7 @@ void bootstrapper::doubt_rejection() noexcept {
 void bootstrapper::overrule_rejection() noexcept {
   if (!rejection_.error || rejection_.is_current) return;
   rejection_ = {};
-  deadline_ = shared_.now;
+  deadline_ = shared_.now();
 }
 
 // The stages.
@@ -120,7 +121,7 @@ bool bootstrapper::awaits_bootstrap() const noexcept {
 
 bool bootstrapper::awaits_seed() const noexcept {
   if (!shared_.seniority.is_established()) return true;
-  return shared_.now < deadline_ &&
+  return shared_.now() < deadline_ &&
          std::ranges::any_of(seeds_, [this](const seed_state& seed) { return is_unheard(seed); });
 }
 
@@ -138,11 +139,11 @@ bool bootstrapper::has_serving_peer() const noexcept {
 }
 
 bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
-  const bool has_joined = shared_.connectivity == connectivity::joined;
+  const bool has_joined = shared_.connectivity() == connectivity::joined;
   const unsigned expected = shared_.settings.bootstrap_expect;
   if (expected == 0) return is_only_seed_ || (has_joined && !is_searching);
   // Members with weight 0 (observers) do not count towards the option `bootstrap_expect`.
-  std::size_t counted = shared_.self->weight.owns_nothing() ? 0 : 1;
+  std::size_t counted = shared_.self()->weight.owns_nothing() ? 0 : 1;
   if (has_joined) {
     for (const row_id id : shared_.table.others())
       if (!shared_.record_of(id).weight.owns_nothing()) ++counted;
@@ -154,16 +155,16 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
   seniority& own = shared_.seniority;
   if ((own.is_confirmed() && is_bootstrapped_) || !shared_.running()) return;
   if (!own.is_confirmed() && own.has_met_established_peer() &&
-      shared_.connectivity == connectivity::joined) {
-    own.confirm(shared_.now);
+      shared_.connectivity() == connectivity::joined) {
+    own.confirm(shared_.now());
     rejection_ = {};
     seeds_ = {};
   }
   if (own.is_waiting() && !rejection_.error &&
       (!awaits_bootstrap() || may_own_keys(is_searching))) {
-    own.claim(shared_.now);
-    deadline_ = std::min(deadline_, shared_.now + max_wait);
-    next_request_ = shared_.now;
+    own.claim(shared_.now());
+    deadline_ = std::min(deadline_, shared_.now() + max_wait);
+    next_request_ = shared_.now();
   }
   if (own.is_claiming()) advance_claim(is_joining);
   // A confirmed member may still lack the members that `bootstrap_expect` requires.
@@ -173,13 +174,13 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
 }
 
 void bootstrapper::advance_claim(bool is_joining) {
-  const bool is_overdue = shared_.now >= deadline_;
+  const bool is_overdue = shared_.now() >= deadline_;
   if (is_joining && !is_overdue) {  // The joiner is asking the seeds.
     next_request_ = deadline_;
     has_news_ = true;
     return;
   }
-  const bool is_request_due = shared_.now >= next_request_;
+  const bool is_request_due = shared_.now() >= next_request_;
   if (!std::exchange(has_news_, false) && !is_request_due) return;
   std::vector<endpoint> unheard;
   bool is_contested = false;
@@ -190,7 +191,7 @@ void bootstrapper::advance_claim(bool is_joining) {
   }
   const bool is_complete = unheard.empty() && unresolved_.empty() && !expects_join_;
   if (is_complete || (is_overdue && !is_contested)) return shared_.seniority.establish();
-  const base::time_point next = shared_.now + shared_.paced(shared_.probe_interval());
+  const base::time_point next = shared_.now() + shared_.paced(shared_.probe_interval());
   next_request_ = is_request_due ? next : std::min(next_request_, next);
   if (!is_overdue) next_request_ = std::min(next_request_, deadline_);
   if (!is_request_due) return;

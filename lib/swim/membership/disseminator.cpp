@@ -9,14 +9,15 @@ void disseminator::schedule_early_round() {
   // Without a peer there is nobody to send to, so the updates stay queued.
   if (shared_.peer_count() == 0) return;
   if (next_early_round_ == base::never) {
-    next_early_round_ = std::max(shared_.now + batching_delay, last_early_round_ + early_round_gap);
+    next_early_round_ =
+        std::max(shared_.now() + batching_delay, last_early_round_ + early_round_gap);
   }
 }
 
 void disseminator::advance() {
-  if (next_early_round_ <= shared_.now) {
+  if (next_early_round_ <= shared_.now()) {
     next_early_round_ = base::never;
-    last_early_round_ = shared_.now;
+    last_early_round_ = shared_.now();
     const std::size_t before = never_sent();
     if (before > 0) gossip_round();
     // If the round could send no new update, we start no further early round until something else
@@ -25,14 +26,14 @@ void disseminator::advance() {
     if (never_sent() == before) unsendable_generation_ = generation();
     schedule_early_round();
   }
-  if (next_round_ <= shared_.now) {
+  if (next_round_ <= shared_.now()) {
     base::duration interval = shared_.gossip_interval();
     if (waiting()) {
       gossip_round();
       interval = shared_.paced(next_round_pause(interval));
     }
     next_round_ += interval;
-    if (next_round_ <= shared_.now) next_round_ = shared_.now + interval;
+    if (next_round_ <= shared_.now()) next_round_ = shared_.now() + interval;
   }
 }
 

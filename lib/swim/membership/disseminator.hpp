@@ -52,10 +52,10 @@ class disseminator {
 
   shared_state& shared_;
   /// When the next periodic gossip round is due.
-  base::time_point next_round_ = shared_.now + shared_.jitter(shared_.gossip_interval());
+  base::time_point next_round_ = shared_.now() + shared_.jitter(shared_.gossip_interval());
   /// When the extra gossip round that a new update has triggered is due, and when the last one ran.
   base::time_point next_early_round_ = base::never;
-  base::time_point last_early_round_ = shared_.now - early_round_gap;
+  base::time_point last_early_round_ = shared_.now() - early_round_gap;
   /// The value of generation() when an extra gossip round last found nothing that it could send. No
   /// further extra round starts until something new is queued.
   std::uint64_t unsendable_generation_ = 0;

@@ -10,9 +10,9 @@ namespace lifering::swim {
 void flap_damping::on_declared_failed() {
   if (!std::exchange(has_seen_local_fault_, false)) return;
   const base::duration memory = 5 * shared_.timing.flap_damping_time;
-  const bool is_repeated = std::exchange(failed_at_, shared_.now) > shared_.now - memory;
+  const bool is_repeated = std::exchange(failed_at_, shared_.now()) > shared_.now() - memory;
   const bool is_spare = can_be_spared();
-  end_ = is_spare ? shared_.now + shared_.timing.flap_damping_time : shared_.now;
+  end_ = is_spare ? shared_.now() + shared_.timing.flap_damping_time : shared_.now();
   if (is_active_ || !is_repeated || !is_spare) return;
   ++shared_.counters.flap_dampings;
   is_active_ = true;
@@ -20,8 +20,8 @@ void flap_damping::on_declared_failed() {
 
 void flap_damping::update(base::time_point last_accepted) {
   if (!is_active_) return;
-  const bool has_view_changed = shared_.view_changed_at == shared_.now;
-  if (has_view_changed && !can_be_spared()) end_ = std::min(end_, shared_.now);
+  const bool has_view_changed = shared_.view_changed_at() == shared_.now();
+  if (has_view_changed && !can_be_spared()) end_ = std::min(end_, shared_.now());
   if (last_accepted >= end_ || shared_.peer_count() == 0) is_active_ = false;
 }
 
@@ -36,7 +36,7 @@ bool flap_damping::can_be_spared() const {
     std::uint64_t serving_peers = 0;
   };
   std::map<std::string, ring_size> rings{{"", {}}};  // The cluster ring has the empty name.
-  for (const auto& [service, address] : to_member(*shared_.self).services)
+  for (const auto& [service, address] : to_member(*shared_.self()).services)
     rings.try_emplace(service);
   for (const row_id id : shared_.table.others()) {
     const member peer = to_member(shared_.record_of(id));

@@ -33,8 +33,8 @@ class prober {
         admission_(admissions),
         streams_(streams) {}
 
-  /// Starts the probes that other modules have put into shared_state::urgent_probes.
-  void start_urgent_probes();
+  /// Starts the probes that modules have requested with shared_state::request_probe().
+  void start_requested_probes();
 
   void on_ping(const endpoint& from, const judged_sender& peer, const ping& request);
   void on_ping_request(const endpoint& from, const judged_sender& peer,
@@ -150,8 +150,6 @@ class prober {
   void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
   /// Handles the success of a probe. `not_a_member` says that the ack denied our membership.
   void on_answered(const probe& pending, bool not_a_member);
-  /// The target has acked by UDP, so if a TCP connection to it has just failed, TCP is blocked.
-  void confirm_blocked_tcp(const probe& pending);
   /// Shortens the probe if the target's UDP and TCP ports are both closed. We then wait only as
   /// long as the indirect probers need to answer.
   void shorten_if_refused(probe& pending) const noexcept;

@@ -31,7 +31,7 @@ void reconnector::on_resolved(seed_addresses found) {
   // We skip the seeds that are in one cluster with us, since they can't lead us to other members.
   // An isolated member skips none, because a new process may have taken a lost peer's address.
   std::erase_if(addresses, [this](const endpoint& address) {
-    const bool is_peer = shared_.connectivity == connectivity::joined &&
+    const bool is_peer = shared_.connectivity() == connectivity::joined &&
                          shared_.table.find_address(address) != no_row;
     if (is_peer) seeds_.clear_report(address);
     return is_peer || bootstrapper_.is_rejected_by(address);
@@ -41,12 +41,12 @@ void reconnector::on_resolved(seed_addresses found) {
 
 void reconnector::restart() {
   backoff_doublings_ = 0;
-  next_reconnect_ = shared_.now + next_pause();
+  next_reconnect_ = shared_.now() + next_pause();
 }
 
 void reconnector::reconnect_soon() {
   backoff_doublings_ = 0;
-  next_reconnect_ = std::min(next_reconnect_, shared_.now + next_pause());
+  next_reconnect_ = std::min(next_reconnect_, shared_.now() + next_pause());
 }
 
 base::duration reconnector::next_pause() {
@@ -58,10 +58,10 @@ base::duration reconnector::next_pause() {
 }
 
 void reconnector::advance() {
-  if (next_reconnect_ > shared_.now) return;
+  if (next_reconnect_ > shared_.now()) return;
   if (shared_.running() && !joiner_.is_active()) reconnect();
   backoff_doublings_ = std::min(backoff_doublings_ + 1, max_backoff_doublings);
-  next_reconnect_ = shared_.now + next_pause();
+  next_reconnect_ = shared_.now() + next_pause();
 }
 
 void reconnector::reconnect() {
@@ -70,7 +70,7 @@ void reconnector::reconnect() {
   if (const auto seed = bootstrapper_.check_rejecting_seed(seeds_.lookups()))
     reconnect_to_seed(*seed);
   const row_id failed = shared_.table.random_failed(shared_.random, recent_tombstones);
-  seeks_members_ = failed != no_row || shared_.connectivity != connectivity::joined ||
+  seeks_members_ = failed != no_row || shared_.connectivity() != connectivity::joined ||
                    bootstrapper_.awaits_bootstrap() || !shared_.seniority.is_established();
   // The members refuse us, so we ask for admission again; any of them can admit us.
   if (shared_.is_refused() && shared_.peer_count() > 0 && streams_.exchanges() == 0)

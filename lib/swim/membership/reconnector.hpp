@@ -70,7 +70,7 @@ class reconnector {
   /// We are looking for other members, so reconnects are more frequent. It is set while some member
   /// is failed, and while we are alone, isolated, rejected or not bootstrapped.
   bool seeks_members_ = false;
-  base::time_point next_reconnect_ = shared_.now + next_pause();
+  base::time_point next_reconnect_ = shared_.now() + next_pause();
   /// A failed member that seems to have restarted: a new process without peers has responded under
   /// its name and address. The next reconnect checks that process again.
   /// Evidence: the test "a failed member that restarts without seeds is found at its address".

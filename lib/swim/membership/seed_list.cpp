@@ -32,7 +32,7 @@ seed_addresses seed_list::on_resolved(const seed_resolved& result) {
                        .addresses = result.addresses,
                        .is_remembered = result.is_remembered,
                        .should_reconnect = is_awaited};
-  found.includes_self = std::erase(found.addresses, shared_.self->address) > 0;
+  found.includes_self = std::erase(found.addresses, shared_.self()->address) > 0;
   std::string reason;
   if (result.error) {
     reason = result.error.message();

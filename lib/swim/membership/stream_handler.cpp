@@ -13,8 +13,8 @@ namespace lifering::swim {
 stream_handler::stream_state* stream_handler::open(const endpoint& to, purpose kind,
                                                    completion done, base::duration deadline) {
   if (streams_.size() >= shared_.settings.limits.streams) return nullptr;
-  streams_.push_back({stream_id{++last_stream_}, kind, to, std::move(done), shared_.now});
-  streams_.back().began_isolated = shared_.connectivity == connectivity::isolated;
+  streams_.push_back({stream_id{++last_stream_}, kind, to, std::move(done), shared_.now()});
+  streams_.back().began_isolated = shared_.connectivity() == connectivity::isolated;
   deadline = std::min<base::duration>(deadline, shared_.timing.stream_timeout);
   shared_.emit(open_stream{streams_.back().stream, to, deadline});
   return &streams_.back();
@@ -23,8 +23,8 @@ stream_handler::stream_state* stream_handler::open(const endpoint& to, purpose k
 bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, completion done) {
   stream_state* created = open(to, purpose::exchange, std::move(done));
   if (created == nullptr) return false;
-  created->epoch = shared_.self->epoch;
-  created->fresh = !shared_.epoch_confirmed;
+  created->epoch = shared_.self()->epoch;
+  created->fresh = !shared_.is_epoch_confirmed();
   ++shared_.counters.syncs_started;
   const bool join = addressee == 0;
   packet& request = shared_.frame(created->stream);
@@ -165,7 +165,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
   if (const auto* refused = std::get_if<refusal>(&content.body)) {
     stream_outcome outcome{to_error(refused->reason), refused->detail};
     outcome.peer_rank = {from.is_starting, refused->cluster_age_ms};
-    outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self->epoch;
+    outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self()->epoch;
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; this member uses " + shared_.settings.placement_name;
     close(state, outcome);
@@ -179,7 +179,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     state.stage = step::receiving;
     state.peer_name = from.name;
     state.peer_rank = {from.is_starting, reply->cluster_age_ms};
-    if (!shared_.epoch_confirmed && reply->remembered_epoch > shared_.self->epoch) {
+    if (!shared_.is_epoch_confirmed() && reply->remembered_epoch > shared_.self()->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
     }
     if (state.fresh && reply->remembered_epoch > state.epoch) send_own_row(state);
@@ -198,7 +198,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
 void stream_handler::serve_ping(stream_state& state, const packet& content,
                                 const judged_sender& peer) {
   const ping& request = std::get<ping>(content.body);
-  if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
+  if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row()) {
     ++shared_.counters.dropped_not_for_us;
     // If the ping was meant for an earlier process with our name, we answer with our record, so
     // that the sender learns of the restart. That may have been impossible by datagram, where a
@@ -207,7 +207,7 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);
   }
-  shared_.note_admission_ping(peer.name, peer.epoch);
+  admission_.note_admission_ping(peer.name, peer.epoch);
   packet& answer = shared_.frame(state.stream);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
@@ -226,7 +226,7 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
                                    const user_message& message) {
   // We drop the message if its sender is unknown, or if it was meant for an earlier member at our
   // address. Its `sequence` field holds the hash of the intended receiver's name.
-  if (!peer.rights.is_served || message.sequence != hash_bytes(shared_.self->name())) {
+  if (!peer.rights.is_served || message.sequence != hash_bytes(shared_.self()->name())) {
     drop(peer.rights.is_served ? shared_.counters.dropped_not_for_us
                                : shared_.counters.dropped_bad_sender);
     return close(state);
@@ -244,7 +244,7 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
 // Exchanges.
 
 void stream_handler::send_view(stream_id stream) {
-  LIFERING_CHECK(shared_.self_row == 0);
+  LIFERING_CHECK(shared_.self_row() == 0);
   view_rows* batch = nullptr;
   std::size_t used = 0;
   for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
@@ -263,8 +263,8 @@ void stream_handler::send_view(stream_id stream) {
 }
 
 void stream_handler::send_own_row(stream_state& state) {
-  state.epoch = shared_.self->epoch;
-  shared_.frame(state.stream).body = view_rows{{shared_.row_of(shared_.self_row)}, true};
+  state.epoch = shared_.self()->epoch;
+  shared_.frame(state.stream).body = view_rows{{shared_.row_of(shared_.self_row())}, true};
 }
 
 void stream_handler::on_rows(stream_state& state, const sender& from, const view_rows& rows) {
@@ -286,7 +286,7 @@ void stream_handler::resume_exchange(stream_state& state) {
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
   const bool is_member = !is_refused && !shared_.is_self(state.peer_name) &&
                          shared_.is_present(shared_.table.find(state.peer_name));
-  if (is_member) shared_.seniority.on_peer(state.peer_rank, shared_.now);
+  if (is_member) shared_.seniority.on_peer(state.peer_rank, shared_.now());
   if (state.kind == purpose::serve) {
     if (!shared_.running())
       return refuse(state, {refusal_reason::busy, "the target member is leaving the cluster"});
@@ -305,8 +305,8 @@ void stream_handler::resume_exchange(stream_state& state) {
   if (is_refused && shared_.peer_count() == 0) {
     return close(state, {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
   }
-  if (shared_.self->epoch != state.epoch) send_own_row(state);
-  shared_.epoch_confirmed = true;
+  if (shared_.self()->epoch != state.epoch) send_own_row(state);
+  shared_.confirm_epoch();
   close(state);
 }
 
@@ -325,7 +325,7 @@ void stream_handler::refuse(stream_state& state, refusal answer) {
   // answered a probe, or it is this member.
   const row_id incumbent =
       answer.reason == refusal_reason::name_in_use ? shared_.table.find(state.peer_name) : no_row;
-  if (incumbent == shared_.self_row ||
+  if (incumbent == shared_.self_row() ||
       (incumbent != no_row && admission_.candidate_on(state.stream))) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
@@ -353,7 +353,7 @@ void stream_handler::on_ended(const stream_ended& input) {
     if (shared_.is_alive(id) && shared_.table.at(id).since <= state->opened &&
         !state->began_isolated) {
       shared_.note_blocked(id, transport_protocol::tcp, false);
-      if (state->kind != purpose::probe) shared_.urgent_probes.push_back(id);
+      if (state->kind != purpose::probe) shared_.request_probe(id);
     }
   }
   // If the peer has closed the stream without an answer, we assume that it had too many streams

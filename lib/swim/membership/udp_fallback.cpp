@@ -23,7 +23,7 @@ bool udp_fallback::is_tcp_port_closed(const endpoint& address) const noexcept {
 }
 
 void udp_fallback::advance(join_targets& targets) {
-  if (shared_.now < next_deadline(targets)) return;
+  if (shared_.now() < next_deadline(targets)) return;
   has_sent_ = true;
   schedule_next_round();
   // If we are overloaded ourselves, the responses may be waiting unread in our socket.
@@ -59,7 +59,7 @@ void udp_fallback::schedule_next_round() {
   if (peers == 0 || peers > mass_join_size) ++slow_rounds_;
   const base::duration pause =
       shared_.probe_timeout() / 2 + shared_.jitter(shared_.probe_timeout());
-  next_round_ = shared_.now + pause * std::clamp(slow_rounds_ / 2, 1, 16);
+  next_round_ = shared_.now() + pause * std::clamp(slow_rounds_ / 2, 1, 16);
 }
 
 }  // namespace lifering::swim

@@ -17,7 +17,7 @@ class udp_fallback {
       : shared_(shared), anti_entropy_(views) {}
 
   /// The join has opened a stream. TCP gets one probe timeout before the next round of datagrams.
-  void on_stream_opened() noexcept { next_round_ = shared_.now + shared_.probe_timeout(); }
+  void on_stream_opened() noexcept { next_round_ = shared_.now() + shared_.probe_timeout(); }
 
   /// Sends our record to an address whose TCP port is closed, which may be a firewall's doing.
   /// Returns false instead if the port was closed so often that the join should give it up.
