@@ -57,36 +57,25 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
   return suspects;
 }
 
-/// Asks the members about their health. The constructor does all the work, and fills in `results`.
+/// The steps of one survey. Each adds what it finds to the results.
 class surveyor {
  public:
-  surveyor(cluster& local, const member_names& names, const std::string& depth)
-      : local_(local), asks_all_members_(names.empty()) {
-    using std::chrono::steady_clock;
-    const auto local_state = [&local] {
-      return std::pair(view_checksum(local.members()), local.ring().version());
-    };
+  surveyor(cluster& local, member_names names, std::string depth)
+      : local_(local), names_(std::move(names)), depth_(std::move(depth)) {}
+
+  /// Blocks for up to several query timeouts.
+  survey run() && {
     const auto initial_state = local_state();
-    const bool tries_paths = depth != survey_depth::with_all_absent;
-    ask(names, depth, tries_paths);
-    const auto deadline = steady_clock::now() + query_timeout(local, 0) + extension::ring_gather();
-    while (!results.differing.empty() &&
-           steady_clock::now() + time_to_query_all(local, results.differing.size()) < deadline) {
-      std::this_thread::sleep_for(std::chrono::milliseconds(100));
-      ask({results.differing.begin(), results.differing.end()}, tries_paths ? "" : depth, false);
-    }
-    results.is_changing = local_state() != initial_state;
+    ask(names_, depth_, tests_paths());
+    wait_for_agreement();
+    results_.is_changing = local_state() != initial_state;
 
     ask_for_conditions();
-    if (tries_paths) describe_balancers();
+    if (tests_paths()) describe_balancers();
     confirm_other_side();
-    if (results.members.size() > 1) return;
-    auto pending = extension(local).inspect(local.self().address);
-    results.join_problem =
-        await(pending, steady_clock::now() + query_timeout(local, 0)).join_problem;
+    if (results_.members.size() <= 1) find_join_problem();
+    return std::move(results_);
   }
-
-  survey results;
 
  private:
   using pending_inspection = std::future<result<inspection>>;
@@ -101,17 +90,43 @@ class surveyor {
     return {errc::timed_out, errc::timed_out};
   }
 
+  bool tests_paths() const { return depth_ != survey_depth::with_all_absent; }
+
+  /// The checksum of our member list and the version of our ring.
+  std::pair<std::uint32_t, std::uint64_t> local_state() const {
+    return {view_checksum(local_.members()), local_.ring().version()};
+  }
+
+  /// Queries the members that differ from us again, until they agree or a change would have had
+  /// time to spread.
+  void wait_for_agreement() {
+    using std::chrono::steady_clock;
+    const auto deadline = steady_clock::now() + query_timeout(local_, 0) + extension::ring_gather();
+    while (!results_.differing.empty() &&
+           steady_clock::now() + time_to_query_all(local_, results_.differing.size()) < deadline) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(100));
+      ask({results_.differing.begin(), results_.differing.end()}, tests_paths() ? "" : depth_,
+          false);
+    }
+  }
+
+  void find_join_problem() {
+    auto pending = extension(local_).inspect(local_.self().address);
+    const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0);
+    results_.join_problem = await(pending, deadline).join_problem;
+  }
+
   void confirm_other_side() {
     auto suspects = addresses_of_other_side(local_);
     suspects.resize(std::min(suspects.size(), inspections_max - 1));  // Leave room for the peers'.
-    for (const auto& [name, answer] : results.answers) {
+    for (const auto& [name, answer] : results_.answers) {
       const auto& address = answer.other_side_at;
       if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
     }
     std::vector<std::pair<endpoint, pending_inspection>> all;
     for (const endpoint& address : suspects) {
-      const auto present = std::ranges::find(results.members, address, &member::address);
-      if (present != results.members.end() && !results.silent.contains(present->name)) continue;
+      const auto present = std::ranges::find(results_.members, address, &member::address);
+      if (present != results_.members.end() && !results_.silent.contains(present->name)) continue;
       if (all.size() < inspections_max && is_inspectable(address))
         all.emplace_back(address, extension(local_).inspect(address));
     }
@@ -119,23 +134,23 @@ class surveyor {
     const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0) / 2;
     for (auto& [address, pending] : all) {
       const std::error_code error = await(pending, deadline).tcp;
-      if (error == errc::wrong_key) results.with_other_key.push_back(address);
-      if (error == errc::wrong_transport) results.with_other_transport.push_back(address);
+      if (error == errc::wrong_key) results_.with_other_key.push_back(address);
+      if (error == errc::wrong_transport) results_.with_other_transport.push_back(address);
     }
   }
 
   /// Members without lifering::control decline a survey, but still say how they are.
   void ask_for_conditions() {
-    for (const auto& [name, answer] : results.answers)
-      results.conditions[name] = answer.condition;
+    for (const auto& [name, answer] : results_.answers)
+      results_.conditions[name] = answer.condition;
     if (declined_.empty()) return;
     const question query{member_condition::topic, "", {declined_.begin(), declined_.end()}};
     const query_result replies =
         messenger(local_).query(query, query_timeout(local_, declined_.size())).or_throw();
-    results.silent.insert(replies.unresponsive.begin(), replies.unresponsive.end());
+    results_.silent.insert(replies.unresponsive.begin(), replies.unresponsive.end());
     for (const auto& [name, bytes] : replies.responses)
       if (const auto condition = member_condition::decode(bytes))
-        results.conditions[name] = *condition;
+        results_.conditions[name] = *condition;
   }
 
   void ask(member_names names, const std::string& payload, bool tries_paths) {
@@ -151,7 +166,7 @@ class surveyor {
         declined_.insert(name);
         continue;
       }
-      survey_answer& stored = results.answers[name];
+      survey_answer& stored = results_.answers[name];
       // When we ask a member again, it neither tests its network path nor asks its balancer, so we
       // keep those two results from its first answer.
       if (!tries_paths) parsed->next_member = stored.next_member;
@@ -160,8 +175,8 @@ class surveyor {
     }
     declined_.insert(replies.declined.begin(), replies.declined.end());
     for (const std::string& name : replies.unresponsive) {
-      results.silent.insert(name);
-      results.answers.erase(name);
+      results_.silent.insert(name);
+      results_.answers.erase(name);
     }
     compare_views();
   }
@@ -171,27 +186,28 @@ class surveyor {
     // sender's checksum, and the peers have just replied. That holds even for peers that declined
     // the query because they were built without lifering::control.
     const auto rings = monitor(local_).agreement();
-    results.members = local_.members();
-    const auto our_view = view_checksum(results.members);
-    results.differing.clear();
-    for (const auto& [name, answer] : results.answers)
-      if (answer.view_checksum != our_view) results.differing.insert(name);
+    results_.members = local_.members();
+    const auto our_view = view_checksum(results_.members);
+    results_.differing.clear();
+    for (const auto& [name, answer] : results_.answers)
+      if (answer.view_checksum != our_view) results_.differing.insert(name);
     for (const auto& peer : rings.peers) {
-      const bool has_replied = results.answers.contains(peer.name) || declined_.contains(peer.name);
-      const bool is_new = asks_all_members_ && !results.silent.contains(peer.name);
+      const bool has_replied =
+          results_.answers.contains(peer.name) || declined_.contains(peer.name);
+      const bool is_new = names_.empty() && !results_.silent.contains(peer.name);
       if (has_replied ? peer.fingerprint != rings.fingerprint : is_new)
-        results.differing.insert(peer.name);
+        results_.differing.insert(peer.name);
     }
   }
 
   void describe_balancers() {
     std::map<std::string, std::string> statuses;
     member_names without_control;
-    for (const member& each : results.members) {
+    for (const member& each : results_.members) {
       if (!each.takes_keys()) continue;
       if (declined_.contains(each.name)) without_control.push_back(each.name);
-      if (results.answers.contains(each.name))
-        statuses[each.name] = results.answers[each.name].balancer_status;
+      if (results_.answers.contains(each.name))
+        statuses[each.name] = results_.answers[each.name].balancer_status;
     }
     if (const std::size_t count = without_control.size()) {
       const question query{topic::balancer, "status", std::move(without_control)};
@@ -201,18 +217,21 @@ class surveyor {
     for (const auto& [name, status] : statuses)
       if (!status.empty()) names_by_status[status].push_back(name);
     for (const auto& [status, names] : names_by_status)
-      results.balancers.push_back("The balancer of " + base::name_list(names) + ' ' + status + '.');
+      results_.balancers.push_back("The balancer of " + base::name_list(names) + ' ' + status +
+                                   '.');
   }
 
   cluster& local_;
-  const bool asks_all_members_;
+  const member_names names_;  ///< Empty for all members.
+  const std::string depth_;
+  survey results_;
   std::set<std::string> declined_;
 };
 
 }  // namespace
 
 survey take_survey(cluster& local, const member_names& names, const std::string& depth) {
-  return surveyor(local, names, depth).results;
+  return surveyor(local, names, depth).run();
 }
 
 std::string transport_name(const cluster& local) {
