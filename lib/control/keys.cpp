@@ -341,8 +341,7 @@ response get_keys(context& shared, const request& asked) {
 
 /// POST /keys/rotate: replaces the encryption key on all members.
 response post_rotate(context& shared, const request& asked) {
-  // The command of earlier builds always sends `without_left`, which is ignored.
-  accept_only(asked, {"force", "without_left"});
+  accept_only(asked, {"force"});
   // The timeout is longer than usual, because each member writes its key file before it answers.
   const auto timeout = 3 * query_timeout(shared.cluster);
   require_whole_cluster(shared.cluster, bool_parameter(asked, "force"));
