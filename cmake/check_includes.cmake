@@ -12,7 +12,7 @@
 #   base ring compat swim wire net client cluster control cache balancer ownership tenants stores    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower folders of lib/cache; part of `cache`
-#   cluster_life    lib/cluster/life, the pure machines of the facade; part of `cluster`
+#   cluster_lifecycle    lib/cluster/lifecycle, the pure machines of the facade; part of `cluster`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   ares asio grpc protobuf spdlog sodium xxhash cli11    the libraries from outside
@@ -55,15 +55,15 @@ set(rules
   "lib/cache/group               : std value base cache_store cache_wire cache_group"
   "lib/cache/shards              : std value base cache_store cache_wire cache_group cache_shards"
   "lib/cache/loading             : std value cache_store cache_wire cache_loading"
-  "lib/cache/shell               : std impure system public base net cache asio"
+  "lib/cache/driver               : std impure system public base net cache asio"
   "lib/client                    : std impure system public base ring net client"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
-  "lib/control/survey_answer.cpp : std control protobuf"
+  "lib/control/health_response.cpp : std control protobuf"
   "lib/control                   : std impure system public base control local sodium"
   "lib/ownership/ownership.cpp   : std public base ownership"
-  "lib/ownership/shell.cpp       : std impure system public base ownership"
-  "lib/ownership/shell.hpp       : std impure system public base ownership"
+  "lib/ownership/driver.cpp       : std impure system public base ownership"
+  "lib/ownership/driver.hpp       : std impure system public base ownership"
   "lib/ownership/stores          : std impure system public base ownership stores"
   "lib/ownership/tenure_data.hpp : std impure base"
   "lib/ownership/key_machine.hpp : std impure public base ownership"
@@ -77,8 +77,8 @@ set(rules
   "lib/tenants/stores            : std impure system public base stores"
   "lib/tenants/envelope.hpp      : std impure value base tenants sodium"
   "lib/tenants/format.cpp        : std tenants protobuf"
-  "lib/tenants/links.cpp         : std impure public base net tenants"
-  "lib/tenants/shell.hpp         : std impure system public base tenants"
+  "lib/tenants/connections.cpp         : std impure public base net tenants"
+  "lib/tenants/driver.hpp         : std impure system public base tenants"
   "lib/tenants/store_watch.hpp   : std impure public base tenants"
   "lib/tenants/testing.cpp       : std impure public base tenants"
   "lib/tenants                   : std public base tenants"
@@ -87,7 +87,7 @@ set(rules
   "lib/net/dns/queries.cpp       : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster/monitor/condition.cpp : std system base cluster protobuf"
-  "lib/cluster/life              : std public base ring swim cluster_life"
+  "lib/cluster/lifecycle              : std public base ring swim cluster_lifecycle"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "lib/programs/cache            : std impure system public base net cache asio local programs"
   "lib/programs/common/command_line.cpp : std system value programs cli11"
@@ -117,7 +117,7 @@ set(rules
   "tests/ownership               : std impure system public base ownership local support catch asio"
   "tests/tenants                 : std impure system public base tenants local support catch asio"
   "tests/cache                   : std impure system public base cache local support catch asio"
-  "tests/sim                     : std impure system value base ring swim wire cluster_life sim programs local support catch"
+  "tests/sim                     : std impure system value base ring swim wire cluster_lifecycle sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/tenants_frames.cpp : std public base tenants local"
   "tests/fuzz/tenants_message.cpp : std public base tenants local"
@@ -171,8 +171,8 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^cache/(store|wire|group|shards|loading)/")
     set(kind cache_${CMAKE_MATCH_1})
-  elseif(path MATCHES "^cluster/life/")
-    set(kind cluster_life)
+  elseif(path MATCHES "^cluster/lifecycle/")
+    set(kind cluster_lifecycle)
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|tenants|stores|support|sim)/")
@@ -210,7 +210,7 @@ function(kinds_allowed_in file out)
         list(APPEND kinds swim_values swim_state swim_membership)
       endif()
       if("cluster" IN_LIST kinds)
-        list(APPEND kinds cluster_life)
+        list(APPEND kinds cluster_lifecycle)
       endif()
       if("cache" IN_LIST kinds)
         list(APPEND kinds cache_store cache_wire cache_group cache_shards cache_loading)

@@ -90,7 +90,7 @@ def _core():
         textual_hdrs = native.glob(["lib/**/*.hpp", "lib/**/*.cpp"], ["lib/programs/**"]) + ["generated/private_asio.hpp"],
         includes = ["generated", "lib"],
     )
-    life = ["lib/cluster/life/*.cpp"]
+    life = ["lib/cluster/lifecycle/*.cpp"]
     layers = [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "client", "testing"]]
     layers += [_layer("life", life), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = life)]
     _library(
@@ -129,13 +129,13 @@ def _cache():
     layers = [
         _layer("cache_shards", ["lib/cache/%s/*.cpp" % folder for folder in ["store", "wire", "group", "shards"]]),
         _layer("cache_loading", ["lib/cache/loading/*.cpp"]),
-        _layer("cache_node", ["lib/cache/shell/*.cpp"], exclude = ["lib/cache/shell/cache*.cpp"]),
-        _layer("cache", ["lib/cache/shell/cache*.cpp"]),
+        _layer("cache_node", ["lib/cache/driver/*.cpp"], exclude = ["lib/cache/driver/cache*.cpp"]),
+        _layer("cache", ["lib/cache/driver/cache*.cpp"]),
     ]
     _part("cache", layers, uses = [_ASIO, "@libsodium"])
 
 def _ownership():
-    shell = ["lib/ownership/ownership.cpp", "lib/ownership/shell.cpp", "lib/ownership/stores/file.cpp"]
+    shell = ["lib/ownership/ownership.cpp", "lib/ownership/driver.cpp", "lib/ownership/stores/file.cpp"]
     _part("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = shell), _layer("ownership", shell)])
     _part("postgres", ["lib/%s/stores/postgres.cpp" % part for part in ["ownership", "tenants"]], uses = ["@postgres//:libpq"], base = ":ownership")
     for store in ["etcd", "kubernetes"]:

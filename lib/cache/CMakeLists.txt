@@ -10,9 +10,9 @@ lifering_layer(cache_shards
 lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/single_flight.cpp loading/load_queue.cpp loading/record.cpp)
 
 lifering_layer(cache_node
-  SOURCES shell/network.cpp shell/node_shell.cpp shell/options.cpp
+  SOURCES driver/network.cpp driver/node_driver.cpp driver/options.cpp
   LINKS lifering)
-lifering_layer(cache SOURCES shell/cache.cpp shell/cache_shell.cpp LINKS lifering)
+lifering_layer(cache SOURCES driver/cache.cpp driver/cache_driver.cpp LINKS lifering)
 
 set(lower_layers
   $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)

@@ -1,19 +1,19 @@
 # The class lifering::cluster: turns the protocol's effects into rings and events for the application's threads.
 
 # The life cycle is a layer of its own, because the simulator links it without the sockets and threads.
-lifering_layer(life
-  SOURCES life/life_cycle.cpp life/own_role.cpp life/present_members.cpp
+lifering_layer(lifecycle
+  SOURCES lifecycle/lifecycle.cpp lifecycle/own_role.cpp lifecycle/present_members.cpp
   USES base swim ring)
 
 lifering_messages(messages cluster condition)
 lifering_layer(cluster
   SOURCES
-    cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
+    cluster.cpp driver.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
     components.cpp to_string.cpp validation.cpp files/peers_file.cpp
     monitor/condition.cpp monitor/metrics.cpp monitor/monitor.cpp monitor/observations.cpp monitor/status_log.cpp
     routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp
     events/publisher.cpp
     ${messages}
-  USES base swim ring wire net life
+  USES base swim ring wire net lifecycle
   LINKS lifering::protobuf Threads::Threads)

@@ -16,7 +16,7 @@
 
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
-#include "cluster/life/readiness.hpp"
+#include "cluster/lifecycle/readiness.hpp"
 
 namespace lifering::cluster_detail {
 

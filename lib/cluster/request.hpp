@@ -12,7 +12,7 @@
 #include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "base/threads/wait.hpp"
-#include "cluster/engine.hpp"
+#include "cluster/driver.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -8,11 +8,11 @@ endforeach()
 string(CONFIGURE "${page.html}" page @ONLY)
 configure_file(page.cpp.in page.cpp @ONLY)
 
-lifering_messages(messages control survey)
+lifering_messages(messages control health_query)
 lifering_layer(control
   SOURCES
     changes.cpp diagnosis.cpp event_history.cpp handler.cpp health_monitor.cpp json.cpp keys.cpp
-    peer_service.cpp pins.cpp status.cpp survey.cpp survey_answer.cpp table_feed.cpp verdict.cpp views.cpp why.cpp
+    peer_service.cpp pins.cpp status.cpp health_query.cpp health_response.cpp table_feed.cpp health_report.cpp views.cpp why.cpp
     server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp
     settings/member_flags.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp ${messages}

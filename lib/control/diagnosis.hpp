@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "control/verdict.hpp"
+#include "control/health_report.hpp"
 
 namespace lifering::control {
 

@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "base/threads/mutex.hpp"
-#include "control/verdict.hpp"
+#include "control/health_report.hpp"
 
 namespace lifering::control {
 

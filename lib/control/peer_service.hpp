@@ -11,7 +11,7 @@
 #include <optional>
 #include <string>
 
-#include "control/survey_answer.hpp"
+#include "control/health_response.hpp"
 
 namespace lifering::control {
 

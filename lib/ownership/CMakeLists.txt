@@ -4,7 +4,7 @@
 lifering_layer(ownership_machine
   SOURCES group_state.cpp key_machine.cpp leases.cpp own_session.cpp reachability.cpp records.cpp session_table.cpp)
 
-lifering_layer(ownership SOURCES ownership.cpp shell.cpp stores/file.cpp LINKS lifering)
+lifering_layer(ownership SOURCES ownership.cpp driver.cpp stores/file.cpp LINKS lifering)
 
 lifering_companion(ownership)
 target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine>)

@@ -7,7 +7,7 @@
 #include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "base/threads/wait.hpp"
-#include "ownership/shell.hpp"
+#include "ownership/driver.hpp"
 
 namespace lifering {
 namespace ownership_detail {

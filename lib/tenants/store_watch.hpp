@@ -14,7 +14,7 @@
 #include "base/threads/mutex.hpp"
 #include "tenants/rollback_watch.hpp"
 #include "tenants/shared_leases.hpp"
-#include "tenants/store_standing.hpp"
+#include "tenants/store_health.hpp"
 
 namespace lifering::tenants_detail {
 

@@ -6,7 +6,7 @@
 #include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "base/threads/wait.hpp"
-#include "tenants/shell.hpp"
+#include "tenants/driver.hpp"
 
 namespace lifering {
 namespace tenants_detail {

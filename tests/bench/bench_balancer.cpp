@@ -20,7 +20,7 @@
 
 #include "balancer/counter.hpp"
 #include "sim/balancing/balanced_cluster.hpp"
-#include "sim/balancing/hardships.hpp"
+#include "sim/balancing/faults.hpp"
 
 namespace {
 

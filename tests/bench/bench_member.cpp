@@ -19,7 +19,7 @@
 #include <mutex>
 #include <random>
 
-#include "control/survey_answer.hpp"
+#include "control/health_response.hpp"
 #include "wire/codec.hpp"
 
 using namespace lifering;

@@ -4,11 +4,11 @@ if(NOT LIFERING_CACHE)
   return()
 endif()
 
-lifering_test(cache_basics SOURCES basics_test.cpp shell_test.cpp LINKS lifering::cache WAITS)
+lifering_test(cache_basics SOURCES basics_test.cpp driver_test.cpp LINKS lifering::cache WAITS)
 lifering_test(cache SOURCES loader_test.cpp members_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_callbacks SOURCES callbacks_test.cpp LINKS lifering::cache LABELS long WAITS)
 # This test replaces malloc_trim(), so it needs a program of its own.
-lifering_test(cache_drivers SOURCES network_test.cpp node_shell_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
+lifering_test(cache_drivers SOURCES network_test.cpp node_driver_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 
 if(NOT LIFERING_SANITIZE MATCHES thread)

@@ -13,7 +13,7 @@
 #include <thread>
 
 #include "cache/shards/loopback.hpp"
-#include "cache/shell/cache_shell.hpp"
+#include "cache/driver/cache_driver.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
 

@@ -1,6 +1,6 @@
 // The connections of one cache node, on real sockets. The test's thread plays the peers and also
 // runs the node's handlers, so it sees which connection carries what, and in which order.
-#include "cache/shell/network.hpp"
+#include "cache/driver/network.hpp"
 
 #include <asio/ip/tcp.hpp>
 #include <asio/read.hpp>

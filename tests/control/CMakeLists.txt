@@ -5,10 +5,10 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
   return()
 endif()
 
-lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp survey_answer_test.cpp
+lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp health_response_test.cpp
   LAYERS base control LINKS lifering::lifering)
 lifering_test(control
-  SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp judge_test.cpp routes_test.cpp server_test.cpp service_test.cpp
+  SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp evaluate_health_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
   LINKS lifering_agents
   LABELS process long
@@ -24,7 +24,7 @@ if(TARGET lifering::ownership)
 endif()
 
 # The broad cases of lib/control for the short run, which cost next to nothing to compile.
-set(verdict_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/verdict_test.py $<TARGET_FILE:lifering-agent>)
+set(verdict_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/health_report_test.py $<TARGET_FILE:lifering-agent>)
 lifering_add_test(control.verdicts COMMAND ${verdict_test} Verdicts LABELS process WAITS)
 lifering_add_test(control.all_routes COMMAND ${verdict_test} Routes LABELS process WAITS)
 lifering_add_test(control.why COMMAND ${verdict_test} Why LABELS process long WAITS)

@@ -10,7 +10,7 @@
 #include <map>
 
 #include "cluster/facade_support.hpp"
-#include "control/survey_answer.hpp"
+#include "control/health_response.hpp"
 #include "support/catch.hpp"
 #include "support/json.hpp"
 #include "support/scratch.hpp"

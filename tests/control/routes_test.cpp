@@ -10,8 +10,8 @@
 #include "cluster/flapping_cluster.hpp"
 #include "control/event_history.hpp"
 #include "control/json.hpp"
-#include "control/survey.hpp"
-#include "control/survey_answer.hpp"
+#include "control/health_query.hpp"
+#include "control/health_response.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
 

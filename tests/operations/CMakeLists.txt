@@ -27,7 +27,7 @@ if(TARGET tenant_service)
   pods_test(tenant_service kubernetes-tenant-service.yaml tenant_service)
 endif()
 
-lifering_program(all_parts SOURCES all_parts.cpp LINKS lifering::balancer lifering::control lifering::tenants lifering::cache)
+lifering_program(all_parts SOURCES all_components.cpp LINKS lifering::balancer lifering::control lifering::tenants lifering::cache)
 set(programs $<TARGET_FILE:all_parts> $<TARGET_FILE:lifering-cache-server>)
 lifering_add_test(operations.monitoring COMMAND ${python} ${here}/monitoring_test.py ${programs} ${may_be_skipped})
 add_custom_target(metrics_page COMMAND ${python} ${here}/metrics_page.py ${programs} COMMENT "Renewing examples/guide/metrics.md")

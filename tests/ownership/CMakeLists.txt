@@ -13,7 +13,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
   endforeach()
 endif()
 
-lifering_test(ownership SOURCES ownership_test.cpp shell_test.cpp store_test.cpp LINKS lifering::ownership WAITS)
+lifering_test(ownership SOURCES ownership_test.cpp driver_test.cpp store_test.cpp LINKS lifering::ownership WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON)

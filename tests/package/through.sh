@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds all parts with one recipe of cmake/recipes, links all_parts.cpp to them as a user would, and runs it.
+# Builds all parts with one recipe of cmake/recipes, links all_components.cpp to them as a user would, and runs it.
 #
 #   through.sh conan|vcpkg|bazel FOLDER
 #
@@ -28,7 +28,7 @@ build_with_cmake() {
 cmake_minimum_required(VERSION 3.22)
 project(service LANGUAGES CXX)
 find_package(lifering CONFIG REQUIRED COMPONENTS balancer grpc ${parts[*]})
-add_executable(service all_parts.cpp)
+add_executable(service all_components.cpp)
 target_link_libraries(service PRIVATE lifering::lifering lifering::balancer lifering::grpc ${parts[*]/#/lifering::})
 END
   cmake -S . -B build -G Ninja "$@"
@@ -147,7 +147,7 @@ bazel.extractall("system", [name for name in bazel.namelist() if name.startswith
 bazel_dep(name = "lifering")
 local_path_override(module_name = "lifering", path = "lifering")
 END
-  echo "cc_binary(name = 'service', srcs = ['all_parts.cpp'],
+  echo "cc_binary(name = 'service', srcs = ['all_components.cpp'],
     deps = ['@lifering//:' + part for part in 'balancer grpc ${parts[*]}'.split(' ')])" >BUILD.bazel
   "$tools/bin/bazel" build //:service
   ln -sfn bazel-bin build
@@ -160,6 +160,6 @@ if [[ ! -x $tools/bin/$tool ]]; then
 fi
 rm -rf lifering && mkdir lifering
 cp -a "$root"/{BUILD.bazel,CMakeLists.txt,MODULE.bazel,cmake,include,lib} lifering
-cp -p "$root/tests/package/all_parts.cpp" .
+cp -p "$root/tests/package/all_components.cpp" .
 "through_$tool"
 build/service

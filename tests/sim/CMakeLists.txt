@@ -1,6 +1,6 @@
 # The simulator: the real protocol, life cycle and codec in a world whose clock and network are simulated.
 
-foreach(layer base ring swim wire life)
+foreach(layer base ring swim wire lifecycle)
   if(NOT TARGET lifering_${layer})
     return()
   endif()
@@ -47,20 +47,20 @@ add_library(lifering_sim OBJECT
   world/world.cpp)
 target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_sim
-  PUBLIC lifering_base lifering_ring lifering_swim lifering_wire lifering_life
+  PUBLIC lifering_base lifering_ring lifering_swim lifering_wire lifering_lifecycle
   PRIVATE nlohmann_json::nlohmann_json lifering_development)
 set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF)
 
 # Links the object libraries directly, since it uses symbols that aren't exported.
 add_executable(lifering-sim main.cpp)
 target_link_libraries(lifering-sim PRIVATE
-  lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_life lifering_command_line lifering_development)
+  lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_lifecycle lifering_command_line lifering_development)
 set_target_properties(lifering-sim PROPERTIES
   CXX_EXTENSIONS OFF
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 
 # A cluster that runs the balancer, for its tests and its benchmark.
-add_library(lifering_sim_balancing OBJECT balancing/balanced_cluster.cpp balancing/hardships.cpp)
+add_library(lifering_sim_balancing OBJECT balancing/balanced_cluster.cpp balancing/faults.cpp)
 target_link_libraries(lifering_sim_balancing PUBLIC lifering_sim PRIVATE lifering_development)
 set_target_properties(lifering_sim_balancing PROPERTIES CXX_EXTENSIONS OFF)
 
@@ -72,14 +72,14 @@ endif()
 lifering_test(sim
   SOURCES self_tests/checkers_test.cpp self_tests/guarantees_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
     self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
-  LAYERS base ring swim wire life sim
+  LAYERS base ring swim wire lifecycle sim
   LABELS unit long)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
 if(NOT LIFERING_SANITIZE)
   lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
-    LAYERS base ring swim wire life sim sim_balancing balancer_machine)
+    LAYERS base ring swim wire lifecycle sim sim_balancing balancer_machine)
   lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
 endif()
 

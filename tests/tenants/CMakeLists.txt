@@ -11,7 +11,7 @@ endif()
 
 lifering_test(tenants SOURCES port_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
 
-lifering_test(tenants_links SOURCES links_test.cpp LAYERS base tenants tenants_machine
+lifering_test(tenants_connections SOURCES connections_test.cpp LAYERS base tenants tenants_machine
   LINKS lifering::ownership $<$<BOOL:${BUILD_SHARED_LIBS}>:lifering_net_carriers> WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)

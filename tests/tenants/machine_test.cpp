@@ -7,7 +7,7 @@
 #include "support/sanitized.hpp"
 #include "tenants/rollback_watch.hpp"
 #include "tenants/routing.hpp"
-#include "tenants/store_standing.hpp"
+#include "tenants/store_health.hpp"
 
 namespace lifering_test::tenancy {
 namespace {

@@ -10,7 +10,7 @@ namespace lifering_test::tenancy {
 namespace {
 
 constexpr std::uint64_t day = 24 * 3600'000;
-/// As in links.cpp, a connection fails if its peer is unresponsive for this long.
+/// As in connections.cpp, a connection fails if its peer is unresponsive for this long.
 constexpr std::uint64_t silence_max = 3000;
 
 /// The ticket::steady of the member that is running a task, and what each function adds to it.

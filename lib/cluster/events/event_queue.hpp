@@ -11,7 +11,7 @@
 #include <tuple>
 #include <variant>
 
-#include "cluster/life/present_members.hpp"
+#include "cluster/lifecycle/present_members.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::cluster_detail {

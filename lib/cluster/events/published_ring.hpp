@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/life/present_members.hpp"
+#include "cluster/lifecycle/present_members.hpp"
 #include "ring/publication/publication.hpp"
 #include "ring/snapshot.hpp"
 

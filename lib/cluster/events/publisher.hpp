@@ -19,8 +19,8 @@
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/service_rings.hpp"
-#include "cluster/life/gathering.hpp"
-#include "cluster/life/present_members.hpp"
+#include "cluster/lifecycle/coalescing.hpp"
+#include "cluster/lifecycle/present_members.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -48,7 +48,7 @@ struct batch {
 ///
 /// A ring that is quick to build is built on that strand, and any other on the thread of
 /// ring_builder. Batches that arrive during a build, or while they are gathered (see
-/// gathering.hpp), are merged into one batch, which needs only one build.
+/// coalescing.hpp), are merged into one batch, which needs only one build.
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& config)

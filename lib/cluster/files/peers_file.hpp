@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "base/log.hpp"
-#include "cluster/life/present_members.hpp"
+#include "cluster/lifecycle/present_members.hpp"
 #include "cluster/loop_thread.hpp"
 #include "swim/values/message.hpp"
 

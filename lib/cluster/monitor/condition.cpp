@@ -8,7 +8,7 @@
 
 #include "base/text.hpp"
 #include "cluster/condition.pb.h"
-#include "cluster/engine.hpp"
+#include "cluster/driver.hpp"
 
 namespace lifering::cluster_detail {
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "cluster/life/readiness.hpp"
+#include "cluster/lifecycle/readiness.hpp"
 
 namespace lifering::cluster_detail {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "base/threads/mutex.hpp"
 #include "base/time.hpp"
-#include "cluster/life/present_members.hpp"
+#include "cluster/lifecycle/present_members.hpp"
 #include "cluster/monitor/measurements.hpp"
 #include "net/driver.hpp"
 

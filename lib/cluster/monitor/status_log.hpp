@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/limited_log.hpp"
-#include "cluster/life/outcome.hpp"
+#include "cluster/lifecycle/outcome.hpp"
 #include "swim/values/effect.hpp"
 #include "swim/values/stats.hpp"
 

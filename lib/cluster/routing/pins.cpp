@@ -5,7 +5,7 @@
 
 #include "base/system/clock_and_seed.hpp"
 #include "base/text.hpp"
-#include "cluster/engine.hpp"
+#include "cluster/driver.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/life/present_members.hpp"
+#include "cluster/lifecycle/present_members.hpp"
 #include "cluster/routing/pins_file.hpp"
 
 namespace lifering::cluster_detail {

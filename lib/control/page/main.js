@@ -45,7 +45,7 @@ function showRingNames(rings) {
   menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'default ring', name, false, name === chosen)));
 }
 
-// Shows the health verdict that the server has made; see lib/control/verdict.hpp. The page has no rule of its own for
+// Shows the health verdict that the server has made; see lib/control/health_report.hpp. The page has no rule of its own for
 // what is healthy.
 function showVerdict({ well, headline, summary }) {
   show('headline', styled(well ? '' : 'alarm', headline));

@@ -5,7 +5,7 @@
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include "cache/shell/node_shell.hpp"
+#include "cache/driver/node_driver.hpp"
 
 #include "arguments.hpp"
 #include "common/escape.hpp"

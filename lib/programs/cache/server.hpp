@@ -14,7 +14,7 @@
 #include <string_view>
 #include <thread>
 #include <vector>
-#include "cache/shell/node_shell.hpp"
+#include "cache/driver/node_driver.hpp"
 
 #include "worker.hpp"
 

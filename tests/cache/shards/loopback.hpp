@@ -4,7 +4,7 @@
 #include <future>
 #include <lifering/cluster/monitor.hpp>
 
-#include "cache/shell/node_shell.hpp"
+#include "cache/driver/node_driver.hpp"
 
 namespace lifering_test {
 

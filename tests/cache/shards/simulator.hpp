@@ -2,7 +2,7 @@
 // exactly.
 //
 // Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
-// the other messages, as they do in shell/network. No connection times out by itself, as none does
+// the other messages, as they do in driver/network. No connection times out by itself, as none does
 // behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled by
 // its result: each host learns of each other's presence after a random delay. It allows a host to
 // bootstrap a group once it has learned of all its seeds that run, or has waited `seed_timeout`.

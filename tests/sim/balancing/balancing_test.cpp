@@ -3,7 +3,7 @@
 #include <set>
 
 #include "sim/balancing/balanced_cluster.hpp"
-#include "sim/balancing/hardships.hpp"
+#include "sim/balancing/faults.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering;

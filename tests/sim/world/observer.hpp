@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-#include "cluster/life/outcome.hpp"
+#include "cluster/lifecycle/outcome.hpp"
 #include "sim/language/member_set.hpp"
 #include "swim/values/effect.hpp"
 #include "swim/values/message.hpp"

@@ -7,8 +7,8 @@
 #include <optional>
 #include <vector>
 
-#include "cluster/life/gathering.hpp"
-#include "cluster/life/life_cycle.hpp"
+#include "cluster/lifecycle/coalescing.hpp"
+#include "cluster/lifecycle/lifecycle.hpp"
 #include "sim/language/member_set.hpp"
 #include "sim/world/member_wire.hpp"
 #include "sim/world/world.hpp"

@@ -1,0 +1,252 @@
+// The I/O driver of a cache node. It runs the node's state machine on a thread, and connects it to
+// the cluster, the network and the application's threads. All decisions are the state machine's.
+// The embedded cache and the program lifering-cache each run one such node.
+#pragma once
+
+#include <asio/executor_work_guard.hpp>
+#include <asio/io_context.hpp>
+#include <asio/steady_timer.hpp>
+#include <chrono>
+#include <functional>
+#include <future>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/extension.hpp>
+#include <map>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "base/threads/mutex.hpp"
+#include "cache/shards/forwarder.hpp"
+#include "cache/shards/machine.hpp"
+#include "cache/driver/network.hpp"
+#include "cache/store/read_gate.hpp"
+
+namespace lifering::cache_detail {
+
+/// Runs one cache node, and accepts requests for it from any thread.
+///
+/// The error of a request tells whether it was executed:
+///   - Not executed: errc::unreachable, errc::busy and errc::stopped.
+///   - Perhaps executed, possibly even later: errc::timed_out.
+///   - Executed: std::errc::io_error (the store threw) and std::errc::value_too_large.
+class node_shell final : effects, part, network::listener {
+ public:
+  /// The cluster must have been started and the store must be empty. Both must outlive the node.
+  node_shell(cluster& members, memory_store& entries, cache_node_options given = {},
+             entry_source source = entry_source::clients);
+  ~node_shell();
+
+  // These functions may be called from any thread. Their callbacks run without `mutex_` held,
+  // either on the node's thread or before the function returns.
+
+  /// Executes the request at the owner of its key or shard, and calls `done` with the response. The
+  /// request's id and its key's shard are filled in here. A `timeout_ms` of 0 stands for
+  /// `request_timeout`. The key and the body must not exceed `key_size_max` and `value_size_max`.
+  void submit(shard_request request, reply done);
+  void submit_many(read_list reads, multi_reply done);
+  /// Erases the entries whose keys begin with `prefix`, on all nodes. After an error, some shards
+  /// may still have theirs.
+  void clear(std::string prefix, std::function<void(result<>)> done);
+  /// Calls `done` once this node serves requests and no shard has to move to it or from it.
+  /// Otherwise `done` gets errc::timed_out or errc::stopped.
+  void when_balanced(std::chrono::milliseconds timeout, reply done);
+  /// Executes a read on the calling thread, if we own the key and may serve it right now. Where it
+  /// is safe, this also lets later reads of the key's shard skip the mutex for a while; see
+  /// read_gate.hpp.
+  std::optional<std::string> try_read(std::string_view key, std::string_view body);
+  /// The id of the node that owns the key, or 0.
+  node_id owner_of(std::string_view key);
+  /// The name of the member that owns the key, if any does.
+  std::optional<std::string> owner(std::string_view key);
+  /// This node's id, or 0 once it has handed its shards over for a leave or has stopped.
+  node_id own_id();
+  /// Whether that node has been removed from the group of cache nodes.
+  bool was_removed(node_id id);
+  cache_node_stats stats();
+
+  // These functions block, so they must not be called on the node's thread.
+
+  /// Waits until this node serves requests and no shard has to move to it or from it.
+  result<> wait_balanced(std::chrono::milliseconds timeout);
+  /// Hands all shards over, and then stops. The result is errc::timed_out if that took too long,
+  /// and errc::unreachable if the node was removed meanwhile.
+  result<> leave(std::chrono::milliseconds timeout);
+  /// Stops the state machine, and waits until nothing is left to do on io().
+  void stop();
+
+  /// Handlers on this context delay the node's own work, so they must be short and must not throw.
+  asio::io_context& io() { return io_; }
+  const cluster& member() const { return cluster_; }
+  /// The cluster's thread for the application's callbacks.
+  const auto& callbacks() const { return extension(cluster_).callbacks(); }
+  const cache_node_options& settings() const { return identity_.settings; }
+
+ private:
+  /// The state that a caller of when_balanced() or leave() waits for.
+  enum class goal : std::uint8_t { balanced, left };
+  /// A pending call of when_balanced() or leave().
+  struct waiter {
+    goal wanted;
+    instant deadline;
+    reply done;
+    /// How often this node had been removed from its group when the wait began. If it is removed
+    /// again during the wait, it drops its entries, so a leave has failed to hand them over.
+    std::uint64_t resets;
+  };
+
+  /// A test whether a member's gossip port is closed, which would show that its process is gone.
+  struct port_check {
+    instant dialed;  ///< When we dialed the connection whose failure prompted the test.
+    std::shared_future<bool> is_closed;
+  };
+
+  void send(node_id to, const message& outgoing) override { network_.send(to, outgoing); }
+  void send_back(node_id to, const response& answer) override {
+    network_.send_back(to, {0, answer});
+  }
+  void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
+  void complete_many(call_id id, std::vector<response> responses) override
+      LIFERING_REQUIRES(mutex_);
+  /// Stops lock-free reads of a shard whose owner or replicas are about to change.
+  void reassigned(shard_id shard) override { store_.gate().close(shard); }
+  void on_connected(node_id to) override;
+  void on_disconnected(node_id to) override;
+  /// The connection that we dialed at the time `dialed` was refused: nobody listens at `address`.
+  void on_refused(const std::string& address, instant dialed) override;
+  /// The connection that we dialed at the time `dialed` was closed before the end of its handshake.
+  void on_unanswered(const std::string& address, instant dialed) override;
+  void on_incompatible_group(const std::string& difference, bool is_certain) override;
+  void on_messages(node_id from, std::vector<message>& messages) override;
+  /// The allow list has refused a connection from `source`.
+  void on_turned_away(const std::string& warning) override;
+  void on_error(const std::string& explanation) override;
+
+  /// Calls `done` when the node reaches the state `wanted`, or with an error after the timeout.
+  void call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done);
+  result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
+  void on_leave(std::chrono::milliseconds timeout) override;
+  /// Calls `input(*machine_)` under the lock, and schedules run_iteration() to send what results.
+  void feed_machine(auto input);
+  /// Runs the state machine once, sends its messages, and calls the callbacks of ended requests.
+  void run_iteration();
+  /// Clears `cluster_changed_`, and returns whether observe_cluster() should run now: because that
+  /// flag was set, because the periodic work is due, or because the state machine asks for it.
+  bool consume_cluster_change(instant now);
+  /// Reads the cluster's members and this member's weight, and passes them to the state machine.
+  void observe_cluster();
+  /// Lets the state machine handle the queued requests and its timers, and returns its next
+  /// deadline. After a leave, it does the same for `forwarder_`.
+  instant advance_node();
+  /// The periodic work: updates the set of connections, and reports our status to the cluster.
+  void maintain();
+  void set_timer(instant at);
+  /// Announces this cache node's address to the other members by gossip.
+  void publish_address(const std::string& address) const;
+  std::string own_address() const;
+  void warn(const std::string& explanation) const;
+  void add_metrics(std::vector<metric>& all) override;
+
+  /// Posts a call of run_iteration() to the node's thread, unless one is already pending.
+  void schedule_iteration() LIFERING_REQUIRES(mutex_);
+  /// The error with which a new request must be refused, or nothing if we can accept it.
+  std::optional<result<std::string>> refusal_for(operation kind) const LIFERING_REQUIRES(mutex_);
+  /// Notes that the application has begun to use the node. Only from then on may the node start a
+  /// new group of cache nodes, if it finds none to join.
+  void note_use() LIFERING_REQUIRES(mutex_);
+  /// Makes sure that lock-free reads of the store stop when our lease ends. The lease is the time
+  /// for which the other nodes have allowed us to serve.
+  void limit_reads_to_lease() LIFERING_REQUIRES(mutex_);
+  /// Creates the state machine, with a new node id. `carried_over` comes from the previous one.
+  void start_machine(rejoin_state carried_over) LIFERING_REQUIRES(mutex_);
+  /// Replaces the state machine by one with a new node id, after the group has removed this node.
+  void rejoin() LIFERING_REQUIRES(mutex_);
+  /// Passes the queued requests to the state machine, runs it, and ends it if the node must stop.
+  void advance_machine(instant now) LIFERING_REQUIRES(mutex_);
+  /// After a leave, begins to pass this member's requests to the remaining nodes.
+  void start_forwarder() LIFERING_REQUIRES(mutex_);
+  void submit_queued_requests(instant now) LIFERING_REQUIRES(mutex_);
+  /// Completes the waits for balance or for a leave that have succeeded or timed out.
+  void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
+  /// Tells the cluster whether this node is serving, and whether it still has shards to move.
+  void report_to_cluster() LIFERING_REQUIRES(mutex_);
+  /// Destroys the state machine, and closes the connections that the forwarder doesn't need.
+  void end_machine() LIFERING_REQUIRES(mutex_);
+
+  cluster& cluster_;
+  memory_store& store_;  ///< Used only under the lock.
+  /// Whether the entries come from a loader (embedded cache) or from clients (lifering-cache).
+  const entry_source source_;
+  /// What this node presents to its peers in a handshake.
+  credentials identity_;
+  lifering::listener listener_;  ///< Our subscription to the cluster's events.
+
+  // Used on our thread only.
+  asio::io_context io_{1};
+  /// Keeps `io_` running until stop(). The state machine may end earlier, when the cluster stops,
+  /// but the caches and client connections still post handlers to `io_` after that.
+  asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
+  network network_;
+  asio::steady_timer timer_{io_};
+  /// When `timer_` next runs the state machine.
+  instant timer_at_ = instant::max();
+  gossip_view gossip_;  ///< What observe_cluster() has last read from the cluster.
+  /// The phase of our cluster member, as observe_cluster() last read it.
+  member_phase phase_ = member_phase::joining;
+  instant next_maintenance_{};  ///< When maintain() is next due.
+  /// The version of the group's member list that we last saw. When it changes, we update our
+  /// connections at once.
+  std::uint32_t seen_group_version_ = 0;
+  instant next_error_log_{};  ///< The earliest time at which another network error is logged.
+  /// The earliest time for the next warning about unresponsive nodes.
+  instant next_unresponsive_log_{};
+  /// The latest warning about connections that the allow list has refused. Our status report
+  /// includes it until `allow_warning_until_`.
+  std::string allow_warning_;
+  instant allow_warning_until_{};
+  std::map<std::string, port_check> port_checks_;  ///< By the node's address.
+  /// The callbacks of the submit() and submit_many() calls that are in progress.
+  std::unordered_map<call_id, reply> replies_;
+  std::unordered_map<call_id, multi_reply> multi_replies_;
+  call_id last_call_id_ = 0;
+  /// The callbacks of ended requests with their results, to be called once `mutex_` is released.
+  std::vector<std::pair<reply, result<std::string>>> completions_;
+  std::vector<std::pair<multi_reply, read_results>> multi_completions_;
+
+  base::mutex mutex_;
+  /// The statistics, which are kept here so that they outlive the state machine.
+  cache_node_stats counters_ LIFERING_GUARDED_BY(mutex_);
+  /// The node's state machine, which is empty once the node has stopped. Any thread may query it,
+  /// but only the node's thread calls the functions that send messages or complete requests.
+  std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
+  /// Once this node has handed its shards over for a leave, this passes the embedded cache's
+  /// further requests to the remaining nodes.
+  std::optional<forwarder> forwarder_ LIFERING_GUARDED_BY(mutex_);
+  /// The requests from submit() and submit_many() that the node's thread has yet to pick up.
+  std::vector<std::pair<shard_request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<std::pair<read_list, multi_reply>> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
+  /// The pending calls of when_balanced() and leave().
+  std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
+  /// A call of run_iteration() has been posted.
+  bool is_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
+  /// The cluster may have changed since observe_cluster() last read it.
+  bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
+  /// The application has made a request, or has waited for the node.
+  bool used_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool asked_to_leave_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;  ///< The state machine must end.
+  /// stop() has been called, so the forwarder must end as well as the state machine.
+  bool asked_to_stop_ LIFERING_GUARDED_BY(mutex_) = false;
+
+  /// Makes stop() do its work only once.
+  std::once_flag stopped_;
+  std::jthread thread_;
+};
+
+}  // namespace lifering::cache_detail

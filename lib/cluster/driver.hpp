@@ -1,0 +1,343 @@
+// The implementation of a cluster object: it drives the member's life_cycle, and connects that and
+// the I/O driver to the application's threads.
+#pragma once
+
+#include <asio/posix/basic_stream_descriptor.hpp>
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <deque>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <map>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "base/log.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/callback_thread.hpp"
+#include "base/threads/mutex.hpp"
+#include "cluster/components.hpp"
+#include "cluster/events/dispatcher.hpp"
+#include "cluster/events/publisher.hpp"
+#include "cluster/files/peers_file.hpp"
+#include "cluster/leave_trigger.hpp"
+#include "cluster/lifecycle/lifecycle.hpp"
+#include "cluster/log_queue.hpp"
+#include "cluster/loop_thread.hpp"
+#include "cluster/monitor/observations.hpp"
+#include "cluster/monitor/status_log.hpp"
+#include "cluster/routing/pins.hpp"
+#include "net/driver.hpp"
+
+namespace lifering::cluster_detail {
+
+inline base::time_point steady_now() {
+  return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
+}
+
+/// The two threads that a member always has.
+struct member_threads {
+  /// `protocol_mask` is the signal mask of the protocol's thread. Pass the application's mask if
+  /// that thread will run application code, as it does with a custom transport.
+  member_threads(bool shared, const base::signal_mask& protocol_mask)
+      : is_shared(shared),
+        protocol("lifering", protocol_mask),
+        events("lifering-events", base::signal_mask::of_this_thread()) {}
+
+  const bool is_shared;  ///< Several members use these threads; see shared_threads.
+  loop_thread protocol;
+  /// Runs the application's listeners.
+  loop_thread events;
+};
+
+/// The protocol runs on one Asio strand. Other threads post tasks to that strand, and read copies
+/// of the protocol's state under a mutex. Every task collects its changes in one batch and ends
+/// with commit(), which hands that batch to the publisher.
+///
+/// An engine is held by shared_ptr, because tasks on the strand keep it alive until it has closed,
+/// which can be after the cluster object is gone.
+class engine : public std::enable_shared_from_this<engine> {
+ public:
+  /// The completion handler of an asynchronous call, such as join() or leave().
+  using operation = async_detail::completion<outcome>;
+  using task = std::function<void(engine&)>;
+  /// A test of the member list, for await_members().
+  using members_condition = std::function<bool(const record_list&)>;
+  /// The function that begins an operation on the strand. It gets the operation's id, with which
+  /// finish() must eventually be called.
+  using first_step = std::function<void(engine&, swim::command_id)>;
+
+  /// Creates an engine, which starts its own threads if `shared` is null. Throws if the options are
+  /// invalid.
+  static std::shared_ptr<engine> make(lifering::options config,
+                                      std::shared_ptr<member_threads> shared);
+
+  static engine& of(const cluster& member) noexcept { return *member.engine_; }
+
+  // Functions for any thread.
+
+  const lifering::options& options() const noexcept { return options_; }
+  cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
+  cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
+  cluster_detail::components& components() noexcept { return components_; }
+  /// Copies of the protocol's state that any thread may read.
+  const observations& observed() const noexcept { return observed_; }
+  const base::logger& log() const noexcept { return log_; }
+  const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
+
+  /// Implements cluster::start(). If `towards` is not empty, it is a seed's IP address, and the
+  /// member advertises the address of the local interface through which it reaches that seed.
+  void start(cluster& owner, std::string_view towards);
+  void stop();
+
+  /// Stops the engine for the cluster's destructor. No listener is called afterwards.
+  void shut_down();
+
+  bool is_forked_child() const noexcept { return fork_detector_.is_forked_child(); }
+
+  /// Asks the protocol's thread to begin a leave. Async-signal-safe. Does nothing in a forked
+  /// child: the request goes through an eventfd that the child shares with its parent, so the
+  /// parent would leave.
+  void begin_leave(std::chrono::milliseconds timeout) noexcept {
+    if (!is_forked_child()) leave_trigger_.request_leave(timeout);
+  }
+
+  /// Completes `done` when the member has left or stopped, or at once if it already has.
+  void await_end(std::shared_ptr<async_detail::completion<result<>>> done);
+
+  /// Returns no error while the engine is running, and otherwise not_started or stopped. Safe in a
+  /// forked child.
+  std::error_code not_running_error() const;
+
+  /// Whether this thread runs the strand, so that waiting for the strand would be a deadlock.
+  bool is_protocol_thread() const noexcept { return threads_->protocol.is_this_thread(); }
+
+  /// Runs a task on the strand, unless the engine has stopped by then.
+  void post(task work);
+
+  /// Begins an operation on the strand. `done` is completed once: by finish(), by a cancellation or
+  /// by stop().
+  void begin(std::shared_ptr<operation> done, first_step step);
+
+  /// Completes `done` with true as soon as the published members satisfy the condition, and with
+  /// false at the deadline or when the engine stops.
+  void await_members(members_condition condition, base::time_point deadline,
+                     std::shared_ptr<async_detail::completion<bool>> done);
+
+  /// The state of the protocol as other threads see it.
+  struct published_state {
+    swim::record_ptr self;  ///< The data that this member gossips about itself.
+    /// The present members. This list can be newer than cluster::members(), which changes only once
+    /// the matching ring has been built.
+    present_members::list members;
+    endpoint local_address;  ///< The address that our sockets are bound to.
+    /// The largest payloads, in bytes, of a datagram to one member, a broadcast and a query.
+    std::size_t direct_payload_max = 0;
+    std::size_t broadcast_payload_max = 0;
+    std::size_t query_payload_max = 0;
+    life_status life{};
+  };
+  published_state state() const;
+
+  readiness_inputs current_readiness_inputs() const;
+  /// Collects the current values of all counters and gauges, for the metrics.
+  measurements measure() const;
+
+  // The following functions must be called on the protocol's strand. Where there is an `id`, it
+  // identifies the pending operation (see begin()) that receives the function's result.
+
+  void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout) {
+    life_.join(id, std::move(seeds), timeout);
+  }
+  void serve_when_joined(swim::command_id id) { life_.serve_when_joined(id); }
+  void set_phase(swim::command_id id, member_phase phase) { life_.set_phase(id, phase); }
+  void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted) {
+    life_.agree(id, timeout, wanted, steady_now());
+  }
+  void leave(swim::command_id id, base::duration timeout) {
+    life_.leave(id, timeout, steady_now());
+  }
+  /// Declares that the failed or suspected member `name` won't return.
+  void forget(swim::command_id id, const std::string& name);
+  /// Sends an application's message to the member `to`, or to all members if `to` is empty.
+  void send(swim::command_id id, std::string to, bool reliable, std::string payload);
+  /// Passes a command to the protocol, without waiting for its result.
+  void forward_command(swim::any_input command) { driver_->command(std::move(command)); }
+
+  /// The description of this member (address, phase, weight and so on) that the protocol now
+  /// gossips. It may be newer than the copy in state().
+  const swim::record& gossiped_record() const { return *driver_->protocol().self(); }
+
+  /// Changes this member's weight, metadata or service addresses. Fails if the data that the member
+  /// gossips about itself would exceed a size limit.
+  void update(swim::command_id id, const member_update& change);
+  /// Changes which keys and ring segments are explicitly assigned to this member (its claims).
+  /// Calls `done` once our own rings show the change, or with an error if a limit would be
+  /// exceeded.
+  void change_claims(const claim_change& change, std::function<void(outcome)> done);
+  /// Records the application's latest report of whether it is healthy.
+  void report_health(bool good) { life_.report_health(good, steady_now()); }
+
+  /// Completes an operation once all changes so far are published, so that its caller sees their
+  /// effect in ring() and members().
+  void finish(swim::command_id id, outcome result = {});
+
+  /// Completes an operation now, unless it was canceled.
+  void complete(swim::command_id id, outcome result);
+
+ private:
+  /// The states of the threads and the sockets. The member's own stages are those of `life_`.
+  enum class run_state { created, starting, running, stopping, stopped };
+  /// A function that receives the result of a command to the protocol.
+  using continuation = std::function<void(const swim::completed&)>;
+
+  engine(lifering::options config, std::shared_ptr<member_threads> shared);
+
+  // Starting and stopping.
+  net::driver_options driver_options(std::string_view towards) const;
+  /// Opens the control endpoint, the state files and the sockets, and then calls run().
+  void open(cluster& owner, std::string_view towards);
+  /// Publishes the first ring and member list, and starts the protocol on its strand.
+  void run(std::shared_ptr<net::driver> driver) LIFERING_REQUIRES(mutex_);
+  void start_protocol();
+  /// Gives the protocol the checksum of the published rings, which it sends to the peers.
+  void announce_rings(const ring_table& ring, std::uint64_t services_digest);
+  /// Records that start() is returning, and wakes any thread that is waiting for that in
+  /// stop_and_wait().
+  void end_start();
+  /// Begins to stop the engine, and returns without waiting. close() completes the stop.
+  void begin_stop();
+  void stop_and_wait();
+  /// The last step of a stop: cancels the timers and the pending operations, and sends the
+  /// end_event.
+  void close();
+  /// Sends the end_event, which says that the member has left or stopped, to the application.
+  void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
+  /// Runs a task and commits its changes, unless the engine has stopped. Call it on the strand.
+  void run_task(const task& work);
+  /// Sets the timer to run `work` on the strand at `when`.
+  void schedule(net::io::timer& timer, base::time_point when, task work);
+
+  // Carrying out operations, mostly by sending commands to the protocol.
+  swim::command_id new_id() { return swim::command_id{next_id_++}; }
+  template <class Command>
+  void run_command(Command command, continuation then);
+  /// Begins a leave if begin_leave() has requested one, and waits for the next such request.
+  void watch_leave_trigger();
+
+  // Handlers for the protocol's notifications (effects), such as a member's change or a query.
+  void on_effects(std::span<const swim::effect> effects);
+  void on_query(const swim::query_received& query);
+  /// Whether the library answers such a query itself, without the application's threads.
+  bool is_operator_topic(std::string_view topic) const;
+  /// Runs once a second: refreshes `observed_`, logs lasting faults, and saves the peers file.
+  void tick();
+  /// Updates the copy of the counters and gauges that other threads read for the metrics.
+  void refresh_measurements() { observed_.refresh_measurements(*driver_, life_.is_unhealthy()); }
+
+  // Runs after every task, and publishes what the task has changed, using the functions below.
+  void commit();
+  void carry_out(life::command& effect) { commands_.push_back(std::move(effect.input)); }
+  void carry_out(life::member_changed& effect);
+  void carry_out(const swim::connectivity_changed& effect);
+  void carry_out(const life::publish& effect);
+  void carry_out(life::call_ended& effect);
+  void carry_out(const life::hand_over& effect);
+  void carry_out(const life::join_began&) { publisher_->expect_join(); }
+  void carry_out(const life::join_ended& effect);
+  void carry_out(const life::founded&) { log_(log_level::info, "Bootstrapped a new cluster."); }
+  void carry_out(const life::health_changed& effect);
+  void carry_out(const life::damping_changed& effect);
+  void carry_out(const life::left& effect);
+  /// Copies what other threads read of `life_`.
+  void copy_life_state();
+  /// Passes the changes collected in `batch_` to the publisher.
+  void submit_batch();
+  /// Completes the calls of await_members() whose condition holds or whose deadline has passed.
+  void check_member_waits();
+  /// Sends a readiness_event to the application if this member's readiness has changed.
+  void report_readiness();
+  /// Sets a timer, so that commit() runs again when the earliest pending deadline is reached.
+  void wake_at_next_deadline();
+
+  /// Tells whether we are running in a child that was forked after this object was created.
+  const base::fork_detector fork_detector_;
+  const lifering::options options_;
+
+  /// Declared before the fields that use these threads' executors, so that it is destroyed after
+  /// them.
+  std::shared_ptr<member_threads> threads_;
+
+  /// The publisher is created before our threads start. Its lock-free rings need the process to be
+  /// registered for membarrier(2), and that registration is quick only in a single-threaded
+  /// process.
+  const std::shared_ptr<cluster_detail::publisher> publisher_;
+  std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
+  /// The thread that runs the completion callbacks of asynchronous calls.
+  std::shared_ptr<base::callback_thread> callbacks_;
+  std::atomic<std::uint64_t> next_id_{1};  ///< The id for the next operation or protocol command.
+  log_queue log_queue_;
+  cluster_detail::components components_;  ///< The attached components, such as the cache.
+  /// Copies of the protocol's state that any thread may read.
+  observations observed_{options_};
+  /// Carries a request to leave from a signal handler to the protocol's thread.
+  leave_trigger leave_trigger_;
+
+  mutable base::mutex mutex_;
+  std::condition_variable run_state_changed_;
+  run_state run_state_ LIFERING_GUARDED_BY(mutex_) = run_state::created;
+  /// The thread that is inside start(), if any.
+  std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
+  /// Keeps the HTTP control server running. Its type is erased, and it is null if there is none.
+  std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
+  /// The result for wait_for_termination(). Set once the member has left or stopped.
+  std::optional<result<>> end_outcome_ LIFERING_GUARDED_BY(mutex_);
+  /// The pending calls of wait_for_termination().
+  std::map<swim::command_id, std::shared_ptr<async_detail::completion<result<>>>> end_waits_
+      LIFERING_GUARDED_BY(mutex_);
+  /// The copy of the protocol's state that state() returns. Only the strand writes it, under the
+  /// mutex, so code on the strand may read it without the mutex.
+  published_state state_;
+
+  // start() sets up the following fields. Afterwards only the strand uses them.
+  const base::logger log_;
+  status_log status_log_{log_};
+  std::shared_ptr<net::driver> driver_;
+  struct timers {
+    explicit timers(const net::driver::strand& strand) : tick(strand), ring(strand), wake(strand) {}
+    /// `tick` fires once a second for periodic work. `ring` fires when delayed ring changes are to
+    /// be published. `wake` fires at the earliest of all other deadlines.
+    net::io::timer tick, ring, wake;
+    /// The time for which the timer `wake` is set.
+    base::time_point wake_due = base::never;
+  };
+  std::optional<timers> timers_;
+  /// Tells us when the eventfd of `leave_trigger_` is readable. It doesn't own that descriptor.
+  std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
+  std::unique_ptr<peers_file> peers_file_;
+  own_pins pins_{*this};  ///< The keys that are assigned to this member by hand.
+  life_cycle life_{options_};
+  /// The changes that the current task has made, which commit() passes to the publisher.
+  batch batch_;
+  /// The commands of `life_`, which commit() passes to the protocol at its end.
+  std::deque<swim::any_input> commands_;
+  /// The completion handlers of the operations that are in progress, such as join() or leave().
+  std::map<swim::command_id, std::shared_ptr<operation>> operations_;
+  /// The function to call for each pending command of the protocol, when that command ends.
+  std::map<swim::command_id, continuation> continuations_;
+  /// A pending call of await_members().
+  struct member_wait {
+    swim::command_id id;
+    members_condition condition;
+    base::time_point deadline;
+  };
+  std::vector<member_wait> member_waits_;
+  std::optional<readiness> reported_readiness_;  ///< The readiness in our latest readiness_event.
+};
+
+}  // namespace lifering::cluster_detail

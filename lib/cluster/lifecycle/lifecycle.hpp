@@ -1,0 +1,282 @@
+// A member's life as a state machine: it joins, serves or drains, and leaves. The machine sits
+// between the application and the protocol, and keeps the member list from which the rings are
+// built. Like swim::protocol it has no clock, thread or socket, so `engine` and the simulator drive
+// the same decisions.
+//
+// A driver must:
+//   1. Pass in the application's calls, and every effect of the protocol.
+//   2. Call advance() after that, at next_deadline(), and at least once a second.
+//   3. Carry out the effects that advance() returns, and publish members() as coalescing.hpp says.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <lifering/detail/extension.hpp>
+#include <map>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "cluster/lifecycle/outcome.hpp"
+#include "cluster/lifecycle/own_role.hpp"
+#include "cluster/lifecycle/present_members.hpp"
+#include "cluster/lifecycle/readiness.hpp"
+#include "swim/protocol.hpp"
+
+namespace lifering::cluster_detail {
+
+/// The stages of a life, in their order. Within the first two, own_role decides whether the member
+/// serves or drains.
+enum class life_stage : std::uint8_t {
+  joining,  ///< The first join has not ended, which delays readiness.
+  running,
+  giving_up_keys,  ///< A leave has begun, and our own ring is being rebuilt without us.
+  awaiting_peers,  ///< The peers have not all confirmed that their rings lack us too.
+  handing_over,    ///< Components such as the cache are still moving their data.
+  lingering,       ///< Clients outside the cluster may still be sending requests to us.
+  announcing,      ///< The protocol is telling the peers that we have left.
+  left,
+  superseded,  ///< Another process has taken our name.
+};
+
+/// The effects of a life_cycle.
+namespace life {
+
+/// Pass this command to the protocol, once the other effects are carried out.
+struct command {
+  swim::any_input input;
+};
+
+/// Tell the application of this change when it is published. `before` is null for a new member.
+struct member_changed {
+  event_kind kind;
+  swim::record_ptr before;
+  swim::record_ptr after;
+};
+
+/// Publish all changes so far without gathering more. Then call on_published(number), before any
+/// call that waits for this publication is completed.
+struct publish {
+  std::uint64_t number;
+};
+
+/// Complete this call of the application, once all changes so far are published.
+struct call_ended {
+  swim::command_id call;
+  outcome result;
+};
+
+/// Tell the components that they have this long to hand their data over.
+struct hand_over {
+  std::chrono::milliseconds time;
+};
+
+/// A join begins, so many members may be about to appear.
+struct join_began {};
+
+struct join_ended {
+  outcome result;
+  bool had_seeds;
+};
+
+/// This member has bootstrapped a new cluster, for which it had to wait.
+struct founded {};
+
+/// The application's health reports have begun or ceased to keep this member out of the ring.
+struct health_changed {
+  bool is_unhealthy;
+};
+
+/// Flap damping has begun or ceased to keep this member drained.
+struct damping_changed {
+  bool is_damped;
+};
+
+/// The member has left, and its process may end once this is published.
+struct left {
+  outcome result;
+};
+
+using effect =
+    std::variant<command, member_changed, swim::connectivity_changed, publish, call_ended,
+                 hand_over, join_began, join_ended, founded, health_changed, damping_changed, left>;
+
+}  // namespace life
+
+/// The end of a member that is stopped before it has left. The time is not set.
+end_event stopped_without_leaving();
+
+/// Not thread-safe. A `call` identifies a call of the application, which gets one `call_ended`. It
+/// is also used as the id of a command to the protocol, and must be below 2^62.
+class life_cycle {
+ public:
+  /// The components' latest reports, by the components' names.
+  using component_reports = std::map<std::string, component_report>;
+
+  /// How long after its start a member waits for its seeds before it counts as ready without them.
+  static constexpr base::duration seed_wait_max = swim::bootstrapper::max_wait;
+
+  /// `config` must outlive this object.
+  explicit life_cycle(const options& config) : options_(config), role_(config) {}
+
+  // Starting, in this order.
+
+  /// Returns `configured` with the phase and weight with which the protocol must begin.
+  /// `expects_join` says that there are seeds, or that the application will bring some.
+  swim::record_ptr prepare(swim::record_ptr configured, bool expects_join, base::time_point now);
+  /// Connects the machine to the protocol, which it only reads, and which must outlive it. A
+  /// simulation that begins with a formed cluster passes its members.
+  void attach(const swim::protocol& protocol, present_members::list formed = nullptr);
+  /// Joins `options::seeds`, if there are any.
+  void start();
+
+  // The application's calls; lifering::cluster documents them.
+
+  void join(swim::command_id call, std::vector<std::string> seeds, base::duration timeout);
+  void serve_when_joined(swim::command_id call);
+  void set_phase(swim::command_id call, member_phase phase);
+  void set_weight(lifering::weight weight) { role_.request(weight); }
+  void report_health(bool good, base::time_point now) { role_.report_health(good, now); }
+  /// Waits for the confirmation `wanted` from all peers, and then for the components.
+  void agree(swim::command_id call, base::duration timeout, swim::confirmation wanted,
+             base::time_point now);
+  void leave(swim::command_id call, base::duration timeout, base::time_point now);
+  /// The caller no longer waits for this call.
+  void cancel(swim::command_id call);
+
+  // The driver's other inputs.
+
+  void on_effect(const swim::effect& effect);
+  void on_published(std::uint64_t number);
+
+  /// Takes every step that the inputs and the time allow, and returns the effects since the last
+  /// call.
+  std::vector<life::effect> advance(const component_reports& components, base::time_point now);
+  base::time_point next_deadline() const noexcept;
+
+  // The state.
+
+  life_stage stage() const noexcept { return stage_; }
+  life_status status() const noexcept;
+  /// This member's own record. Its phase and weight can be newer than those that are gossiped.
+  const swim::record_ptr& self() const noexcept { return self_; }
+  /// The present members, which the driver publishes.
+  present_members& members() noexcept { return members_; }
+  bool is_unhealthy() const noexcept { return role_.is_unhealthy(); }
+  bool may_own_keys() const noexcept { return role_.may_own_keys(); }
+
+  /// Why the member has ended, or would if it were stopped now. The time is not set.
+  end_event ending() const;
+
+ private:
+  /// A call of agree(), which passes through these steps.
+  struct agreement {
+    enum class step : std::uint8_t { publishing, awaiting_peers, handing_over, ended };
+    swim::command_id call;
+    swim::confirmation wanted;
+    base::time_point deadline;
+    std::uint64_t publication;
+    step at = step::publishing;
+    outcome result{};
+  };
+
+  /// A leave that has begun. A further call of leave() can only shorten its deadlines.
+  struct leave_progress {
+    std::vector<swim::command_id> calls;
+    base::time_point start = base::never;
+    std::optional<base::duration> confirmation_time{};  ///< How long the peers took to confirm.
+    base::time_point hand_over_end = base::never;       ///< When peers and components must be done.
+    /// Until when we wait for a member that may be admitting us. It may never become a peer.
+    base::time_point admission_end = base::never;
+    /// A little later than `hand_over_end`, so that the components can still report what they
+    /// failed to hand over.
+    base::time_point reports_end = base::never;
+    base::time_point linger_end = base::never;  ///< When the stage `lingering` ends.
+    base::time_point deadline = base::never;
+    std::uint64_t publication = 0;
+    swim::command_id command{};  ///< The command for which the current stage waits.
+    outcome hand_over{};         ///< What the peers and the components have not done in time.
+    std::optional<swim::completed> announcement{};
+    outcome result{};
+  };
+
+  bool is_leaving() const noexcept { return stage_ > life_stage::running; }
+  swim::command_id new_command() noexcept { return swim::command_id{++last_command_}; }
+  void send(swim::any_input input) { effects_.emplace_back(life::command{std::move(input)}); }
+  void end_call(swim::command_id call, outcome result = {});
+
+  /// Asks for the publication of all changes so far, and returns its number.
+  std::uint64_t publish_at_once();
+  /// Whether that publication is done, and the protocol has been given our phase and weight.
+  bool is_published(std::uint64_t publication) const noexcept;
+
+  void on_member_changed(const swim::member_changed& change);
+  void on_completed(const swim::completed& done);
+  void on_join_completed(const swim::completed& done, bool had_seeds);
+  void join_in_background();
+  void end_seed_wait();
+  void end_serving_calls(const outcome& result);
+
+  // The steps of advance().
+  void follow_connectivity();
+  void follow_seniority();
+  void serve_unless_refused(base::time_point now);
+  void update_own_record(base::time_point now);
+  void gossip_role();
+  void evaluate_bootstrap();
+  void advance_agreements(const component_reports& components, base::time_point now);
+  void advance_leave(const component_reports& components, base::time_point now);
+  base::duration linger_time() const;
+  void end_leave(const component_reports& components);
+
+  /// Whether the wait for the components is over. If only the deadline has ended it, `result` gets
+  /// an error that names them.
+  bool has_handed_over(const component_reports& components, base::time_point deadline,
+                       base::time_point now, outcome& result) const;
+
+  const options& options_;
+  const swim::protocol* protocol_ = nullptr;
+  life_stage stage_ = life_stage::running;
+  own_role role_;
+  present_members members_;
+  swim::record_ptr self_;
+  lifering::connectivity connectivity_ = connectivity::alone;
+  std::vector<life::effect> effects_;
+  std::uint64_t last_command_ = std::uint64_t{1} << 62;
+
+  // Publications are numbered, so that a step can wait for one.
+  std::uint64_t requested_ = 0;
+  std::uint64_t published_ = 0;
+  bool wants_publication_ = false;
+  std::uint64_t role_publication_ = 0;  ///< The one that has our current phase and weight.
+  std::uint64_t connectivity_publication_ = 0;
+  role gossiped_role_{};
+
+  // Joining.
+  /// Until when the first join may delay readiness. Later joins don't, because a member that has
+  /// been serving must not become unready when somebody tries another seed.
+  base::time_point seed_wait_end_ = base::never;
+  /// The publication that has the members that the first join has found.
+  std::optional<std::uint64_t> join_publication_;
+  /// The joins that the protocol has not completed, and whether each has seeds.
+  std::map<swim::command_id, bool> joins_;
+  std::optional<swim::command_id> background_join_;
+  std::optional<outcome> last_join_;
+  std::vector<swim::command_id> serving_calls_;  ///< The waiting calls of serve_when_joined().
+  std::error_code refusal_;                      ///< See life_status::refusal.
+  std::optional<outcome> refused_join_;          ///< Set if we leave because of this result.
+  /// Set while a new cluster may be assumed, to the publication after which components may know.
+  std::optional<std::uint64_t> bootstrap_publication_;
+  bool is_starting_ = false;  ///< See life_status::is_starting.
+  /// The publication that has the members that we knew when we became established.
+  std::optional<std::uint64_t> established_publication_;
+  bool has_recently_failed_peers_ = false;
+
+  /// The calls of set_phase() that wait for a resume_command.
+  std::vector<swim::command_id> resuming_calls_;
+  std::vector<agreement> agreements_;
+  leave_progress leave_;
+};
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,46 @@
+#include "cluster/lifecycle/own_role.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace lifering::cluster_detail {
+
+own_role::own_role(const options& config)
+    : name_(config.name),
+      may_serve_alone_(config.serve_alone && config.bootstrap_expect == 0),
+      health_(config.health),
+      warm_up_(config.warm_up),
+      requested_{config.phase, config.weight} {}
+
+own_role::changes own_role::advance(base::time_point now) {
+  const bool has_new_health = health_.advance(now);
+  warm_up_.advance(wanted().phase == member_phase::serving, now);
+  const role before = std::exchange(current_, wanted());
+  return {.role = current_ != before, .health = has_new_health};
+}
+
+base::time_point own_role::next_deadline() const noexcept {
+  return std::min(health_.next_deadline(), warm_up_.next_deadline());
+}
+
+role own_role::wanted() const {
+  role result = requested_;
+  if (result.phase == member_phase::serving) {
+    result.weight = warm_up_.scaled(result.weight);
+    if (is_leaving_ || is_damped_ || health_.unhealthy()) result.phase = member_phase::draining;
+  }
+  // Until the member may own keys, it announces `joining`, whatever was requested. Its peers would
+  // take any other phase, even `draining`, as proof that the cluster has already been founded.
+  if (!may_own_keys()) result.phase = member_phase::joining;
+  return result;
+}
+
+swim::record_ptr own_role::applied_to(swim::record_ptr record) const {
+  if (record->name() != name_ || role::of(*record) == current_) return record;
+  auto fields = swim::fields_of(*record);
+  fields.phase = current_.phase;
+  fields.weight = current_.weight;
+  return swim::make_record(fields);
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,85 @@
+// Decides the phase and the weight that this member announces, and so which keys it owns.
+#pragma once
+
+#include <lifering/cluster/options.hpp>
+#include <string>
+
+#include "base/time.hpp"
+#include "cluster/lifecycle/health.hpp"
+#include "cluster/lifecycle/warm_up.hpp"
+#include "swim/values/record.hpp"
+
+namespace lifering::cluster_detail {
+
+/// A member's phase (joining, serving or draining) and weight, which together decide how many keys
+/// it owns.
+struct role {
+  member_phase phase;
+  lifering::weight weight;
+
+  static role of(const swim::record& subject) { return {subject.phase, subject.weight}; }
+  friend bool operator==(const role&, const role&) = default;
+};
+
+/// Computes this member's role. It is the role that the application has requested, with three
+/// exceptions. The member drains while it is leaving, unhealthy or damped. Its weight is lower
+/// during a slow start. And if it must not serve alone, it stays `joining` until it has joined or
+/// bootstrapped a cluster.
+///
+/// The inputs take effect at the next advance(). The caller passes the time.
+class own_role {
+ public:
+  explicit own_role(const options& config);
+
+  void request(member_phase phase) { requested_.phase = phase; }
+  void request(lifering::weight weight) { requested_.weight = weight; }
+  void report_health(bool good, base::time_point now) { health_.report(good, now); }
+
+  /// Call this when the member has joined or bootstrapped a cluster.
+  void set_joined() { has_joined_ = true; }
+  /// Sets whether flap damping applies; see swim/membership/flap_damping.hpp.
+  void set_damped(bool is_damped) { is_damped_ = is_damped; }
+  void begin_leave() { is_leaving_ = true; }
+
+  /// What a call of advance() has changed.
+  struct changes {
+    bool role = false;    ///< current() has changed.
+    bool health = false;  ///< is_unhealthy() has changed.
+  };
+  /// Recomputes current() and is_unhealthy() from the latest inputs and the time.
+  changes advance(base::time_point now);
+
+  /// When advance() must be called next because a timer expires: that of the health reports or of
+  /// the warm-up.
+  base::time_point next_deadline() const noexcept;
+
+  role current() const noexcept { return current_; }
+  bool is_unhealthy() const noexcept { return health_.unhealthy(); }
+  bool is_damped() const noexcept { return is_damped_; }
+  /// Whether our weight is still reduced by the slow start.
+  bool is_warming_up() const noexcept { return warm_up_.next_deadline() != base::never; }
+  bool may_own_keys() const noexcept { return has_joined_ || may_serve_alone_; }
+
+  /// If `record` describes this member, returns a copy with the phase and weight of current(),
+  /// which can be newer than what the protocol gossips. Returns any other member's record
+  /// unchanged.
+  swim::record_ptr applied_to(swim::record_ptr record) const;
+
+ private:
+  /// The phase and weight that follow from the current inputs. advance() copies them to `current_`.
+  role wanted() const;
+
+  const std::string name_;  ///< This member's name.
+  /// Whether this member may own keys before it has joined a cluster.
+  const bool may_serve_alone_;
+  health_rule health_;    ///< Decides from the application's reports whether we are unhealthy.
+  warm_up_rule warm_up_;  ///< Raises our weight gradually after we begin to serve.
+  role requested_;        ///< The phase and weight that the application has asked for.
+  bool has_joined_ = false;
+  bool is_leaving_ = false;
+  bool is_damped_ = false;
+
+  role current_ = wanted();  ///< Must be declared last, since wanted() reads the other fields.
+};
+
+}  // namespace lifering::cluster_detail

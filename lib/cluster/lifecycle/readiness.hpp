@@ -1,0 +1,119 @@
+// The one rule for whether this member should get requests; see cluster::readiness().
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <lifering/cluster.hpp>
+#include <optional>
+#include <string>
+
+#include "base/text.hpp"
+#include "base/time.hpp"
+#include "cluster/lifecycle/present_members.hpp"
+#include "swim/values/message.hpp"
+
+namespace lifering::cluster_detail {
+
+/// A protocol that is further behind its schedule than this counts as stuck.
+inline constexpr std::chrono::seconds protocol_lag_max{3};
+
+/// Whether a member that has failed or left used to own keys. A failed member did if it had a
+/// weight and was serving. For a member that has left, only the weight counts, because every member
+/// stops serving just before it leaves.
+inline bool had_keys(const swim::view_row& gone) {
+  return !gone.subject->weight.owns_nothing() &&
+         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
+}
+
+/// Whether a member that nobody has replaced used to own keys, and has gone only recently.
+inline bool is_missing(const swim::view_row& unreplaced, base::duration missing_time) {
+  return had_keys(unreplaced) && std::chrono::seconds(unreplaced.age_seconds) < missing_time;
+}
+
+/// What a life_cycle knows of its member beyond the published member list.
+struct life_status {
+  /// Whether the first join is still waiting for a seed's answer.
+  bool awaits_seeds = false;
+  /// Whether this member has neither joined a serving cluster, nor founded one without a seed's
+  /// objection; see swim/state/seniority.hpp.
+  bool is_starting = false;
+  /// The error with which the seeds are refusing this member's join, if they are.
+  std::error_code refusal{};
+  /// Whether this member is alone, and has recently declared a peer failed without a witness.
+  bool has_recently_failed_peers = false;
+  bool is_leaving = false;
+  bool is_damped = false;      ///< Whether flap damping keeps this member drained.
+  bool is_warming_up = false;  ///< Whether our weight is still reduced by the slow start.
+  bool may_bootstrap = false;  ///< See extension::may_bootstrap().
+};
+
+/// The published state of a member, from which its readiness is computed.
+struct readiness_inputs {
+  /// Whether the protocol's thread is more than `protocol_lag_max` behind its schedule.
+  bool is_stuck = false;
+  bool is_running = false;
+  std::optional<member_phase> phase{};  ///< Empty if this member is out of the cluster.
+  std::size_t members = 0;
+  lifering::connectivity connectivity = connectivity::alone;
+  life_status life{};
+  /// The attached components, such as the cache, that can't serve requests at present.
+  member_names unavailable_components{};
+  /// Whether a component holds keys by a lease, so that the member may serve without peers.
+  bool holds_lease = false;
+};
+
+/// The inputs for the running member `name`, without those of its components.
+inline readiness_inputs inputs_of(std::string_view name, const record_list& published,
+                                  lifering::connectivity connectivity, const life_status& life) {
+  readiness_inputs inputs{
+      .is_running = true, .members = published.size(), .connectivity = connectivity, .life = life};
+  if (const auto self = find_member(published, name)) inputs.phase = self->phase;
+  // A leave counts at once, even if the published list still shows the member as serving.
+  if (life.is_leaving && inputs.phase == member_phase::serving)
+    inputs.phase = member_phase::draining;
+  return inputs;
+}
+
+/// Returns why this member's ring may be out of date, as words that follow "this member is ...", or
+/// an empty string if the ring can be trusted. A member that no peer answers (isolated) still
+/// trusts its ring if it is allowed to serve alone, unless `distrusts_isolation` is set.
+inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const options& config,
+                                           bool distrusts_isolation) {
+  const bool may_serve_alone = config.serve_alone || inputs.holds_lease;
+  if (inputs.is_stuck) return "stuck: the protocol thread is not making progress";
+  if (!inputs.is_running) return "not running";
+  if (!inputs.phase) return "out of the cluster";
+  if (inputs.connectivity == connectivity::refused) return "rejected by its peers";
+  if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
+    return "isolated";
+  if (inputs.life.refusal) return "rejected by its seeds: " + inputs.life.refusal.message();
+  if (inputs.connectivity != connectivity::alone) return {};
+  // If neither a peer nor a closed port has confirmed a failure, this member may be the one that is
+  // isolated, and its peer may have taken over its keys. So unless it is allowed to serve alone, it
+  // distrusts its ring until the failure is older than `protocol.missing_time`.
+  return !may_serve_alone && inputs.life.has_recently_failed_peers ? "alone" : "";
+}
+
+inline readiness compute_readiness(const readiness_inputs& inputs, const options& config) {
+  const auto not_ready = [](const std::string& reason) {
+    return readiness{false, "this member is " + reason};
+  };
+  if (const auto reason = reason_to_distrust_ring(inputs, config, false); !reason.empty())
+    return not_ready(reason);
+  if (inputs.life.awaits_seeds && inputs.connectivity == connectivity::alone)
+    return not_ready("joining: no seed has responded yet");
+  if (!inputs.unavailable_components.empty()) {
+    return not_ready("unable to serve requests: waiting for " +
+                     base::name_list(inputs.unavailable_components));
+  }
+  if (inputs.phase == member_phase::joining && inputs.members < config.bootstrap_expect)
+    return not_ready("joining: fewer members are present than bootstrap_expect");
+  if (inputs.phase == member_phase::draining && inputs.life.is_damped)
+    return not_ready("drained by flap damping");
+  if (inputs.phase != member_phase::serving)
+    return not_ready(std::string(to_string(*inputs.phase)));
+  if (inputs.life.is_starting) return not_ready("joining: waiting for a response from its seeds");
+  return {.ready = true};
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,303 @@
+#include "control/health_query.hpp"
+
+#include <algorithm>
+#include <future>
+#include <iterator>
+#include <lifering/cluster/transport.hpp>
+#include <lifering/ring/hash.hpp>
+#include <thread>
+
+#include "base/text.hpp"
+#include "control/peer_service.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// A checksum of the member list, to find out whether two members have the same list. It covers
+/// each member's name and epoch, a number that changes with each restart. The ring's checksum can't
+/// be used for this, because it ignores restarts and members that own no keys.
+std::uint32_t view_checksum(const member_list& members) {
+  std::string text;
+  for (const auto& each : members)
+    text += each.name + '\n' + std::to_string(each.epoch) + '\n';
+  return crc32(text);
+}
+
+/// The addresses at which the other side of a cluster that is split by its encryption key or
+/// transport may be, the latest evidence first. They are those of absent members and of seeds, so
+/// that a stranger can't make the cluster unhealthy. The evidence may be old, and needs
+/// confirmation.
+std::vector<endpoint> addresses_of_other_side(const cluster& local) {
+  // A seed is tried again every few minutes, but an absent member that has refused us is not.
+  constexpr std::chrono::minutes seed_evidence_age_max{10};
+  auto evidence = extension(local).rejections();
+  std::erase_if(evidence, [](const rejection& each) { return !each.is_over_tcp; });
+  if (evidence.empty()) return {};
+  std::ranges::reverse(evidence);
+  const auto gone = monitor(local).tombstones();
+  // A member that is alone already reports why its seeds refuse it.
+  const auto seeds =
+      local.members().size() > 1 ? extension(local).failing_seeds() : std::vector<endpoint>();
+  std::vector<endpoint> suspects;
+  const auto add = [&suspects](const endpoint& address) {
+    if (std::ranges::count(suspects, address) == 0) suspects.push_back(address);
+  };
+  for (const rejection& each : evidence) {
+    for (const member& absent : gone) {
+      // After `lifering force-leave`, only a process that connects to us counts. Another cluster
+      // that has merely got the address doesn't do that. The port of such a process is unknown.
+      const bool has_connected =
+          each.address.port == 0 && each.address.bytes == absent.address.bytes;
+      if (has_connected || (absent.state == member_state::failed && each.address == absent.address))
+        add(absent.address);
+    }
+    const bool is_recent = std::chrono::steady_clock::now() - each.time < seed_evidence_age_max;
+    if (is_recent && std::ranges::count(seeds, each.address) > 0) add(each.address);
+  }
+  return suspects;
+}
+
+/// The steps of one survey. Each adds what it finds to the results.
+class surveyor {
+ public:
+  surveyor(cluster& local, member_names names, std::string depth)
+      : local_(local), names_(std::move(names)), depth_(std::move(depth)) {}
+
+  /// Blocks for up to several query timeouts.
+  survey run() && {
+    const auto initial_state = local_state();
+    ask(names_, depth_, tests_paths());
+    wait_for_agreement();
+    results_.is_changing = local_state() != initial_state;
+
+    ask_for_conditions();
+    if (tests_paths()) describe_balancers();
+    confirm_other_side();
+    if (results_.members.size() <= 1) find_join_problem();
+    return std::move(results_);
+  }
+
+ private:
+  using pending_inspection = std::future<result<inspection>>;
+
+  /// How many absent processes a survey contacts. A member has only 16 inspections
+  /// under way, and one of a vanished host takes seconds.
+  static constexpr std::size_t inspections_max = 3;
+
+  static inspection await(pending_inspection& pending,
+                          std::chrono::steady_clock::time_point deadline) {
+    if (pending.wait_until(deadline) == std::future_status::ready) return pending.get().value;
+    return {errc::timed_out, errc::timed_out};
+  }
+
+  bool tests_paths() const { return depth_ != survey_depth::with_all_absent; }
+
+  /// The checksum of our member list and the version of our ring.
+  std::pair<std::uint32_t, std::uint64_t> local_state() const {
+    return {view_checksum(local_.members()), local_.ring().version()};
+  }
+
+  /// Queries the members that differ from us again, until they agree or a change would have had
+  /// time to spread.
+  void wait_for_agreement() {
+    using std::chrono::steady_clock;
+    const auto deadline = steady_clock::now() + query_timeout(local_, 0) + extension::ring_gather();
+    while (!results_.differing.empty() &&
+           steady_clock::now() + time_to_query_all(local_, results_.differing.size()) < deadline) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(100));
+      ask({results_.differing.begin(), results_.differing.end()}, tests_paths() ? "" : depth_,
+          false);
+    }
+  }
+
+  void find_join_problem() {
+    auto pending = extension(local_).inspect(local_.self().address);
+    const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0);
+    results_.join_problem = await(pending, deadline).join_problem;
+  }
+
+  void confirm_other_side() {
+    auto suspects = addresses_of_other_side(local_);
+    suspects.resize(std::min(suspects.size(), inspections_max - 1));  // Leave room for the peers'.
+    for (const auto& [name, answer] : results_.answers) {
+      const auto& address = answer.other_side_at;
+      if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
+    }
+    std::vector<std::pair<endpoint, pending_inspection>> all;
+    for (const endpoint& address : suspects) {
+      const auto present = std::ranges::find(results_.members, address, &member::address);
+      if (present != results_.members.end() && !results_.silent.contains(present->name)) continue;
+      if (all.size() < inspections_max && is_inspectable(address))
+        all.emplace_back(address, extension(local_).inspect(address));
+    }
+    // A refusal takes only a round trip, so there is no need to wait long for a vanished host.
+    const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0) / 2;
+    for (auto& [address, pending] : all) {
+      const std::error_code error = await(pending, deadline).tcp;
+      if (error == errc::wrong_key) results_.with_other_key.push_back(address);
+      if (error == errc::wrong_transport) results_.with_other_transport.push_back(address);
+    }
+  }
+
+  /// Members without lifering::control decline a survey, but still say how they are.
+  void ask_for_conditions() {
+    for (const auto& [name, answer] : results_.answers)
+      results_.conditions[name] = answer.condition;
+    if (declined_.empty()) return;
+    const question query{member_condition::topic, "", {declined_.begin(), declined_.end()}};
+    const query_result replies =
+        messenger(local_).query(query, query_timeout(local_, declined_.size())).or_throw();
+    results_.silent.insert(replies.unresponsive.begin(), replies.unresponsive.end());
+    for (const auto& [name, bytes] : replies.responses)
+      if (const auto condition = member_condition::decode(bytes))
+        results_.conditions[name] = *condition;
+  }
+
+  void ask(member_names names, const std::string& payload, bool tries_paths) {
+    auto timeout = names.empty() ? query_timeout(local_) : query_timeout(local_, names.size());
+    // A member that tests a blocked network path needs most of a query timeout to give up on it, so
+    // we wait longer for its answer.
+    if (tries_paths) timeout += query_timeout(local_, 0) / 2;
+    const query_result replies =
+        messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
+    for (const auto& [name, bytes] : replies.responses) {
+      auto parsed = decode_survey_answer(bytes);
+      if (!parsed) {
+        declined_.insert(name);
+        continue;
+      }
+      survey_answer& stored = results_.answers[name];
+      // When we ask a member again, it neither tests its network path nor asks its balancer, so we
+      // keep those two results from its first answer.
+      if (!tries_paths) parsed->next_member = stored.next_member;
+      if (!tries_paths) parsed->balancer_status = stored.balancer_status;
+      stored = *std::move(parsed);
+    }
+    declined_.insert(replies.declined.begin(), replies.declined.end());
+    for (const std::string& name : replies.unresponsive) {
+      results_.silent.insert(name);
+      results_.answers.erase(name);
+    }
+    compare_views();
+  }
+
+  void compare_views() {
+    // Get the checksums of the peers' rings. They are up to date, because every packet carries its
+    // sender's checksum, and the peers have just replied. That holds even for peers that declined
+    // the query because they were built without lifering::control.
+    const auto rings = monitor(local_).agreement();
+    results_.members = local_.members();
+    const auto our_view = view_checksum(results_.members);
+    results_.differing.clear();
+    for (const auto& [name, answer] : results_.answers)
+      if (answer.view_checksum != our_view) results_.differing.insert(name);
+    for (const auto& peer : rings.peers) {
+      const bool has_replied =
+          results_.answers.contains(peer.name) || declined_.contains(peer.name);
+      const bool is_new = names_.empty() && !results_.silent.contains(peer.name);
+      if (has_replied ? peer.fingerprint != rings.fingerprint : is_new)
+        results_.differing.insert(peer.name);
+    }
+  }
+
+  void describe_balancers() {
+    std::map<std::string, std::string> statuses;
+    member_names without_control;
+    for (const member& each : results_.members) {
+      if (!each.takes_keys()) continue;
+      if (declined_.contains(each.name)) without_control.push_back(each.name);
+      if (results_.answers.contains(each.name))
+        statuses[each.name] = results_.answers[each.name].balancer_status;
+    }
+    if (const std::size_t count = without_control.size()) {
+      const question query{topic::balancer, "status", std::move(without_control)};
+      statuses.merge(messenger(local_).query(query, query_timeout(local_, count)).value.responses);
+    }
+    std::map<std::string, member_names> names_by_status;
+    for (const auto& [name, status] : statuses)
+      if (!status.empty()) names_by_status[status].push_back(name);
+    for (const auto& [status, names] : names_by_status)
+      results_.balancers.push_back("The balancer of " + base::name_list(names) + ' ' + status +
+                                   '.');
+  }
+
+  cluster& local_;
+  const member_names names_;  ///< Empty for all members.
+  const std::string depth_;
+  survey results_;
+  std::set<std::string> declined_;
+};
+
+}  // namespace
+
+survey take_survey(cluster& local, const member_names& names, const std::string& depth) {
+  return surveyor(local, names, depth).run();
+}
+
+std::string transport_name(const cluster& local) {
+  const auto selected = monitor(local).settings().transport;
+  return selected ? selected->traits().name : std::string();
+}
+
+std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
+  const question query{topic::reach, path.to, {path.from}};
+  const auto answers = messenger(local).query(query, query_timeout(local, 1)).or_throw().responses;
+  const auto reach = answers.empty() ? std::nullopt : decode_reachability(answers.begin()->second);
+  if (!reach || reach->is_complete()) return std::nullopt;
+  // Even with both protocols blocked, the two can remain members, because a third member relays
+  // their probes.
+  path.protocol = reach->tcp ? "UDP" : reach->udp ? "TCP" : "all traffic";
+  if (const auto name = transport_name(local); !name.empty()) path.protocol = name;
+  return path;
+}
+
+std::uint32_t absent_member_id(const member& gone) {
+  return crc32(gone.name);
+}
+
+std::vector<member> absent_members(const cluster& local, absence_rule counted) {
+  auto absent = extension(local).missing();
+  if (counted == absence_rule::ever_failed) {
+    const auto is_failed = [](const member& each) { return each.state == member_state::failed; };
+    std::erase_if(absent, is_failed);
+    std::ranges::copy_if(monitor(local).tombstones(), std::back_inserter(absent), is_failed);
+  }
+  std::ranges::stable_sort(absent, {}, &member::state);
+  return absent;
+}
+
+void peer_service::answer_view(const incoming_query& query) {
+  const member_list members = cluster_.members();
+  survey_answer answer;
+  answer.view_checksum = view_checksum(members);
+  answer.condition = extension(cluster_).condition();
+  constexpr std::size_t absent_ids_max = 16;  // This many ids fit into any datagram.
+  const bool wants_all = query.payload == survey_depth::with_all_absent;
+  const auto absent = absent_members(
+      cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed);
+  for (std::size_t i = 0; i < std::min(absent.size(), absent_ids_max); ++i)
+    answer.absent_ids.push_back(absent_member_id(absent[i]));
+  if (const auto suspects = addresses_of_other_side(cluster_); !suspects.empty())
+    answer.other_side_at = suspects.front();
+
+  if (query.payload == survey_depth::full || query.payload == survey_depth::routine) {
+    const auto now = std::chrono::steady_clock::now();
+    const bool may_skip =
+        query.payload == survey_depth::routine && now < skip_path_test_until_.load();
+    if (members.size() < 2 || may_skip) {
+      answer.next_member = {.udp = true, .tcp = true};
+    } else if (const auto reach = try_to_reach(member_after(members, cluster_.name()).name)) {
+      answer.next_member = *reach;
+      skip_path_test_until_ = now + std::chrono::seconds(reach->is_complete() ? 10 : 0);
+    }
+    // Without a balancer this query goes to the listeners, so it would wait for one that hangs.
+    if (!answer.condition.is_stalled) {
+      const question status{topic::balancer, "status", {cluster_.name()}};
+      auto replies = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
+      answer.balancer_status = replies.value.responses[cluster_.name()];
+    }
+  }
+  query.respond(encode(std::move(answer), query.max_response_size));
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,317 @@
+#include "control/health_report.hpp"
+
+#include <algorithm>
+#include <cctype>
+#include <iterator>
+#include <lifering/cluster/keyring.hpp>
+
+#include "base/integer_log.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// Returns a sentence of advice for each ring that has far too few segments for its members. That
+/// doesn't count as a fault, because it only makes the members' shares of the keys uneven, and the
+/// number of segments can't be changed while the members run.
+std::vector<std::string> advise_on_rings(const placement_options& placement,
+                                         const member_list& members) {
+  std::vector<std::string> sentences;
+  const auto advise = [&sentences](const std::string& ring, const std::string& unit, unsigned bits,
+                                   std::size_t count, const char* option, unsigned better_bits) {
+    if (better_bits <= bits) return;
+    sentences.push_back(ring + " has " + std::to_string(1u << bits) + ' ' + unit + " for " +
+                        std::to_string(count) + " members, so keys are distributed unevenly. Set " +
+                        option + " = " + std::to_string(better_bits) +
+                        " for this cluster size; see \"Large clusters\" in the guide.");
+  };
+  std::size_t serving = 0;
+  std::map<std::pair<std::string, unsigned>, std::size_t> group_sizes;
+  for (const member& each : members) {
+    if (each.takes_keys()) ++serving;
+    for (const auto& [ring, claims] : each.claims)
+      if (claims.segment_bits != 0 && each.takes_keys(ring))
+        ++group_sizes[{ring, claims.segment_bits}];
+  }
+  if (placement.kind == placement_kind::slots && (1u << placement.segments) < 100 * serving) {
+    advise("The ring", "segments", placement.segments, serving, "placement.segments",
+           std::min(base::ceil_log2(250 * serving), 22u));
+  }
+  for (const auto& [group, count] : group_sizes) {
+    if ((1u << group.second) >= 10 * count) continue;
+    advise("The group " + base::quoted(group.first), "shards", group.second, count, "shard_bits",
+           std::min(base::ceil_log2(100 * count), 16u));
+  }
+  return sentences;
+}
+
+/// The failed and left members that we or any peer still expect back, grouped by their state. Our
+/// own knowledge is not enough: we may have started after the failure, or may wrongly believe that
+/// another member has replaced the failed one.
+std::map<member_state, member_names> absent_by_state(const cluster& local, const survey& responses,
+                                                     absence_rule counted) {
+  std::set<std::uint32_t> absent_ids;
+  for (const auto& each : absent_members(local, counted))
+    absent_ids.insert(absent_member_id(each));
+  for (const auto& [name, answer] : responses.answers) {
+    if (name != local.name()) absent_ids.insert(answer.absent_ids.begin(), answer.absent_ids.end());
+  }
+  std::map<member_state, member_names> absent;
+  for (const auto& each : monitor(local).tombstones())
+    if (absent_ids.contains(absent_member_id(each))) absent[each.state].push_back(each.name);
+  return absent;
+}
+
+/// Whether this very process has said in the survey how it is.
+bool has_spoken(const survey& responses, const member& subject) {
+  const member* asked = responses.members.find(subject.name);
+  return asked && asked->epoch == subject.epoch && responses.conditions.contains(subject.name);
+}
+
+/// Records a fault, and marks `members` as unhealthy. The first fault also becomes the headline.
+void add_fault(verdict& health, const char* cause, member_names members, const std::string& phrase,
+               const std::string& detail = {}) {
+  if (health.faults.empty()) health.headline = phrase + '.';
+  for (const std::string& name : members)
+    health.unhealthy.try_emplace(name, cause);
+  health.faults.push_back(
+      {cause, std::move(members), phrase + (detail.empty() ? "" : " (" + detail + ')')});
+}
+
+/// Adds a fault whose text begins with the names of `members`, unless that list is empty.
+/// `singular` or `plural` completes the sentence.
+void add_members_fault(verdict& health, const char* cause, const member_names& members,
+                       const char* singular, const char* plural, const std::string& detail = {}) {
+  if (members.empty()) return;
+  add_fault(health, cause, members,
+            base::name_list(members) + (members.size() == 1 ? singular : plural), detail);
+  if (health.faults.size() == 1 && members.size() > 3)
+    health.headline = std::to_string(members.size()) + " members" + plural + '.';
+}
+
+/// Adds the fault that absent members or seeds are running, but with another encryption key or
+/// transport.
+void add_split(verdict& health, const cluster& local, const survey& responses) {
+  const bool is_by_key = !responses.with_other_key.empty();
+  const auto& addresses = is_by_key ? responses.with_other_key : responses.with_other_transport;
+  if (addresses.empty()) return;
+  std::vector<member> known(health.members.begin(), health.members.end());
+  std::ranges::copy(monitor(local).tombstones(), std::back_inserter(known));
+  member_names names;
+  std::string places;
+  for (const endpoint& address : addresses) {
+    const auto found = std::ranges::find(known, address, &member::address);
+    if (found != known.end()) names.push_back(found->name);
+    places += (places.empty() ? "" : ", ") + address.to_string();
+    if (found != known.end()) places += " for " + base::quoted(found->name);
+  }
+  if (!is_by_key) {
+    return add_fault(health, "split", names, "the cluster is split by a transport mismatch",
+                     "a different transport or transport configuration is in use at " + places +
+                         "; set the same --transport on all members, and if the transport uses "
+                         "certificates, check that they are valid");
+  }
+  const auto& keys = monitor(local).settings().keys;
+  const auto ids = keys ? keys->ids() : std::vector<std::string>();
+  add_fault(
+      health, "split", names, "the cluster is split by an encryption key mismatch",
+      (ids.empty() ? "this member has no encryption key" : "this member uses key " + ids.front()) +
+          ", but a different key is in use at " + places +
+          "; install the same key file on all members");
+}
+
+/// Adds the faults that members report about themselves. This member's own condition is read now,
+/// and not taken from the survey.
+void add_self_reported_faults(verdict& health, const cluster& local, const survey& responses) {
+  const member_condition own_condition = extension(local).condition();
+  const auto condition_of = [&](const member& each) -> const member_condition* {
+    if (each.name == local.name()) return &own_condition;
+    return has_spoken(responses, each) ? &responses.conditions.at(each.name) : nullptr;
+  };
+  for (const member& each : health.members) {
+    const member_condition* condition = condition_of(each);
+    if (condition == nullptr || !condition->flap_damping_left) continue;
+    const auto seconds = condition->flap_damping_left->count();
+    add_fault(health, "flap_damped", {each.name},
+              base::quoted(each.name) + " is drained by flap damping because it failed repeatedly",
+              seconds > 0 ? "for another " + std::to_string(seconds) + " s"
+                          : "until another member responds to it");
+  }
+  const auto add = [&](bool member_condition::*flag, const char* cause, const char* singular,
+                       const char* plural) {
+    constexpr std::size_t reports_max = 3;
+    const bool is_about_components =
+        flag == &member_condition::is_degraded || flag == &member_condition::is_rebalancing;
+    member_names names;
+    std::set<std::string_view> quoted;
+    std::string reports;
+    for (const member& each : health.members) {
+      const member_condition* condition = condition_of(each);
+      if (condition == nullptr || !(condition->*flag)) continue;
+      names.push_back(each.name);
+      // Quote the member's status text in the fault's description. To keep that short, we quote at
+      // most `reports_max` texts, none twice, and none of a member that already has another fault.
+      if (!is_about_components || quoted.size() == reports_max ||
+          condition->component_reports.empty() || health.unhealthy.contains(each.name) ||
+          !quoted.insert(condition->component_reports).second)
+        continue;
+      reports += (reports.empty() ? "" : "; ") + base::quoted(each.name) + " reports " +
+                 base::in_one_line(condition->component_reports);
+    }
+    add_members_fault(health, cause, names, singular, plural, reports);
+  };
+  add(&member_condition::is_out_of_descriptors, "exhausted",
+      " is out of file descriptors (increase the limit or restart it)",
+      " are out of file descriptors (increase the limit or restart them)");
+  add(&member_condition::is_unhealthy, "unhealthy", " is reported unhealthy by its application",
+      " are reported unhealthy by their applications");
+  add(&member_condition::is_stalled, "stalled", " is blocked in a listener or callback",
+      " are blocked in a listener or callback");
+  add(&member_condition::is_degraded, "degraded", " has a degraded component",
+      " have degraded components");
+  add(&member_condition::is_rebalancing, "rebalancing",
+      " is migrating data or cannot serve requests",
+      " are migrating data or cannot serve requests");
+}
+
+/// Quotes the first member that reports a warning. Others usually report the same problem.
+std::string first_warning(const verdict& health, const survey& responses) {
+  for (const auto& [name, condition] : responses.conditions) {
+    if (condition.has_warning && health.members.find(name))
+      return base::quoted(name) + " reports " + base::in_one_line(condition.component_reports);
+  }
+  return "";
+}
+
+/// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
+/// network path. Members that have gone since the survey are ignored.
+void add_disagreements(verdict& health, const survey& responses) {
+  member_names differing(responses.differing.begin(), responses.differing.end());
+  std::erase_if(differing, [&](const auto& name) { return !health.members.find(name); });
+  add_members_fault(health, "differing", differing,
+                    " disagrees with this member about the ring or member list",
+                    " disagree with this member about the ring or member list",
+                    responses.is_changing ? "the cluster is still changing" : "");
+  const auto& path = responses.blocked;
+  if (!path || !health.members.find(path->from) || !health.members.find(path->to)) return;
+  add_fault(health, "blocked", {path->to, path->from},
+            path->protocol + " is blocked between " + base::quoted(path->from) + " and " +
+                base::quoted(path->to));
+}
+
+/// Writes the headline and the summary.
+void write_summary(verdict& health, const survey& responses) {
+  const std::string count = std::to_string(health.members.size());
+  std::string& text = health.summary;
+  if (!health.faults.empty()) {
+    health.headline[0] = static_cast<char>(std::toupper(health.headline[0]));
+    text = "Unhealthy (" + count + (count == "1" ? " member" : " members") + " present)";
+    for (const fault& each : health.faults)
+      text += (&each == health.faults.data() ? ": " : "; ") + each.text;
+    text += '.';
+  } else if (!health.unheard.empty()) {
+    const std::string heard = std::to_string(health.members.size() - health.unheard.size());
+    health.headline = "No faults found on " + heard + " of " + count + " members.";
+    text = health.headline + " No health report from: " + base::name_list(health.unheard) + '.';
+  } else if (!health.warning.empty()) {
+    health.headline = "A component reports a warning.";
+    text = "Warning (" + count + " members present): " + health.warning + '.';
+  } else {
+    health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
+    text = "Healthy: all " + count + " members respond and agree on the ring";
+    if (!health.ring.empty()) text += " of " + base::quoted(health.ring);
+    text += " (checksum " + health.fingerprint + ").";
+  }
+  std::map<member_phase, member_names> not_serving;
+  for (const member& each : health.members)
+    if (each.phase != member_phase::serving) not_serving[each.phase].push_back(each.name);
+  for (const auto& [phase, names] : not_serving)
+    text += " Not serving: " + base::name_list(names) + " (" + std::string(to_string(phase)) + ").";
+  for (const std::string& sentence : responses.balancers)
+    text += ' ' + sentence;
+  for (const std::string& sentence : health.advice)
+    text += ' ' + sentence;
+}
+
+}  // namespace
+
+verdict judge(cluster& local, const survey& responses, const member_list& members,
+              absence_rule counted) {
+  const options& settings = monitor(local).settings();
+  verdict health;
+  health.members = members;
+  health.ring = default_ring_of(local);
+  const ring_snapshot ring = routing(local, health.ring).snapshot();
+  health.fingerprint = fingerprint_text(ring.fingerprint());
+  health.advice = advise_on_rings(settings.placement, members);
+
+  add_split(health, local, responses);
+  const std::string isolation = extension(local).reason_to_distrust_ring();
+  const bool is_out_of_touch = !isolation.empty() && isolation != "alone";
+  const std::string join_problem = base::in_one_line(responses.join_problem);
+  if (is_out_of_touch) {
+    const bool is_isolated = monitor(local).connectivity() == connectivity::isolated;
+    add_fault(health, "out_of_touch", {local.name()}, "this member is " + isolation,
+              is_isolated ? "" : join_problem);
+    if (is_isolated)
+      health.faults.back().text += ". " + advice_when_isolated(local.name(), members);
+  }
+
+  auto absent = absent_by_state(local, responses, counted);
+  health.left = absent[member_state::left];
+  add_members_fault(health, "failed", absent[member_state::failed], " has failed", " have failed");
+  member_names silent;
+  for (const std::string& name : responses.silent)
+    if (members.find(name) && !health.unhealthy.contains(name)) silent.push_back(name);
+  add_members_fault(health, "unresponsive", silent, " is not responding", " are not responding");
+  add_self_reported_faults(health, local, responses);
+  add_disagreements(health, responses);
+
+  // Report this member as alone if its member list has no other member. connectivity::alone would
+  // be the wrong test: a seed that others have just joined keeps that state until a peer answers
+  // its first probe.
+  if (!is_out_of_touch && members.size() < 2)
+    add_fault(health, "alone", {local.name()}, "this member is alone", join_problem);
+  std::size_t non_observers = 0;
+  member_names waiting;
+  for (const member& each : members) {
+    if (each.weight.owns_nothing()) continue;
+    ++non_observers;
+    if (each.phase == member_phase::joining) waiting.push_back(each.name);
+  }
+  if (non_observers < settings.bootstrap_expect) {
+    add_fault(health, "bootstrap", waiting,
+              "only " + std::to_string(non_observers) + " of the " +
+                  std::to_string(settings.bootstrap_expect) +
+                  " members required by bootstrap_expect are present");
+  }
+  if (ring.size() == 0) add_fault(health, "no_owners", {}, "no member owns keys");
+  if (health.faults.empty() && responses.members.empty())
+    add_fault(health, "unasked", {}, "waiting for the first health reports from members");
+  for (const member& each : members) {
+    if (each.name != local.name() && !has_spoken(responses, each) &&
+        !health.unhealthy.contains(each.name))
+      health.unheard.push_back(each.name);
+  }
+  health.warning = first_warning(health, responses);
+  write_summary(health, responses);
+  return health;
+}
+
+member_names verdict::members_with(std::string_view cause) const {
+  member_names names;
+  for (const fault& each : faults)
+    if (each.cause == cause) names.insert(names.end(), each.members.begin(), each.members.end());
+  return names;
+}
+
+std::string advice_when_isolated(const std::string& own_name, const member_list& members) {
+  member_names peers;
+  for (const member& each : members)
+    if (each.name != own_name) peers.push_back(each.name);
+  return "No peer responds. Check the local network first. If all peers are permanently "
+         "gone, connect to this member and run lifering force-leave NAME for each of them: " +
+         base::name_list(peers);
+}
+
+}  // namespace lifering::control

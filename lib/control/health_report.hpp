@@ -1,0 +1,57 @@
+// Whether the cluster and each of its members are healthy, and why not. judge() alone decides that.
+// `lifering status`, `lifering why`, the page and the metrics only show its result.
+#pragma once
+
+#include <chrono>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "control/health_query.hpp"
+
+namespace lifering::control {
+
+/// One reason why the cluster is unhealthy.
+struct fault {
+  /// An identifier such as "degraded". examples/guide/http.md lists them all.
+  std::string cause;
+  member_names members;  ///< The members that are unhealthy for this reason, if any.
+  std::string text;      ///< A description, such as `"a" has failed`.
+};
+
+/// The health of the cluster. The cluster is healthy if there is no fault, and a member is healthy
+/// if no fault names it.
+struct verdict {
+  std::vector<fault> faults;  ///< Likely causes come before their effects.
+  /// For each unhealthy member, the cause of its first fault.
+  std::map<std::string, std::string> unhealthy;
+  std::string headline;  ///< The verdict in a few words.
+  /// Sentences that list all faults, followed by notes for the operator.
+  std::string summary;
+
+  /// The members whose health was judged.
+  member_list members;
+  /// The members that have said nothing about their health, although that is no fault: they were
+  /// not asked, have joined or restarted since, or have a version that can't tell.
+  member_names unheard;
+  member_names left;        ///< The members that have left recently and have not been replaced.
+  std::string ring;         ///< The name of the default ring.
+  std::string fingerprint;  ///< The checksum of that ring.
+  std::vector<std::string> advice;  ///< Suggestions for better settings. They are not faults.
+  /// The report of a member whose component has a warning, or empty. It is not a fault.
+  std::string warning;
+
+  /// The members that have a fault with that cause.
+  member_names members_with(std::string_view cause) const;
+};
+
+/// Decides which faults there are, from this member's current state and its peers' answers to a
+/// survey. `members` is the survey's member list or a later one. Sends nothing, and takes time
+/// linear in the number of members.
+verdict judge(cluster& local, const survey& responses, const member_list& members,
+              absence_rule counted = absence_rule::recently_failed);
+
+/// What the operator of an isolated member should do, in sentences without the final period.
+std::string advice_when_isolated(const std::string& own_name, const member_list& members);
+
+}  // namespace lifering::control

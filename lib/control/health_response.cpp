@@ -1,0 +1,70 @@
+#include "control/health_response.hpp"
+
+#include <algorithm>
+
+#include "control/health_query.pb.h"
+
+namespace lifering::control {
+namespace {
+
+void write_path(reachability path, pb::Reachability& out) {
+  out.set_udp(path.udp);
+  out.set_tcp(path.tcp);
+}
+
+std::string encode_whole(const survey_answer& answer) {
+  pb::SurveyAnswer out;
+  out.set_view_checksum(answer.view_checksum);
+  out.set_condition(answer.condition.encode());
+  for (const std::uint32_t id : answer.absent_ids)
+    out.add_absent_ids(id);
+  if (answer.other_side_at) out.set_other_side_at(answer.other_side_at->to_string());
+  write_path(answer.next_member, *out.mutable_next_member());
+  out.set_balancer_status(answer.balancer_status);
+  return out.SerializeAsString();
+}
+
+}  // namespace
+
+std::string encode(reachability path) {
+  pb::Reachability out;
+  write_path(path, out);
+  return out.SerializeAsString();
+}
+
+std::string encode(survey_answer answer, std::size_t size_max) {
+  std::string bytes = encode_whole(answer);
+  for (std::string* text : {&answer.condition.component_reports, &answer.balancer_status}) {
+    if (bytes.size() <= size_max) break;
+    text->resize(text->size() - std::min(text->size(), bytes.size() - size_max));
+    bytes = encode_whole(answer);
+  }
+  while (bytes.size() > size_max && !answer.absent_ids.empty()) {
+    answer.absent_ids.pop_back();
+    bytes = encode_whole(answer);
+  }
+  return bytes;
+}
+
+std::optional<reachability> decode_reachability(std::string_view bytes) {
+  pb::Reachability in;
+  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())) || !in.has_udp() ||
+      !in.has_tcp())
+    return std::nullopt;
+  return reachability{in.udp(), in.tcp()};
+}
+
+std::optional<survey_answer> decode_survey_answer(std::string_view bytes) {
+  pb::SurveyAnswer in;
+  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
+  auto condition = member_condition::decode(in.condition());
+  if (!condition) return std::nullopt;
+  return survey_answer{.view_checksum = in.view_checksum(),
+                       .condition = *std::move(condition),
+                       .absent_ids = {in.absent_ids().begin(), in.absent_ids().end()},
+                       .other_side_at = endpoint::parse(in.other_side_at()),
+                       .next_member = {in.next_member().udp(), in.next_member().tcp()},
+                       .balancer_status = in.balancer_status()};
+}
+
+}  // namespace lifering::control

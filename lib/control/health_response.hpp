@@ -1,0 +1,48 @@
+// What members answer in a survey, and its encoding by health_query.proto.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <lifering/detail/diagnostics.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace lifering::control {
+
+/// Which protocols get through on a network path.
+struct reachability {
+  bool udp = false;
+  bool tcp = false;
+
+  bool is_complete() const { return udp && tcp; }
+  friend bool operator==(const reachability&, const reachability&) = default;
+};
+
+/// One member's answer to a survey. Only members with lifering::control give one.
+struct survey_answer {
+  std::uint32_t view_checksum = 0;  ///< A checksum of the member's list of members.
+  member_condition condition{};
+  /// The failed and left members that it still expects back, each as its absent_member_id().
+  std::vector<std::uint32_t> absent_ids{};
+  /// An address at which it has met another encryption key; see addresses_of_other_side().
+  std::optional<endpoint> other_side_at{};
+  /// What it has found on the path to the member that follows it in the order of names. Both are
+  /// false if it has not tried.
+  reachability next_member{};
+  std::string balancer_status{};  ///< What its balancer reports, if it has one.
+
+  friend bool operator==(const survey_answer&, const survey_answer&) = default;
+};
+
+std::string encode(reachability path);
+/// Shortens the components' reports, the balancer's status and at last `absent_ids`, to stay within
+/// `size_max`.
+std::string encode(survey_answer answer, std::size_t size_max);
+
+// These return nothing for malformed bytes.
+std::optional<reachability> decode_reachability(std::string_view bytes);
+std::optional<survey_answer> decode_survey_answer(std::string_view bytes);
+
+}  // namespace lifering::control

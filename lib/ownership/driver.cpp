@@ -1,0 +1,675 @@
+#include "ownership/driver.hpp"
+
+#include <algorithm>
+#include <atomic>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <set>
+#include <utility>
+
+#include "base/run_catching.hpp"
+#include "base/text.hpp"
+#include "base/threads/thread.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+/// The most calls of enter() that may be pending at once.
+constexpr std::size_t waiting_requests_max = 65536;
+/// The timeout of the message that tells a peer that the lease store has changed.
+constexpr milliseconds notification_timeout{500};
+/// The payload of the query whether a member holds shards, and of a positive answer. A query
+/// without a payload is a notification of a change in the store.
+constexpr const char* holds_shards_text = "holds";
+constexpr const char* lease_ran_out_text = "the lease expired before the handler could run";
+/// For how long we try to release our keys if the member or this object ends without a leave().
+constexpr milliseconds default_release_time = default_leave_timeout * 3 / 4;
+/// How often the gossip thread checks the cluster without being woken by an event. It must, because
+/// a slow listener of the application can delay events, and cluster::stop() sends none.
+constexpr milliseconds gossip_poll_interval{250};
+
+std::string explain_balance_timeout(const ownership_status& state) {
+  std::string text = "timed out waiting for shards to rebalance";
+  if (state.shards_moving > 0)
+    text += " (" + std::to_string(state.shards_moving) + " still moving)";
+  if (!state.waiting_for.empty())
+    text += ". The handoff is waiting for " + base::name_list(state.waiting_for);
+  if (!state.serving) text += ". This member is not serving";
+  if (!state.error_message.empty())
+    text += (state.serving ? ". Last error: " : ": ") + state.error_message;
+  return text;
+}
+
+/// Waits until `wakeup` is notified or the deadline has come, but for at most a minute.
+void sleep_until(std::condition_variable& wakeup, base::unique_lock& lock, time_point deadline) {
+  wakeup.wait_for(lock, std::min<duration>(deadline - boot_time(), std::chrono::minutes{1}));
+}
+
+/// If the member is isolated, the time since it last heard a peer. The call may block briefly.
+std::optional<milliseconds> time_in_isolation(const cluster& member) {
+  std::optional<milliseconds> shortest;
+  if (monitor(member).connectivity() != connectivity::isolated) return shortest;
+  for (const peer_status& each : monitor(member).agreement().peers) {
+    if (each.heard_ago) shortest = std::min(*each.heard_ago, shortest.value_or(*each.heard_ago));
+  }
+  return shortest;
+}
+
+/// For how long a member must be cut off from the majority before it gives its shards away. It is
+/// long enough that a network outage which gossip tolerates moves no shards.
+duration cut_off_after(const protocol_options& gossip) {
+  return std::max<duration>(leases::settings().cut_off_after,
+                            gossip.tolerated_outage + 3 * gossip.probe_interval);
+}
+
+/// Handlers may block, so each call needs a thread. Without any, one thread serves all keys.
+std::size_t max_workers_for(const ownership_handlers& given) {
+  for (const key_handler* each : {&given.acquire, &given.release, &given.start, &given.stop}) {
+    if (access::function_of(*each)) return SIZE_MAX;
+  }
+  return 1;
+}
+
+log_level level_of(notice::kind type) {
+  using enum notice::kind;
+  if (type == lease_acquired || type == store_is_back || type == store_is_slow ||
+      type == has_revoked)
+    return log_level::info;
+  // Runbook: "lost acknowledged writes", "Not accepting keys"
+  if (type == store_lost_writes || type == conflict) return log_level::error;
+  // Runbook: "Lease store request failed", "This member's lease expired",
+  // "assigned to other members", "handler failed for key", "is stuck",
+  // "were not released before the shutdown deadline", "exceeded release_timeout",
+  // "its handoff is deferred"
+  return log_level::warning;
+}
+
+}  // namespace
+
+shell::shell(cluster& members, std::shared_ptr<lease_store> store, ownership_handlers handlers,
+             const ownership_options& settings)
+    : cluster_(members),
+      store_(std::move(store)),
+      handlers_(std::move(handlers)),
+      settings_(settings),
+      member_(monitor(members).settings().name),
+      group_(store_group(monitor(members).settings().cluster, settings.name)),
+      topic_("lifering.leases." + settings.name),
+      leases_({.member = member_,
+               .lease = settings.lease,
+               .shard_bits = settings.shard_bits,
+               .cut_off_after = cut_off_after(monitor(members).settings().protocol)},
+              base::rng(base::random_seed()), base::wall_clock_ms()),
+      keys_({settings.shard_bits, settings.lease, settings.release_timeout,
+             settings.handler_timeout, settings.idle_timeout, settings.max_threads},
+            leases_, base::rng(base::random_seed())),
+      log_(base::logger(
+          [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
+          log_level::debug)),
+      workers_("lifering-keys", max_workers_for(handlers_)) {}
+
+// --- Running the state machines ---
+
+void shell::drive(auto change) {
+  base::unique_lock lock(mutex_);
+  if (is_stopped_) return;
+  const time_point now = boot_time();
+  const std::uint64_t lost_before = keys_.statistics().lost;
+  change(now);
+  time_point deadline = keys_.advance(now);
+  deadline = std::min(deadline, answer_balance_waits(now));
+  if (deadline < std::exchange(keys_deadline_, deadline)) deadline_wakeup_.notify_one();
+  if (leases_.has_new_input()) store_wakeup_.notify_one();
+  // Report lost keys at once, so that a leave in progress doesn't end as a success.
+  if (keys_.statistics().lost != lost_before) report(now);
+  state_changed_.notify_all();
+
+  key_machine::effects effects = std::exchange(keys_.out(), {});
+  log(leases_.out().notices, now);
+  log(effects.notices, now);
+  std::vector<receiver> receivers;
+  for (const auto& [id, answer] : effects.answers)
+    receivers.push_back(std::move(waiting_enters_.extract(id).mapped()));
+  lock.unlock();
+
+  if (!effects.stops.empty()) {
+    workers_.post([stops = std::move(effects.stops)] {
+      for (std::stop_source each : stops)
+        each.request_stop();
+    });
+  }
+  // Destroy the state of lost keys on a worker thread, since the application's destructors may
+  // block.
+  if (!effects.dropped.empty()) workers_.post([dropped = std::move(effects.dropped)] {});
+  std::vector<tenure_data_ptr> without_release;
+  for (auto& [kind, data] : effects.calls) {
+    if (kind == handler_kind::release && !access::function_of(handlers_.release))
+      without_release.push_back(std::move(data));
+    else
+      call_handler(kind, std::move(data));
+  }
+  if (!without_release.empty()) release_together(std::move(without_release));
+  for (std::size_t i = 0; i < receivers.size(); ++i) {
+    result<enter_result>& answer = effects.answers[i].second;
+    result<entry> entered{{answer.error, std::move(answer.message)}, {}};
+    access::fill(entered.value, std::move(answer.value));
+    receivers[i]->complete(std::move(entered));
+  }
+}
+
+void shell::log(std::vector<notice>& notices, time_point now) {
+  for (const notice& each : notices)
+    log_(each.type, level_of(each.type), now, [&] { return settings_.name + ": " + each.text; });
+  notices.clear();
+}
+
+// --- Starting and stopping ---
+
+void shell::start() {
+  const member self = cluster_.self();
+  if (self.services.contains(settings_.name) || self.services.contains(topic_)) {
+    throw_if(problem{errc::name_in_use, "this member already has a service named " +
+                                            base::quoted(settings_.name) +
+                                            "; each lifering::ownership and lifering::tenants "
+                                            "instance requires a unique `name` option"});
+  }
+  const extension host(cluster_);
+  base::unique_lock lock(mutex_);
+  service_map entries{{topic_, encode(leases_.announced(boot_time()))}};
+  lock.unlock();
+  if (settings_.is_default_ring && !self.services.contains(default_ring_service))
+    entries.emplace(default_ring_service, settings_.name);
+  host.attach(*this, settings_.name);
+  host.report(*this, component_report{.available = false});
+  try {
+    cluster_.update({.services = entries});
+    published_ = std::move(entries);
+    // Throw only the error too_many_claims. Any other error means that the cluster has already
+    // stopped, and read_view() below handles that by leaving the group.
+    const result<> claimed = host.set_segment_bits(settings_.name, settings_.shard_bits);
+    if (claimed.error == errc::too_many_claims) claimed.or_throw();
+    const auto answer = [this](const incoming_query& query) {
+      bool holds = false;
+      drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+        if (query.payload.empty()) leases_.notified();
+        holds = leases_.announced(now).holds_shards;
+      });
+      query.respond(holds ? holds_shards_text : "");
+    };
+    listeners_ = {messenger(cluster_).on_query(topic_, answer),
+                  cluster_.on_event([this](const event&) { wake_gossip(); })};
+    drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
+      read_view(now);
+      report(now);
+    });
+    deadline_thread_ = base::start_thread("lifering-hold", [this] { run_deadlines(); });
+    gossip_thread_ = base::start_thread("lifering-group", [this] { run_gossip(); });
+    store_thread_ = base::start_thread("lifering-lease", base::signal_mask::of_this_thread(),
+                                       [self = shared_from_this()] { self->run_store_calls(); });
+  } catch (...) {
+    stop();
+    throw;
+  }
+}
+
+void shell::stop() {
+  on_leave(default_release_time);
+  base::unique_lock lock(mutex_);
+  // Wait until our shards are released, our record is erased, and the handlers have ended. The
+  // first wait ends by the leave's deadline. The others need timeouts, since the store or a handler
+  // may hang.
+  state_changed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return leases_.held().empty(); });
+  state_changed_.wait_for(lock, settings_.lease + leases_.timeout(),
+                          [this]() LIFERING_REQUIRES(mutex_) { return leases_.has_left(); });
+  state_changed_.wait_for(lock, settings_.handler_timeout,
+                          [this]() LIFERING_REQUIRES(mutex_) { return !keys_.has_calls(); });
+  is_stopped_ = true;
+  const bool store_hangs = is_calling_store_;
+  const std::size_t stuck = keys_.stuck_keys().size();
+  const auto waiting = std::exchange(waiting_enters_, {});
+  for (auto* each : {&store_wakeup_, &deadline_wakeup_, &gossip_wakeup_, &state_changed_})
+    each->notify_all();
+  lock.unlock();
+
+  for (const auto& [id, done] : waiting)
+    done->complete({{errc::stopped, has_left_text}, {}});
+  for (const listener& each : listeners_)
+    each.remove();
+  if (store_hangs) store_thread_.detach();
+  for (std::jthread* each : {&store_thread_, &deadline_thread_, &gossip_thread_})
+    *each = {};
+  workers_.finish(stuck, std::chrono::seconds{1} + settings_.lease);
+  publish({});
+  extension(cluster_).detach(*this);
+}
+
+// --- The application's calls ---
+
+request_id shell::begin_call(auto& done) {
+  const request_id id = ++last_request_id_;
+  done.on_cancel([weak = weak_from_this(), id] {
+    if (const auto self = weak.lock()) self->cancel(id);
+  });
+  return id;
+}
+
+void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
+  bool is_full = false;
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    is_full = waiting_enters_.size() >= waiting_requests_max;
+    if (is_full) return;
+    const request_id id = begin_call(*done);
+    waiting_enters_.emplace(id, std::move(done));
+    keys_.enter(id, key, now,
+                now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1}));
+  });
+  if (is_full) {
+    done->complete({{errc::busy, "too many requests are waiting; try again later"}, {}});
+  } else if (done) {  // drive() did nothing, because we have stopped.
+    done->complete({{errc::stopped, has_left_text}, {}});
+  }
+}
+
+void shell::cancel(request_id id) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    keys_.refuse(id, {errc::canceled, "the request was canceled"}, now);
+    balance_waits_.erase(id);
+  });
+}
+
+void shell::set_kept_active(std::string_view key, bool is_kept) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    is_kept ? keys_.keep_active(key, now) : keys_.deactivate(key, now);
+  });
+}
+
+void shell::abstain(bool abstains) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    if (std::exchange(abstains_, abstains) == abstains) return;
+    last_members_ = {};
+    read_view(now);
+  });
+}
+
+void shell::wait_balanced(milliseconds timeout, balance_receiver done) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    read_view(now);  // The caller may just have changed its phase or weight.
+    const request_id id = begin_call(*done);
+    timeout = std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::years{1});
+    balance_waits_[id] = {now + timeout, std::move(done)};
+  });
+  // drive() did nothing, because we have stopped.
+  if (done) done->complete({errc::stopped, has_left_text});
+}
+
+time_point shell::answer_balance_waits(time_point now) {
+  time_point next = base::never;
+  if (balance_waits_.empty()) return next;
+  const bool is_balanced = leases_.is_balanced(now);
+  // Report the member as ready now, so that it is ready when wait_balanced() returns.
+  if (is_balanced) report(now);
+  for (auto& [id, wait] : std::exchange(balance_waits_, {})) {
+    const auto& [deadline, done] = wait;
+    if (leases_.is_leaving()) {
+      done->complete({errc::stopped, has_left_text});
+    } else if (is_balanced) {
+      done->complete({});
+    } else if (now >= deadline) {
+      done->complete({errc::timed_out, explain_balance_timeout(describe(now))});
+    } else {
+      next = std::min(next, deadline);
+      balance_waits_[id] = std::move(wait);
+    }
+  }
+  return next;
+}
+
+ownership_status shell::status() {
+  const base::unique_lock lock(mutex_);
+  return describe(boot_time());
+}
+
+// --- Handlers ---
+
+/// One call of a handler, which ends when this object is destroyed. The calling thread owns a
+/// reference until the handler returns, and the completion owns one until it is called or
+/// destroyed.
+struct shell::handler_call {
+  ~handler_call() {
+    const auto self = owner.lock();
+    if (!self) return;
+    self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
+      self->keys_.handler_finished(*data, returned ? reported : returned, now);
+    });
+  }
+
+  /// Shared by the copies of a key_handler::completion.
+  struct shared_completion {
+    void report(const result<>& outcome) {
+      if (!is_reported.exchange(true)) std::exchange(call, nullptr)->reported = outcome;
+    }
+
+    std::shared_ptr<handler_call> call;
+    std::atomic<bool> is_reported{false};
+  };
+
+  std::weak_ptr<shell> owner;
+  tenure_data_ptr data;
+  result<> returned;
+  result<> reported{errc::canceled, "the handler did not call its completion callback"};
+};
+
+void shell::call_handler(handler_kind kind, tenure_data_ptr data) {
+  workers_.post([self = shared_from_this(), kind, data = std::move(data)] {
+    const ownership_handlers& all = self->handlers_;
+    const std::array handlers{&all.acquire, &all.release, &all.start, &all.stop};
+    const auto& function = access::function_of(*handlers.at(static_cast<std::size_t>(kind)));
+    const auto call = std::make_shared<handler_call>();
+    call->owner = self;
+    call->data = data;
+    if (kind == handler_kind::stop) data->stop().request_stop();
+    // Check the lease again, since this process may have been frozen after the call was queued.
+    const bool uses_state = kind == handler_kind::acquire || kind == handler_kind::release;
+    const auto done = std::make_shared<handler_call::shared_completion>();
+    done->call = call;
+    if (uses_state && !data->is_valid(boot_time()))
+      return done->report({errc::canceled, lease_ran_out_text});
+    if (!function) return done->report({});
+    call->returned = base::run_catching([&] {
+      function(access::make_tenure(data),
+               key_handler::completion([done](const result<>& given) { done->report(given); }));
+    });
+    if (!call->returned) done->report(call->returned);
+  });
+}
+
+void shell::release_together(std::vector<tenure_data_ptr> all) {
+  workers_.post([self = shared_from_this(), all = std::move(all)] {
+    self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
+      for (const tenure_data_ptr& each : all) {
+        self->keys_.handler_finished(
+            *each, each->is_valid(now) ? result<>{} : result<>{errc::canceled, lease_ran_out_text},
+            now);
+      }
+    });
+  });
+}
+
+void shell::run_deadlines() {
+  base::unique_lock lock(mutex_);
+  while (!is_stopped_) {
+    if (boot_time() < keys_deadline_) {
+      sleep_until(deadline_wakeup_, lock, keys_deadline_);
+      continue;
+    }
+    lock.unlock();
+    drive([](time_point) {});
+    lock.lock();
+  }
+}
+
+// --- The store ---
+
+void shell::run_store_calls() {
+  base::unique_lock lock(mutex_);
+  while (!is_stopped_) {
+    const auto request = leases_.next_request(boot_time(), base::wall_clock_ms());
+    if (!request) {
+      sleep_until(store_wakeup_, lock, leases_.next_deadline());
+      continue;
+    }
+    is_calling_store_ = true;
+    lock.unlock();
+    store_reply reply{.type = store_reply::kind::unknown};
+    reply.error = base::run_catching([&] { reply = perform(*request); }).message;
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      is_calling_store_ = false;
+      leases_.handle_reply(reply, now);
+      has_news_for_gossip_ = true;
+      gossip_wakeup_.notify_one();
+    });
+    lock.lock();
+  }
+}
+
+/// Throws the store's errors.
+store_reply shell::perform(const store_request& request) {
+  using enum store_request::kind;
+  const store_reply refusal{.type = store_reply::kind::refused};
+  const auto& [type, keys, record, timeout] = request;
+  if (type == list) return {.records = base::value_or_throw(store_->list(group_, timeout))};
+  if (type == get) return {.records = base::value_or_throw(store_->get(group_, keys, timeout))};
+  if (type == erase) {
+    auto erased = store_->erase(group_, record.key, record.version, timeout);
+    return base::value_or_throw(std::move(erased)) ? store_reply{} : refusal;
+  }
+  const auto version = base::value_or_throw(store_->write(group_, record, timeout)).value_or("");
+  return version.empty() ? refusal : store_reply{.version = version};
+}
+
+// --- Gossip ---
+
+void shell::wake_gossip() {
+  const base::unique_lock lock(mutex_);
+  has_news_for_gossip_ = true;
+  gossip_wakeup_.notify_one();
+}
+
+// This runs on a thread of its own, because cluster::update() waits for the protocol's thread.
+void shell::run_gossip() {
+  for (bool is_last = false; !is_last;) {
+    const auto silence = time_in_isolation(cluster_);
+    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      has_news_for_gossip_ = false;
+      read_view(now);
+      if (silence) leases_.set_isolated_since(now - *silence);
+    });
+    base::unique_lock lock(mutex_);
+    is_last = is_stopped_;
+    if (const auto to_notify = std::exchange(leases_.out().to_notify, {}); !to_notify.empty())
+      extension(cluster_).notify({topic_, "", {to_notify.begin(), to_notify.end()}},
+                                 notification_timeout);
+    const time_point now = boot_time();
+    report(now);
+    service_map entries = published_;
+    entries[topic_] = encode(leases_.announced(now));
+    // This entry puts us into the group's service ring. Its value is only a marker: clients reach
+    // us at the address in member::service.
+    entries[settings_.name] = "holder";
+    if (!leases_.is_in_ring()) entries.erase(settings_.name);
+    const std::vector<std::string> to_ask = std::exchange(leases_.out().to_ask, {});
+    const milliseconds timeout = 2 * leases_.timeout();
+    lock.unlock();
+
+    for (const std::string& name : to_ask)
+      ask_if_member_holds_shards(name, timeout);
+    publish(std::move(entries));
+    lock.lock();
+    gossip_wakeup_.wait_for(lock, gossip_poll_interval, [this]() LIFERING_REQUIRES(mutex_) {
+      return has_news_for_gossip_ || is_stopped_;
+    });
+  }
+}
+
+// Asks that member whether it holds shards. Each member gets a query of its own, so that a silent
+// one doesn't delay the others' answers.
+void shell::ask_if_member_holds_shards(const std::string& name, milliseconds timeout) {
+  const auto take_answer = [weak = weak_from_this()](const result<query_result>& outcome) {
+    const auto self = weak.lock();
+    const auto& answers = outcome.value.responses;
+    if (!self || answers.empty() || answers.begin()->second != holds_shards_text) return;
+    self->drive([&](time_point now)
+                    LIFERING_NO_THREAD_SAFETY_ANALYSIS { self->leases_.holder_answered(now); });
+  };
+  // A query that can't be sent is treated like one that is lost.
+  static_cast<void>(base::run_catching([&] {
+    messenger(cluster_).query({topic_, holds_shards_text, {name}}, timeout, take_answer);
+  }));
+}
+
+void shell::read_view(time_point now) {
+  if (!monitor(cluster_).running()) leases_.leave(now, default_release_time);
+  const member_list members = cluster_.members();
+  const bool is_isolated = monitor(cluster_).connectivity() == connectivity::isolated;
+  // cluster::members() returns the same array until something changes, so compare addresses.
+  const bool is_same =
+      !members.empty() && !last_members_.empty() && &members[0] == &last_members_[0];
+  if (std::exchange(is_isolated_, is_isolated) == is_isolated && is_same) return;
+  last_members_ = members;
+
+  gossip_view view;
+  for (const member& each : members) {
+    if (each.name == member_) {
+      phase_ = each.phase;
+      if (each.phase == member_phase::serving && !abstains_) view.weight = each.weight;
+      view.claims = each.claims_on(settings_.name);
+    } else if (const auto entry = each.services.find(topic_); entry != each.services.end()) {
+      if (const auto announced = decode_announcement(entry->second)) {
+        view.peers.push_back({std::make_shared<const member>(each), *announced,
+                              each.state == member_state::alive && !is_isolated});
+      }
+    }
+  }
+  leases_.set_view(std::move(view), now);
+}
+
+/// Replaces our entries in member::services.
+void shell::publish(service_map entries) {
+  if (entries == published_) return;
+  service_map change = entries;
+  for (const auto& [name, value] : published_)
+    change.emplace(name, "");
+  const result<> done = base::run_catching([&] { cluster_.update({.services = change}); });
+  if (done) published_ = std::move(entries);
+  // The next round tries again, but only the first failure is logged.
+  if (!std::exchange(has_failed_to_publish_, !done) && !done) {
+    extension(cluster_).log(
+        log_level::error,
+        settings_.name +
+            ": Failed to advertise this member; peers cannot forward requests to it: " +
+            done.message);
+  }
+}
+
+// --- Reports ---
+
+void shell::report(time_point now) {
+  const ownership_status state = describe(now);
+  is_ready_ = is_ready_ || state.serving;
+  component_report made{
+      .available = (is_ready_ && !leases_.should_be_avoided(now)) || leases_.is_leaving(),
+      .waiting_for = state.waiting_for,
+      .summary = std::to_string(state.active_keys) + " active keys, " +
+                 std::to_string(state.shards_moving) + " shards moving",
+      .degraded = leases_.is_degraded() || !keys_.trouble(now).empty(),
+      .holds_lease = state.serving && state.shards > 0,
+      .moves_are_slow = leases_.is_store_slow()};
+  if (!state.error_message.empty()) made.summary += ", " + state.error_message;
+
+  const bool is_stable = leases_.is_leaving() ? leases_.has_left()
+                         : phase_ == member_phase::draining
+                             ? state.shards == 0
+                             : state.balanced && state.stuck_keys == 0;
+  if (is_stable) made.settled_in = phase_;
+  if (const std::uint64_t lost = keys_.statistics().lost_in_leave; lost > 0) {
+    made.handed_over = {
+        errc::keys_lost,
+        base::quoted(settings_.name) + " lost " + std::to_string(lost) +
+            " keys that could not be released during shutdown; see the log for the cause"};
+  }
+  extension(cluster_).report(*this, std::move(made));
+}
+
+ownership_status shell::describe(time_point now) const {
+  const session_table& sessions = leases_.sessions();
+  const key_machine::counters& keys = keys_.statistics();
+  ownership_status state{.serving = leases_.may_take(now),
+                         .balanced = leases_.is_balanced(now),
+                         .active_keys = keys.active,
+                         .stuck_keys = keys_.stuck_keys().size(),
+                         .shards = leases_.held().size(),
+                         .error_message = leases_.trouble(now),
+                         .acquired = keys.acquired,
+                         .released = keys.released,
+                         .lost = keys.lost,
+                         .failed = keys.failed,
+                         .store_requests = leases_.statistics().requests,
+                         .store_errors = leases_.statistics().errors,
+                         .store_rollbacks = leases_.statistics().rollbacks};
+  for (const auto& [key, each] : sessions.all())
+    state.members += sessions.has_our_shard_bits(each);
+  const auto add_trouble = [&state](const std::string& text) {
+    state.error_message += (state.error_message.empty() || text.empty() ? "" : ", and ") + text;
+  };
+  if (const auto& stuck = keys_.stuck_keys(); !stuck.empty())
+    add_trouble("the key " + base::quoted(*stuck.begin()) + " is stuck in a handler");
+  if (const auto unreleased = keys_.unreleased_keys(); !unreleased.empty())
+    add_trouble("release handler failed for " + base::name_list(unreleased));
+  add_trouble(keys_.trouble(now));
+
+  std::set<std::string_view> awaited_members;
+  const shard_set& assigned = sessions.assigned_to_us();
+  (assigned - leases_.held()).for_each([&](shard_id id) {
+    ++state.shards_moving;
+    if (const session* source = sessions.location_of(id).source)
+      awaited_members.insert(source->record.member);
+  });
+  (leases_.held() - assigned).for_each([&](shard_id id) {
+    ++state.shards_moving;
+    const bool waits_for_us = sessions.ready_to_move().contains(id);
+    awaited_members.insert(waits_for_us ? member_ : sessions.location_of(id).target->record.member);
+  });
+  state.waiting_for.assign(awaited_members.begin(), awaited_members.end());
+  return state;
+}
+
+void shell::on_leave(milliseconds timeout) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    leases_.leave(now, timeout);
+    report(now);
+  });
+}
+
+std::optional<held_keys> shell::list_keys(std::size_t limit) {
+  const base::unique_lock lock(mutex_);
+  return held_keys{settings_.name, keys_.statistics().active, keys_.list_keys(limit, boot_time())};
+}
+
+void shell::add_metrics(std::vector<metric>& all) {
+  const ownership_status now = status();
+  const auto add = [&](const char* name, const char* help, bool counter, std::uint64_t value) {
+    all.push_back({std::string("ownership_") + name,
+                   help,
+                   {{"group", settings_.name}},
+                   counter,
+                   static_cast<double>(value)});
+  };
+  add("serving", "Whether this member has a lease and can acquire shards (1) or not (0).", false,
+      now.serving);
+  add("members", "Number of members that have a lease in the lease store.", false, now.members);
+  add("active_keys", "Number of keys held by this member.", false, now.active_keys);
+  add("stuck_keys", "Number of keys whose handler has exceeded its timeout.", false,
+      now.stuck_keys);
+  add("shards", "Number of shards held by this member.", false, now.shards);
+  add("shards_moving", "Number of shards being handed off to or from this member.", false,
+      now.shards_moving);
+  add("acquired", "Total number of keys acquired.", true, now.acquired);
+  add("released", "Total number of keys released.", true, now.released);
+  add("lost",
+      "Total number of keys whose state was discarded without a successful call to the release "
+      "handler.",
+      true, now.lost);
+  add("handler_failures", "Total number of failed handler calls.", true, now.failed);
+  add("store_requests", "Total number of lease store requests.", true, now.store_requests);
+  add("store_errors", "Total number of failed lease store requests.", true, now.store_errors);
+  add("store_rollbacks", "Total number of times the lease store lost acknowledged writes.", true,
+      now.store_rollbacks);
+  for (const std::string& name : now.waiting_for) {
+    add("waiting_for",
+        "Always 1. The member label identifies a member that is delaying a shard handoff.", false,
+        1);
+    all.back().labels.emplace_back("member", name);
+  }
+}
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,68 @@
+// The encoding of what members answer in a survey.
+#include "control/health_response.hpp"
+
+#include "support/catch.hpp"
+#include "support/hex.hpp"
+
+namespace {
+
+using lifering::control::decode_reachability, lifering::control::decode_survey_answer;
+using lifering::control::reachability, lifering::control::survey_answer;
+
+survey_answer sample_answer() {
+  return {.view_checksum = 0x04030201,
+          .condition = {true, true, true, true, true, "jobs"},
+          .absent_ids = {5, 6},
+          .other_side_at = lifering::endpoint::parse("10.0.0.9:1"),
+          .next_member = {.udp = true},
+          .balancer_status = "is paused"};
+}
+
+// Members of different versions read each other's answers, so these recordings are never changed.
+TEST_CASE("recorded answers keep their meaning, also with the fields of a later version") {
+  const std::string later = GENERATE("", "\x7a\4more");
+  const std::string condition =
+      lifering_test::bytes_from_hex("0801 1001 1801 2001 2801 32046a6f6273");
+  const std::string answer =
+      lifering_test::bytes_from_hex("0d01020304 1210") + condition +
+      lifering_test::bytes_from_hex(
+          "1a080500000006000000 220a31302e302e302e393a31 2a0408011000 3209697320706175736564");
+  CHECK(sample_answer().condition.encode() == condition);
+  CHECK((lifering::member_condition::decode(condition + later) == sample_answer().condition));
+  CHECK(encode(sample_answer(), 1000) == answer);
+  CHECK((decode_survey_answer(answer + later) == sample_answer()));
+  CHECK(encode(reachability{.tcp = true}) == lifering_test::bytes_from_hex("0800 1001"));
+  CHECK((decode_reachability(lifering_test::bytes_from_hex("0800 1001") + later) ==
+         reachability{.tcp = true}));
+}
+
+TEST_CASE("a condition distinguishes elapsed flap damping from none") {
+  lifering::member_condition damped{.flap_damping_left = std::chrono::seconds(0)};
+  CHECK(damped.encode() == lifering_test::bytes_from_hex("4000"));
+  CHECK((lifering::member_condition::decode(damped.encode()) == damped));
+}
+
+TEST_CASE("an answer that is too long loses only the ends of its texts") {
+  survey_answer whole = sample_answer();
+  whole.condition.component_reports.assign(300, 'r');
+  whole.balancer_status.assign(200, 'b');
+  for (std::size_t size_max = 50; size_max < 600; ++size_max) {
+    const std::string bytes = encode(whole, size_max);
+    REQUIRE(bytes.size() <= size_max);
+    survey_answer read = decode_survey_answer(bytes).value();
+    REQUIRE(read.condition.component_reports.size() + read.balancer_status.size() >=
+            std::min<std::size_t>(500, size_max - std::min<std::size_t>(size_max, 60)));
+    read.condition.component_reports = whole.condition.component_reports;
+    read.balancer_status = whole.balancer_status;
+    REQUIRE((read == whole));
+  }
+}
+
+TEST_CASE("malformed bytes are no answer") {
+  CHECK_FALSE(decode_survey_answer("\x12\5ab"));
+  CHECK_FALSE(decode_survey_answer("\x12\1\x32"));
+  CHECK_FALSE(decode_reachability("\x08"));
+  CHECK_FALSE(decode_reachability(""));
+}
+
+}  // namespace
