@@ -34,7 +34,7 @@ PROCESSORS = len(os.sched_getaffinity(0))
 # These tests build the library by themselves, don't run it, or need the machine alone.
 LABELS_LEFT_OUT = ["package", "cross", "model", "bench", "chaos", "hosts"]
 SLOWEST_TEST = 90  # Seconds. A test that takes longer without a mutant is left out.
-MEMORY_MAX = 6 << 30  # Bytes for one process, since a mutant may allocate in an endless loop.
+MAX_MEMORY = 6 << 30  # Bytes for one process, since a mutant may allocate in an endless loop.
 
 # The switch. It neither allocates nor changes errno, since some tests count the one and some conditions read the other.
 SWITCH = """
@@ -327,7 +327,7 @@ def main():
     with concurrent.futures.ThreadPoolExecutor(len(tests)) as pool:
         list(pool.map(lambda test: run_without_mutants(tree, test), tests))
 
-    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_MAX, MEMORY_MAX))
+    resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY, MAX_MEMORY))
     survivors = []
     with concurrent.futures.ThreadPoolExecutor(5 * PROCESSORS) as pool:
         verdicts = {pool.submit(judge, tree, mutant, tests, arguments.seconds): mutant for mutant in mutants}

@@ -35,7 +35,7 @@ using std::chrono::steady_clock;
 using body = http::basic_dynamic_body<beast::flat_buffer>;
 
 inline constexpr std::size_t buffer_size = 16 << 10;  ///< Also the limit for a message's header.
-inline constexpr std::ptrdiff_t header_lines_max = 128;
+inline constexpr std::ptrdiff_t max_header_lines = 128;
 
 /// Thrown for a message that breaks a rule or a limit. Its connection can't be used any further.
 struct bad_message : std::runtime_error {
@@ -61,7 +61,7 @@ struct connection {
     const std::size_t size = co_await asio::async_read_until(
         stream, input, "\r\n\r\n", asio::redirect_error(use_awaitable, error));
     const auto* text = static_cast<const char*>(input.data().data());
-    if (error == asio::error::not_found || std::count(text, text + size, '\n') > header_lines_max)
+    if (error == asio::error::not_found || std::count(text, text + size, '\n') > max_header_lines)
       throw bad_message(status::request_header_fields_too_large, "the header is too large");
     if (error) throw system_error(error);
     parser.header_limit(buffer_size);
@@ -94,7 +94,7 @@ struct client : connection {
 
   /// Reads a whole request, and passes its body to `append` piece by piece. The header then has no
   /// hop-by-hop fields. Throws bad_message, which the server turns into an error response.
-  awaitable<void> read_request(http::request_header<>& header, std::size_t body_max,
+  awaitable<void> read_request(http::request_header<>& header, std::size_t max_body,
                                std::function<void(std::string_view)> append);
 
   /// Formats the status line and the header of a response, with the version and the Connection

@@ -35,8 +35,8 @@ constexpr auto stop_timeout = 20s;   ///< From closing the port to dropping all 
 
 // These decide which clients count as stalled. Such clients are disconnected only when new ones
 // need their place.
-constexpr std::size_t rate_min = 32 << 10;  ///< The lowest acceptable rate, in bytes per second.
-constexpr auto credit_max = 500ms;          ///< The longest pause that a faster client can earn.
+constexpr std::size_t min_rate = 32 << 10;  ///< The lowest acceptable rate, in bytes per second.
+constexpr auto max_credit = 500ms;          ///< The longest pause that a faster client can earn.
 constexpr auto stall_time = 50ms;           ///< How far a client may fall behind that rate.
 
 awaitable<void> sleep_for(steady_clock::duration time) {
@@ -142,10 +142,10 @@ void append_fields(const http::fields& fields, std::string& to) {
   }
 }
 
-awaitable<void> client::read_request(http::request_header<>& header, std::size_t body_max,
+awaitable<void> client::read_request(http::request_header<>& header, std::size_t max_body,
                                      std::function<void(std::string_view)> append) {
   http::request_parser<body> parser;
-  parser.body_limit(body_max);
+  parser.body_limit(max_body);
   std::size_t size = 0;
   try {
     co_await read_header(parser);
@@ -214,8 +214,8 @@ void client::start_waiting(steady_clock::duration timeout) {
 }
 
 void client::count_progress(std::size_t bytes) {
-  const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / rate_min);
-  waiting_since = std::min(waiting_since + earned, steady_clock::now() + credit_max);
+  const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / min_rate);
+  waiting_since = std::min(waiting_since + earned, steady_clock::now() + max_credit);
 }
 
 /// One thread, with the connections that it has accepted. Only that thread touches them, so nothing
@@ -228,7 +228,7 @@ class server::worker {
                   ::fcntl(listening.native_handle(), F_DUPFD_CLOEXEC, 0)),
         handle_(std::move(handle)),
         header_timeout_(options.header_timeout),
-        clients_max_(clients_allowed(options.clients_max) / options.threads) {
+        max_clients_(clients_allowed(options.max_clients) / options.threads) {
     acceptor_.non_blocking(true);
     asio::co_spawn(io_, accept(), asio::detached);
     running_ = std::async(std::launch::async, [this] { io_.run(); });
@@ -270,7 +270,7 @@ class server::worker {
     for (boost::system::error_code error;;) {
       tcp::socket socket = acceptor_.accept(error);
       if (!error) {
-        while (clients_.size() >= clients_max_) {
+        while (clients_.size() >= max_clients_) {
           if (!disconnect_stalled(clients_)) co_await sleep_for(stall_time / 10);
         }
         admit(std::make_shared<client>(std::move(socket)));
@@ -321,7 +321,7 @@ class server::worker {
   tcp::acceptor acceptor_;
   handler handle_;
   steady_clock::duration header_timeout_;
-  std::size_t clients_max_;
+  std::size_t max_clients_;
   std::vector<client*> clients_;
   bool is_shutting_down_ = false;
   /// Used only by the thread that destroys the server.

@@ -53,7 +53,7 @@ struct server_options {
   unsigned threads = 2;
   /// The maximum number of concurrent clients; clients_allowed() may lower it. Beyond this number,
   /// a new client takes the place of one that is idle or has stalled, or else it waits.
-  std::size_t clients_max = 16384;
+  std::size_t max_clients = 16384;
   /// How long a client may take to send a request's header, including the idle time before it. A
   /// proxy in front must close an idle connection sooner, or it may send a request on a connection
   /// that the server is closing.

@@ -25,7 +25,7 @@ class offer_backoff {
       // Double the length of the backoff, unless we are backing off already. One fault can be
       // reported in several rounds, once for each segment that times out, and must count only once.
       if (refusing_rounds_ == 0)
-        last_length_ = std::clamp(2 * last_length_, rounds_min, rounds_max);
+        last_length_ = std::clamp(2 * last_length_, min_rounds, max_rounds);
       refusing_rounds_ = last_length_;
       allowed_load_ = 0;
     } else if (refusing_rounds_ > 0) {
@@ -56,8 +56,8 @@ class offer_backoff {
   /// How much `allowed_load_` grows in each round after a backoff, even if no load arrives.
   static constexpr double allowed_growth_per_round = 0.02;
   /// The shortest and the longest backoff, in rounds.
-  static constexpr unsigned rounds_min = 6;
-  static constexpr unsigned rounds_max = 192;
+  static constexpr unsigned min_rounds = 6;
+  static constexpr unsigned max_rounds = 192;
 
   /// The load of the accepted segments whose requests have recently begun to come. It is halved in
   /// every round, so that older arrivals count less.

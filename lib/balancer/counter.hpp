@@ -33,7 +33,7 @@ namespace lifering::balancer_detail {
 /// Adds up the costs of requests for each ring segment. Any thread may add a cost.
 class counter {
  public:
-  static constexpr std::size_t key_bytes_max = 100;  ///< Longer keys are cut in the metrics.
+  static constexpr std::size_t max_key_bytes = 100;  ///< Longer keys are cut in the metrics.
 
   explicit counter(const placement_options& placement)
       : empty_ring_(hash_ring(placement).snapshot()),
@@ -112,7 +112,7 @@ class counter {
     std::atomic<slot_state> state;
     std::uint32_t segment;
     std::size_t size;  ///< The length of the key in `bytes`.
-    std::array<char, key_bytes_max> bytes;
+    std::array<char, max_key_bytes> bytes;
   };
 
   static std::uint64_t random_bits() noexcept {
@@ -134,7 +134,7 @@ class counter {
       return;
     }
     slot.segment = segment;
-    slot.size = key.copy(slot.bytes.data(), key_bytes_max);
+    slot.size = key.copy(slot.bytes.data(), max_key_bytes);
     // Pairs with the acquire in collect(), which may now read the key.
     slot.state.store(slot_state::filled, std::memory_order_release);
   }

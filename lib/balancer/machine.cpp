@@ -43,8 +43,8 @@ constexpr unsigned rounds_until_small_moves = 7;
 /// As a last resort, a member that is overloaded by one busy segment gives all its small segments
 /// to its peers ("evacuates"). It first waits for a number of rounds between these limits. The wait
 /// doubles whenever the busy segment calms down again, so that repeated bursts soon cause no moves.
-constexpr unsigned evacuation_wait_rounds_min = 24;
-constexpr unsigned evacuation_wait_rounds_max = 384;
+constexpr unsigned min_evacuation_wait_rounds = 24;
+constexpr unsigned max_evacuation_wait_rounds = 384;
 
 // When the measures against an overload are undone.
 
@@ -73,13 +73,13 @@ constexpr std::chrono::milliseconds arrival_timeout{3000};
 constexpr double costly_factor = 1.5;
 /// If a segment that we have just taken over has more load than expected, we blame cold caches for
 /// at least this many rounds. If the load is still high then, we wait twice as long the next time.
-constexpr unsigned cache_wait_rounds_min = 48;
+constexpr unsigned min_cache_wait_rounds = 48;
 /// Just after a move, cold caches multiply a segment's load by some factor, the "move cost". Until
 /// some member has measured that factor, we assume this value.
 constexpr double unknown_move_cost = 10;
 /// We try for this many rounds to move small segments, in order to measure how much extra load a
 /// move causes. If no member has a measurement by then, we assume that moves cause none.
-constexpr unsigned move_cost_test_rounds_max = 4;
+constexpr unsigned max_move_cost_test_rounds = 4;
 /// Our estimate of the extra load that a move causes may be too high and prevent all moves. So we
 /// lower it after this many overloaded rounds in which no member has measured it anew.
 constexpr unsigned rounds_until_cost_is_stale = 96;
@@ -134,8 +134,8 @@ machine::machine(std::string name, const balancer_options& options, base::rng ra
     : name_(std::move(name)),
       options_(options),
       random_(random),
-      cache_wait_rounds_(cache_wait_rounds_min),
-      evacuation_wait_rounds_(evacuation_wait_rounds_min) {}
+      cache_wait_rounds_(min_cache_wait_rounds),
+      evacuation_wait_rounds_(min_evacuation_wait_rounds) {}
 
 void machine::change_ring(std::uint32_t max_fan_out) {
   options_.max_width = max_fan_out;
@@ -199,9 +199,9 @@ double machine::large_load() const {
 
 /// Whether we are still moving small segments as a test, to measure how much extra load a move
 /// causes through cold caches. That ends as soon as any member has measured it, or after
-/// `move_cost_test_rounds_max` rounds of trying.
+/// `max_move_cost_test_rounds` rounds of trying.
 bool machine::is_testing_move_cost() const {
-  return move_cost_.generation == 0 && move_cost_test_rounds_ <= move_cost_test_rounds_max;
+  return move_cost_.generation == 0 && move_cost_test_rounds_ <= max_move_cost_test_rounds;
 }
 
 double machine::assumed_move_cost() const {
@@ -332,7 +332,7 @@ void machine::check_arrivals(const ring_table& ring,
   // load. If our other segments bring little load too, we are probably broken, and use 40 %.
   // Otherwise we use 15 %, because requests may just be cheaper here than on the previous member.
   const double missing_below = proven_relative_load() < 0.5 ? 0.4 : 0.15;
-  const auto low_rounds_max = std::max<std::int64_t>(2, arrival_timeout / options_.interval);
+  const auto max_low_rounds = std::max<std::int64_t>(2, arrival_timeout / options_.interval);
   double arrived = 0, arrived_cost = 0, missing = 0;
   bool load_stayed_high = false;
   for (auto next = tracked_.begin(); next != tracked_.end();) {
@@ -347,19 +347,19 @@ void machine::check_arrivals(const ring_table& ring,
     // `share` is our part of the segment's load with the members that share it now, and
     // tracked.share() is our part as of the last round. We expect a load between the two.
     const double share = tracked.load.value / fan_out;
-    const double share_max = std::max(share, tracked.share());
+    const double max_share = std::max(share, tracked.share());
     const bool has_arrived_before = tracked.arrival->costly_rounds > 0;
     if (!has_arrived_before && load < missing_below * std::min(share, tracked.share())) {
-      if (++tracked.arrival->low_rounds < low_rounds_max) continue;
+      if (++tracked.arrival->low_rounds < max_low_rounds) continue;
       missing += share;
       tracked_.erase(at);
       continue;
     }
     if (!has_arrived_before) {
       arrived += share;
-      arrived_cost += load * share / share_max;
+      arrived_cost += load * share / max_share;
     }
-    const bool is_costly = load > costly_factor * share_max;
+    const bool is_costly = load > costly_factor * max_share;
     if (is_costly && ++tracked.arrival->costly_rounds <= cache_wait_rounds_) continue;
     load_stayed_high = load_stayed_high || is_costly;
     tracked.arrival.reset();
@@ -370,7 +370,7 @@ void machine::check_arrivals(const ring_table& ring,
     //   - Its traffic has really grown. So we reset our estimate of a move's extra load to none.
     //   - Its caches warm slowly. So we wait twice as long the next time.
     move_cost_ = {move_cost_.generation + 1, 1};
-    cache_wait_rounds_ = std::min(2 * cache_wait_rounds_, 64 * cache_wait_rounds_min);
+    cache_wait_rounds_ = std::min(2 * cache_wait_rounds_, 64 * min_cache_wait_rounds);
   }
   // Record by what factor the new segments' load exceeded the expected load. An excess below 3 % of
   // our ideal load may be chance, so it counts as none.
@@ -386,7 +386,7 @@ void machine::check_arrivals(const ring_table& ring,
 void machine::note_move_cost(double factor) {
   factor = std::max(factor, (factor + move_cost_.factor) / 2);
   move_cost_ = {move_cost_.generation + 1,
-                factor < 2.5 ? 1 : std::min(factor, move_cost::factor_max)};
+                factor < 2.5 ? 1 : std::min(factor, move_cost::max_factor)};
 }
 
 /// Lowers our estimate of the extra load that a move causes, if it is old and we have long been
@@ -409,8 +409,8 @@ void machine::shorten_waits_if_quiet() {
   uneventful_rounds_ = has_cold_cache || evacuated_load_ ? 0 : uneventful_rounds_ + 1;
   if (uneventful_rounds_ < rounds_until_shorter_waits) return;
   uneventful_rounds_ = 0;
-  cache_wait_rounds_ = std::max(cache_wait_rounds_ / 2, cache_wait_rounds_min);
-  evacuation_wait_rounds_ = std::max(evacuation_wait_rounds_ / 2, evacuation_wait_rounds_min);
+  cache_wait_rounds_ = std::max(cache_wait_rounds_ / 2, min_cache_wait_rounds);
+  evacuation_wait_rounds_ = std::max(evacuation_wait_rounds_ / 2, min_evacuation_wait_rounds);
 }
 
 /// Whether the segment has so little load that its original owner could have it back or, if it is
@@ -569,24 +569,24 @@ std::vector<std::uint32_t> machine::segments_worth_a_claim() const {
 /// For each segment that puts too much load on each of its members, plans to ask further peers to
 /// share it.
 void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments) {
-  const std::size_t fan_out_max = std::min<std::size_t>(options_.max_width, serving_members_);
-  const double share_max = largest_share_fraction * usual_load_;
+  const std::size_t fan_out_limit = std::min<std::size_t>(options_.max_width, serving_members_);
+  const double max_share = largest_share_fraction * usual_load_;
   for (const std::uint32_t segment : segments) {
     const tracked_segment& tracked = tracked_.at(segment);
     const assignment assigned = assignment_of(ring, name_, segment);
     const bool is_changing = assigned.fan_out != tracked.fan_out;
-    if (tracked.is_pinned || is_changing || tracked.fan_out >= fan_out_max) continue;
-    if (tracked.share() > share_max && tracked.load.samples > 0) {
+    if (tracked.is_pinned || is_changing || tracked.fan_out >= fan_out_limit) continue;
+    if (tracked.share() > max_share && tracked.load.samples > 0) {
       // `fan_out` is how many members the segment needs. Every member that serves it now computes
       // the same number, and recruits only its own part (`targets`) of the missing members.
       const auto fan_out = static_cast<std::size_t>(
-          std::min(tracked.load.value / share_max + 1, static_cast<double>(fan_out_max)));
+          std::min(tracked.load.value / max_share + 1, static_cast<double>(fan_out_limit)));
       const std::size_t targets = (fan_out - 1 - assigned.rank) / tracked.fan_out;
       if (targets > 0) planned_offers_.push_back({offer_kind::share, segment, targets, fan_out});
-    } else if (is_stuck() && tracked.share() > 0.6 * share_max && planned_offers_.empty()) {
+    } else if (is_stuck() && tracked.share() > 0.6 * max_share && planned_offers_.empty()) {
       // We have long been overloaded, and no peer has room for our whole part of this segment. So
-      // we ask one more peer to share it. We do that only above 0.6 * `share_max`, because below
-      // 0.5 * `share_max` the new member would find the load too low and leave again.
+      // we ask one more peer to share it. We do that only above 0.6 * `max_share`, because below
+      // 0.5 * `max_share` the new member would find the load too low and leave again.
       planned_offers_.push_back({offer_kind::share, segment, 1, tracked.fan_out + 1});
     }
   }
@@ -704,7 +704,7 @@ void machine::update_evacuation(const ring_table& ring) {
   } else if (rounds_with_room_ >= rounds_until_evacuation_ends) {
     evacuated_load_.reset();
     if (hot_rounds == 0)
-      evacuation_wait_rounds_ = std::min(2 * evacuation_wait_rounds_, evacuation_wait_rounds_max);
+      evacuation_wait_rounds_ = std::min(2 * evacuation_wait_rounds_, max_evacuation_wait_rounds);
   }
 }
 
@@ -743,14 +743,14 @@ std::optional<double> machine::target_limit(offer_kind kind, const tracked_segme
     // Normally a peer must have room for its part of a shared segment. We allow it to become
     // overloaded for a while in three cases:
     //   - We are overloaded ourselves.
-    //   - Our part of the segment is more than twice `share_max`.
-    //   - Our part exceeds `share_max` and the segment has lost members, as in a rolling restart.
-    // `share_max` also grows with our own load, since `usual_load_` lags behind a cluster-wide
+    //   - Our part of the segment is more than twice `max_share`.
+    //   - Our part exceeds `max_share` and the segment has lost members, as in a rolling restart.
+    // `max_share` also grows with our own load, since `usual_load_` lags behind a cluster-wide
     // rise.
-    const double share_max =
+    const double max_share =
         largest_share_fraction * std::max(usual_load_, high_load() / capacity_);
     const bool has_lost_members = tracked.fan_out < tracked.greatest_fan_out;
-    const bool is_urgent = tracked.share() > (has_lost_members ? 1 : 2) * share_max;
+    const bool is_urgent = tracked.share() > (has_lost_members ? 1 : 2) * max_share;
     if (overloaded_rounds_ == 0 && !is_urgent) return usual_load_ + 2 * margin();
     return std::max(own, usual_load_) + std::max(relief, is_urgent ? tracked.share() : 0);
   }

@@ -63,7 +63,7 @@ std::optional<reply_message> decode_reply(std::string_view bytes) {
   if (std::max(in.pause_generation(), in.cost_generation()) > UINT64_MAX / 2) return reply;
   reply.pause = {in.pause_generation(), in.is_paused()};
   reply.cost = {in.cost_generation(),
-                std::clamp(from_thousandths(in.cost_factor()), 1.0, move_cost::factor_max)};
+                std::clamp(from_thousandths(in.cost_factor()), 1.0, move_cost::max_factor)};
   return reply;
 }
 

@@ -31,7 +31,7 @@ struct pause_command {
 /// member. The members that take over segments measure it, and every reply spreads it. Of two
 /// values, the one with the higher generation is newer.
 struct move_cost {
-  static constexpr double factor_max = 50;
+  static constexpr double max_factor = 50;
 
   std::uint64_t generation = 0;  ///< 0 until some member has measured a move.
   double factor = 1;

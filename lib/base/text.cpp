@@ -6,7 +6,7 @@
 namespace lifering::base {
 namespace {
 
-constexpr std::size_t shown_max = 64;  ///< Quoted texts are cut after this many bytes.
+constexpr std::size_t max_shown = 64;  ///< Quoted texts are cut after this many bytes.
 
 /// Writes each byte for which `needs_escape` is true as \xHH.
 std::string escaped_if(std::string_view text, auto needs_escape) {
@@ -32,13 +32,13 @@ std::string escaped(std::string_view text, std::string_view also) {
 }
 
 std::string quoted_start(std::string_view text) {
-  return '"' + escaped(text.substr(0, shown_max), "\"\\") +
-         (text.size() > shown_max ? "...\"" : "\"");
+  return '"' + escaped(text.substr(0, max_shown), "\"\\") +
+         (text.size() > max_shown ? "...\"" : "\"");
 }
 
 std::string quoted(std::string_view text) {
   auto result = quoted_start(text);
-  if (text.size() > shown_max) result += " (" + std::to_string(text.size()) + " bytes)";
+  if (text.size() > max_shown) result += " (" + std::to_string(text.size()) + " bytes)";
   return result;
 }
 

@@ -18,7 +18,7 @@ using std::chrono::steady_clock;
 
 /// The largest ring table has 2^22 segments with a two-byte owner each, which is 8 MiB. The other
 /// 8 MiB leave room for the list of members.
-constexpr std::size_t response_bytes_max = 16 << 20;
+constexpr std::size_t max_response_bytes = 16 << 20;
 
 /// Waits until the socket is ready for `events`. Throws errc::timed_out or errc::canceled.
 void await_socket(int socket, short events, steady_clock::time_point deadline, int cancel) {
@@ -53,7 +53,7 @@ std::string exchange(const http_server& server, const http_request& request) {
 
   deadline = steady_clock::now() + request.response_timeout;
   std::string response;
-  for (char buffer[1 << 16]; response.size() <= response_bytes_max;) {
+  for (char buffer[1 << 16]; response.size() <= max_response_bytes;) {
     await_socket(socket.get(), POLLIN, deadline, request.cancel_descriptor);
     const auto size = base::checked(::recv(socket.get(), buffer, sizeof buffer, 0));
     if (size == 0) return response;
@@ -66,10 +66,10 @@ std::string exchange(const http_server& server, const http_request& request) {
 /// back in a request.
 std::string cluster_id_in(std::string_view headers) {
   constexpr std::string_view prefix = "application/octet-stream; cluster=";
-  constexpr std::size_t length_max = 3 * 64;
+  constexpr std::size_t max_length = 3 * 64;
   const auto found = headers.find(prefix);
   if (found == headers.npos) return {};
-  const auto rest = headers.substr(found + prefix.size(), length_max);
+  const auto rest = headers.substr(found + prefix.size(), max_length);
   const std::string allowed = std::string(base::unreserved_characters) + '%';
   return std::string(rest.substr(0, rest.find_first_not_of(allowed)));
 }
@@ -77,9 +77,9 @@ std::string cluster_id_in(std::string_view headers) {
 }  // namespace
 
 std::string redacted_first_line(std::string_view text, std::string_view bearer_token) {
-  constexpr std::size_t line_max = 300;
+  constexpr std::size_t max_line = 300;
   std::string line;
-  while (!text.empty() && text.front() != '\n' && line.size() < line_max) {
+  while (!text.empty() && text.front() != '\n' && line.size() < max_line) {
     const bool is_secret = !bearer_token.empty() && text.starts_with(bearer_token);
     line += is_secret ? "[token]" : text.substr(0, 1);
     text.remove_prefix(is_secret ? bearer_token.size() : 1);

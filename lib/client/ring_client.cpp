@@ -41,10 +41,10 @@ constexpr milliseconds request_interval = 20ms;
 constexpr milliseconds round_interval = 500ms;
 /// After this many answers from members that may be cut off from the cluster's majority, we stop
 /// looking for a member of the majority.
-constexpr std::size_t minority_answers_max = 16;
+constexpr std::size_t max_minority_answers = 16;
 
 bool is_control_address(const std::string& address) {
-  if (base::is_socket_path(address)) return address.size() <= base::socket_address::path_max;
+  if (base::is_socket_path(address)) return address.size() <= base::socket_address::max_path;
   // We parse the address like that of a seed (a member to join through). But it must include a port
   // or name an SRV record, because a member's HTTP control endpoint has no default port.
   const auto seed = net::seed::parse(address);
@@ -91,7 +91,7 @@ class follower {
 
   static constexpr auto never = steady_clock::time_point::min();
   /// A longer timeout could overflow the clock.
-  static constexpr milliseconds wait_max = std::chrono::years(1);
+  static constexpr milliseconds max_wait = std::chrono::years(1);
 
   ring_detail::publication<table> published{std::make_shared<table>()};
   const ring_client_options options;
@@ -181,7 +181,7 @@ void follower::add_waiting_call(milliseconds timeout, waiting_call call) {
   if (waits_are_over() || timeout <= 0ms) return call->complete(wait_result());
   if (!timeout_thread_.joinable())
     timeout_thread_ = base::start_thread("lifering-wait", [this] { complete_waiting_calls(); });
-  waiting_calls_.emplace(steady_clock::now() + std::min(timeout, wait_max), std::move(call));
+  waiting_calls_.emplace(steady_clock::now() + std::min(timeout, max_wait), std::move(call));
   confirmed.notify_all();
 }
 
@@ -189,7 +189,7 @@ void follower::complete_waiting_calls() {
   base::unique_lock lock(mutex);
   while (!waits_are_over() || !waiting_calls_.empty()) {
     const auto now = steady_clock::now();
-    const auto next = waiting_calls_.empty() ? now + wait_max : waiting_calls_.begin()->first;
+    const auto next = waiting_calls_.empty() ? now + max_wait : waiting_calls_.begin()->first;
     if (waits_are_over() || next <= now) {
       waiting_calls_.extract(waiting_calls_.begin()).mapped()->complete(wait_result());
     } else {
@@ -236,12 +236,12 @@ void follower::run() {
 /// Polls one server for as long as its answers come from members in the cluster's majority. After
 /// an answer from a member that may be cut off, we ask the same address again, because it may be a
 /// load balancer that picks another member next time. To bound these retries, each of the
-/// `server_count` servers gets an equal part of `minority_answers_max`.
+/// `server_count` servers gets an equal part of `max_minority_answers`.
 void follower::follow_server(const http_server& server, std::size_t server_count, round& progress) {
   // Our first request asks for an immediate answer, and only later ones are long polls. Behind a
   // proxy, a dead member shows only as a timeout, and a long poll has a much longer timeout.
   bool has_answered = false;
-  for (std::size_t attempts = 0; attempts * server_count < minority_answers_max;) {
+  for (std::size_t attempts = 0; attempts * server_count < max_minority_answers;) {
     const auto& best = progress.best_minority.sent_table;
     const bool is_current = last_received_->tag == published.latest()->tag && !best;
     const poll_result received =
@@ -394,7 +394,7 @@ table_view ring_client::ring() const noexcept {
 
 result<> ring_client::wait_for_table(milliseconds timeout) const {
   base::unique_lock lock(follower_->mutex);
-  follower_->confirmed.wait_for(lock, std::clamp(timeout, 0ms, follower::wait_max),
+  follower_->confirmed.wait_for(lock, std::clamp(timeout, 0ms, follower::max_wait),
                                 [this] { return age() != milliseconds::max(); });
   return follower_->wait_result();
 }

@@ -14,11 +14,11 @@ constexpr std::uint8_t flag_minority = 1;
 /// Set in a table's flags if it lists only the owners that have changed since the previous table.
 constexpr std::uint8_t flag_changes = 2;
 /// A table has at most 2^22 segments.
-constexpr unsigned bits_max = 22;
+constexpr unsigned max_bits = 22;
 /// A limit on the total length of a table's lists: each member's list of services, and each shared
 /// segment's list of members. It bounds our memory, since a parsed entry can take 30 times as many
 /// bytes as an encoded one.
-constexpr std::size_t entries_max = 1 << 18;
+constexpr std::size_t max_entries = 1 << 18;
 
 void require(bool condition, const char* message) {
   if (!condition) throw std::invalid_argument(message);
@@ -47,7 +47,7 @@ struct reader {
   }
 
   void count_entry() {
-    require(++entries <= entries_max,
+    require(++entries <= max_entries,
             "too many entries: the service lists and shared segment lists exceed the combined "
             "limit of 262144");
   }
@@ -132,7 +132,7 @@ result<table> parse_table(std::string_view bytes, const table& previous) try {
   parsed.minority = (flags & flag_minority) != 0;
   parsed.bits = input.number<std::uint8_t>();
   require(parsed.tag != 0 && flags <= (flag_minority | flag_changes) && parsed.bits >= 1 &&
-              parsed.bits <= bits_max,
+              parsed.bits <= max_bits,
           "a header field is out of range (tag, flags or segment count)");
   read_members(input, parsed);
   read_shared_segments(input, parsed);

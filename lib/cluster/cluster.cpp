@@ -50,7 +50,7 @@ void set_ring_gather(const cluster& member, milliseconds time) {
 }
 
 void set_event_queue_size(const cluster& member, std::size_t events) {
-  engine::of(member).dispatcher().set_events_max(events);
+  engine::of(member).dispatcher().max_set_events(events);
 }
 
 void post_to_protocol_thread(const cluster& member, std::function<void()> work) {

@@ -202,9 +202,9 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   state_ = {protocol.self(),
             members.publish(),
             driver_->local_address(),
-            protocol.direct_payload_max(),
-            protocol.broadcast_payload_max(),
-            protocol.query_payload_max(),
+            protocol.max_direct_payload(),
+            protocol.max_broadcast_payload(),
+            protocol.max_query_payload(),
             life_.status()};
   batch first;
   first.members = state_.members;
@@ -520,7 +520,7 @@ readiness_inputs engine::current_readiness_inputs() const {
   // The checks for a forked child and for a stuck protocol come first and take no lock. In both
   // cases the mutex may be held by a thread that will never release it.
   if (fork_detector_.is_forked_child()) return {};
-  if (observed_.protocol_lag(steady_now()) > protocol_lag_max) return {.is_stuck = true};
+  if (observed_.protocol_lag(steady_now()) > max_protocol_lag) return {.is_stuck = true};
   base::unique_lock lock(mutex_);
   if (run_state_ != run_state::running) return {};
   // The lock keeps `state_.life` in step with what is published. A finished join is thus never
@@ -548,7 +548,7 @@ void engine::on_query(const swim::query_received& query) {
   const bool is_from_operator = is_operator_topic(query.topic);
   if (!is_from_operator && !dispatcher_->has_listener<incoming_query>())
     return forward_command(swim::answer_command{query.ticket, std::nullopt});
-  const auto max = state_.query_payload_max;
+  const auto max = state_.max_query_payload;
   const auto reply = [weak = weak_from_this(), ticket = query.ticket](auto payload) {
     const swim::answer_command command{ticket, std::move(payload)};
     post_if_alive(weak, [command](engine& e) { e.forward_command(command); });

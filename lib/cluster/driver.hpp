@@ -137,9 +137,9 @@ class engine : public std::enable_shared_from_this<engine> {
     present_members::list members;
     endpoint local_address;  ///< The address that our sockets are bound to.
     /// The largest payloads, in bytes, of a datagram to one member, a broadcast and a query.
-    std::size_t direct_payload_max = 0;
-    std::size_t broadcast_payload_max = 0;
-    std::size_t query_payload_max = 0;
+    std::size_t max_direct_payload = 0;
+    std::size_t max_broadcast_payload = 0;
+    std::size_t max_query_payload = 0;
     life_status life{};
   };
   published_state state() const;

@@ -52,7 +52,7 @@ void log_queue::state::add(line next) {
   if (process.is_forked_child()) return;
   const base::unique_lock lock(mutex);
   if (closed) return;
-  if (bytes + next.bytes() > bytes_max) {
+  if (bytes + next.bytes() > max_bytes) {
     ++dropped;
     return;
   }
@@ -70,9 +70,9 @@ void log_queue::state::add(line next) {
 void log_queue::state::run() {
   // The thread waits this long for more lines before it ends, so that a burst needs only one
   // thread.
-  constexpr std::chrono::seconds idle_max{1};
+  constexpr std::chrono::seconds max_idle{1};
   base::unique_lock lock(mutex);
-  while (changed.wait_for(lock, idle_max, [this]() LIFERING_REQUIRES(mutex) {
+  while (changed.wait_for(lock, max_idle, [this]() LIFERING_REQUIRES(mutex) {
     return closed || !lines.empty();
   }) && !closed) {
     const line entry = std::move(lines.front());

@@ -21,7 +21,7 @@ namespace lifering::cluster_detail {
 class log_queue {
  public:
   /// The limit of the queue, which is enough for about two thousand lines.
-  static constexpr std::size_t bytes_max = 256 << 10;
+  static constexpr std::size_t max_bytes = 256 << 10;
 
   /// If a call of the sink lasts longer than this, flush() and close() stop waiting for it.
   static constexpr std::chrono::seconds sink_timeout{2};

@@ -10,8 +10,8 @@ namespace {
 /// Sends a datagram to one member. Does not wait.
 result<> send_datagram(engine& impl, std::string_view to, std::string payload) {
   if (auto check = check_peer(impl, to); check.error) return std::move(check).as<void>();
-  const auto size_max = impl.state().direct_payload_max;
-  throw_if(check_size(errc::message_too_large, "message", payload.size(), size_max));
+  const auto max_size = impl.state().max_direct_payload;
+  throw_if(check_size(errc::message_too_large, "message", payload.size(), max_size));
   make_request(impl, &engine::send, std::string(to), /*reliable=*/false, std::move(payload))
       .begin(nullptr);
   return {};
@@ -21,15 +21,15 @@ result<> send_datagram(engine& impl, std::string_view to, std::string payload) {
 request<result<>> broadcast_request(engine& impl, std::string payload) {
   if (auto check = check_peer(impl, std::nullopt); check.error)
     return ended_request(impl, std::move(check));
-  const auto size_max = impl.state().broadcast_payload_max;
-  throw_if(check_size(errc::message_too_large, "message", payload.size(), size_max));
+  const auto max_size = impl.state().max_broadcast_payload;
+  throw_if(check_size(errc::message_too_large, "message", payload.size(), max_size));
   return make_request(impl, &engine::send, std::string(), /*reliable=*/false, std::move(payload));
 }
 
 /// Checks the arguments of messenger::send_reliably(), and prepares the operation that sends the
 /// message.
 request<result<>> reliable_request(engine& impl, std::string_view to, std::string payload) {
-  throw_if(check_size(errc::message_too_large, "message", payload.size(), swim::user_payload_max));
+  throw_if(check_size(errc::message_too_large, "message", payload.size(), swim::max_user_payload));
   if (auto check = check_peer(impl, to); check.error) return ended_request(impl, std::move(check));
   return make_request(impl, &engine::send, std::string(to), /*reliable=*/true, std::move(payload));
 }
@@ -39,7 +39,7 @@ request<result<>> reliable_request(engine& impl, std::string_view to, std::strin
 request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout) {
   if (check_running(impl)) {
     const std::size_t size = asked.topic.size() + asked.payload.size();
-    throw_if(check_size(errc::message_too_large, "query", size, impl.state().query_payload_max));
+    throw_if(check_size(errc::message_too_large, "query", size, impl.state().max_query_payload));
   }
   return make_request<query_result>(
       impl, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {

@@ -23,18 +23,18 @@ using namespace std::chrono_literals;
 void check_identity(const options& config, option_checks& check) {
   check.require(!config.name.empty(), errc::empty_name,
                 [] { return "the name is empty; specify a unique member name of 1 to 255 bytes"; });
-  check.length("name", config.name, swim::name_max, errc::name_too_long);
+  check.length("name", config.name, swim::max_name, errc::name_too_long);
   check.require(!config.cluster.empty(), errc::empty_cluster_id, [] {
     return "the cluster id is empty; specify the same id of 1 to 64 bytes on all members";
   });
-  check.length("cluster id", config.cluster, swim::cluster_id_max, errc::cluster_id_too_long);
-  check.length("zone", config.zone, swim::zone_max, errc::zone_too_long);
-  check.length("service address", config.service, swim::service_max, errc::service_too_long);
+  check.length("cluster id", config.cluster, swim::max_cluster_id, errc::cluster_id_too_long);
+  check.length("zone", config.zone, swim::max_zone, errc::zone_too_long);
+  check.length("service address", config.service, swim::max_service, errc::service_too_long);
   check.require(to_string(config.phase) != "unknown", errc::invalid_option, [&] {
     return "invalid phase " + std::to_string(static_cast<unsigned>(config.phase)) +
            ": expected serving, joining or draining";
   });
-  check.length("metadata", config.metadata, swim::metadata_max, errc::metadata_too_large);
+  check.length("metadata", config.metadata, swim::max_metadata, errc::metadata_too_large);
 }
 
 /// The clause " (port is above 65535)" if that is true of the address, else an empty string.

@@ -23,23 +23,23 @@ std::size_t datagram_needed(const options& config, swim::record_fields record) {
   // The other candidate for the largest datagram announces that we leave. It is a ping that holds
   // the receiver's name, for which we assume the greatest length, and our own `left` update. Other
   // messages with a peer's name, such as a request for an indirect probe, are smaller.
-  const std::string longest(swim::name_max, ' ');
+  const std::string longest(swim::max_name, ' ');
   leave.body = swim::ping{0, longest, ~std::uint64_t{0}};
   swim::update& left = leave.updates.emplace_back();
   left.kind = swim::update_kind::left;
   left.name = config.name;
   left.epoch = left.accuser_epoch = left.incarnation = ~std::uint64_t{0};
-  constexpr std::size_t envelope_max = 32;  // The header of a datagram, without the cluster id.
+  constexpr std::size_t max_envelope = 32;  // The header of a datagram, without the cluster id.
   const std::size_t encryption =
-      config.keys ? wire::encryption_overhead + wire::vouchers_size_max : 0;
+      config.keys ? wire::encryption_overhead + wire::max_vouchers_size : 0;
   return std::max(swim::size_bound(alive), swim::size_bound(leave)) + config.cluster.size() +
-         envelope_max + encryption;
+         max_envelope + encryption;
 }
 
 /// Validates the keys and ring segments that are explicitly assigned to this member (its claims).
 std::optional<problem> check_own_claims(const options& config, const swim::record_fields& record) {
   for (const auto& [ring, claims] : record.claims) {
-    auto found = check_size(errc::invalid_claim, "ring name", ring.size(), swim::service_max);
+    auto found = check_size(errc::invalid_claim, "ring name", ring.size(), swim::max_service);
     // Check the claimed segments against the size of the ring. The size of a service's ring isn't
     // known here, so we assume the largest possible one, with 2^22 segments.
     const auto placement = ring.empty() ? config.placement : placement_options::slots(22);
@@ -48,7 +48,7 @@ std::optional<problem> check_own_claims(const options& config, const swim::recor
     if (found) return found;
   }
   const std::size_t size = swim::encoded_claims_size(record.claims);
-  return check_size(errc::too_many_claims, "list of pins and claims", size, swim::claims_max);
+  return check_size(errc::too_many_claims, "list of pins and claims", size, swim::max_claims);
 }
 
 }  // namespace
@@ -73,10 +73,10 @@ swim::record_fields initial_record(const options& config) {
 std::optional<problem> check_record(const options& config, const swim::record_fields& record,
                                     errc if_too_large) {
   const std::size_t metadata = record.metadata.size(), address_size = record.service.size();
-  if (auto found = check_size(errc::metadata_too_large, "metadata", metadata, swim::metadata_max))
+  if (auto found = check_size(errc::metadata_too_large, "metadata", metadata, swim::max_metadata))
     return found;
   if (auto found =
-          check_size(errc::service_too_long, "service address", address_size, swim::service_max))
+          check_size(errc::service_too_long, "service address", address_size, swim::max_service))
     return found;
   std::size_t services_size = 0;
   for (const auto& [name, address] : record.services)
@@ -85,7 +85,7 @@ std::optional<problem> check_record(const options& config, const swim::record_fi
     return problem{errc::service_too_long,
                    "invalid named services (total size " + std::to_string(services_size) +
                        " bytes): the total size must be at most " +
-                       std::to_string(swim::services_max) +
+                       std::to_string(swim::max_services) +
                        " bytes, each name 1 to 255 bytes, and each address at most 255 bytes"};
   }
   if (auto found = check_own_claims(config, record)) return found;

@@ -18,14 +18,14 @@
 namespace lifering::compat {
 
 /// The greatest weight that a server may have in Envoy's placements.
-inline constexpr std::uint32_t envoy_weight_max = 100'000'000;
+inline constexpr std::uint32_t max_envoy_weight = 100'000'000;
 
 /// Returns a problem if Envoy would not accept a weight, or if two servers have the same id.
 inline std::optional<problem> validate_envoy_servers(std::string_view system,
                                                      ring_detail::node_span nodes,
                                                      const std::vector<server>& servers,
                                                      std::uint32_t unit) {
-  if (auto found = validate_weights(system, nodes, unit, envoy_weight_max)) return found;
+  if (auto found = validate_weights(system, nodes, unit, max_envoy_weight)) return found;
   return validate_distinct(system, servers,
                            [](const server& each) { return std::string{each.id}; });
 }

@@ -21,7 +21,7 @@ std::uint64_t envoy_hash(envoy_ring::hashes hash, std::string_view text) noexcep
 }
 
 /// The largest value that Envoy accepts for the minimum or maximum number of points in its ring.
-constexpr std::uint64_t ring_size_max = 8'388'608;
+constexpr std::uint64_t max_ring_size = 8'388'608;
 
 /// ceil() without libm, for values that fit in an integer.
 double ceiling(double value) {
@@ -35,8 +35,8 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
   using system_rule::system_rule;
 
   static void describe(envoy_ring& options, auto& visit) {
-    visit.number("min", options.minimum, std::uint64_t{1}, ring_size_max);
-    visit.number("max", options.maximum, std::uint64_t{1}, ring_size_max);
+    visit.number("min", options.minimum, std::uint64_t{1}, max_ring_size);
+    visit.number("max", options.maximum, std::uint64_t{1}, max_ring_size);
     visit.enumeration("hash", options.hash);
     visit.number("unit", options.unit, 1U, 1000U);
     visit.order(options.order);

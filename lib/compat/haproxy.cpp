@@ -19,9 +19,9 @@ namespace lifering::compat {
 namespace {
 
 constexpr std::uint32_t points_per_weight = 16;  ///< HAProxy's points per unit of weight.
-constexpr std::uint32_t haproxy_weight_max = 256;
+constexpr std::uint32_t max_haproxy_weight = 256;
 /// The largest numeric id (`server ... id N`) that HAProxy accepts.
-constexpr std::uint32_t id_max = 0x7fff'ffff;
+constexpr std::uint32_t max_id = 0x7fff'ffff;
 
 /// HAProxy computes a server's points from its numeric id, of which only the low 20 bits matter.
 /// This is the mask for those bits, and also how many different non-zero values they can have.
@@ -77,7 +77,7 @@ class haproxy_table final : public foreign_table {
 /// Parses a server's id. Returns nothing unless it is a number in the range that HAProxy accepts.
 std::optional<std::uint32_t> parse_id(std::string_view text) {
   std::uint32_t number = 0;
-  if (!base::parse_number(text, number) || number < 1 || number > id_max) return std::nullopt;
+  if (!base::parse_number(text, number) || number < 1 || number > max_id) return std::nullopt;
   return number;
 }
 
@@ -140,10 +140,10 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
       if (uses_numbers() && each.has_id && !parse_id(each.id)) {
         return invalid_placement("haproxy: invalid server ID " + base::quoted(each.id) + " for " +
                                  base::quoted(each.node->name) +
-                                 ": expected an integer from 1 to " + std::to_string(id_max));
+                                 ": expected an integer from 1 to " + std::to_string(max_id));
       }
     }
-    auto found = validate_weights(name, nodes, options().unit, haproxy_weight_max);
+    auto found = validate_weights(name, nodes, options().unit, max_haproxy_weight);
     return found ? found
                  : validate_distinct(name, all, std::bind_front(&haproxy_rule::identity, this));
   }

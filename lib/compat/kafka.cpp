@@ -11,7 +11,7 @@ namespace lifering::compat {
 
 namespace {
 
-constexpr std::uint32_t partitions_max = 1'000'000;
+constexpr std::uint32_t max_partitions = 1'000'000;
 constexpr std::uint32_t kafka_seed = 0x9747'b28c;  ///< The MurmurHash2 seed of Kafka's Java client.
 
 /// FNV-1a as in librdkafka's rd_fnv1a(), which treats the hash as a signed number and returns its
@@ -42,7 +42,7 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
   using system_rule::system_rule;
 
   static void describe(kafka& options, auto& visit) {
-    visit.number("partitions", options.partitions, 1U, partitions_max);
+    visit.number("partitions", options.partitions, 1U, max_partitions);
     visit.enumeration("hash", options.hash);
     visit.enumeration("assign", options.assign);
   }

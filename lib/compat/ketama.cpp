@@ -19,8 +19,8 @@ using hashes = ketama::hashes;
 
 /// How many points on the ring each server gets if the option `weighted` is off.
 constexpr std::uint32_t unweighted_point_count = 100;
-constexpr std::uint32_t ketama_weight_max = 100'000;
-constexpr std::size_t twemproxy_label_max = 85;  ///< twemproxy truncates longer labels.
+constexpr std::uint32_t max_ketama_weight = 100'000;
+constexpr std::size_t max_twemproxy_label = 85;  ///< twemproxy truncates longer labels.
 
 /// Returns how many labels ("server-0", "server-1", ...) are hashed for a server if weights are on.
 /// Each label's MD5 yields four points. To get exactly the clients' results, we compute in single
@@ -107,13 +107,13 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   std::optional<problem> validate_nodes(node_span nodes) const override {
     const auto label = std::bind_front(label_prefix, options());
     for (const server& each : servers(nodes)) {
-      if (is_twemproxy() && label(each).size() + sizeof "-99999" > twemproxy_label_max) {
+      if (is_twemproxy() && label(each).size() + sizeof "-99999" > max_twemproxy_label) {
         return invalid_placement("ketama: " + base::quoted(label(each)) +
                                  " is too long and would be truncated by twemproxy; the limit is " +
-                                 std::to_string(twemproxy_label_max - sizeof "-99999") + " bytes");
+                                 std::to_string(max_twemproxy_label - sizeof "-99999") + " bytes");
       }
     }
-    auto found = validate_weights(name, nodes, options().unit, ketama_weight_max);
+    auto found = validate_weights(name, nodes, options().unit, max_ketama_weight);
     if (!found) found = validate_point_count(name, count_points(nodes));
     return found ? found : validate_distinct(name, servers(nodes), label);
   }

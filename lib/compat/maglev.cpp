@@ -11,7 +11,7 @@ namespace lifering::compat {
 
 namespace {
 
-constexpr std::uint32_t table_size_max = 5'000'011;  ///< The largest table that Envoy accepts.
+constexpr std::uint32_t max_table_size = 5'000'011;  ///< The largest table that Envoy accepts.
 
 std::uint32_t maglev_slot(std::string_view key, std::uint32_t size) noexcept {
   return static_cast<std::uint32_t>(xxhash64(key, 0) % size);
@@ -43,7 +43,7 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
   using system_rule::system_rule;
 
   static void describe(maglev& options, auto& visit) {
-    visit.number("size", options.size, 2U, table_size_max);
+    visit.number("size", options.size, 2U, max_table_size);
     visit.number("unit", options.unit, 1U, 1000U);
     visit.ids(options.ids);
   }

@@ -14,7 +14,7 @@ namespace {
 /// Without its option `consistent`, nginx uses only 15 bits of a key's hash, which gives this many
 /// different values.
 constexpr std::uint32_t modulo_slots = 0x8000;
-constexpr std::uint32_t nginx_weight_max = 100'000'000;
+constexpr std::uint32_t max_nginx_weight = 100'000'000;
 
 /// The text that nginx hashes for a server: its host, a zero byte, and its port. The port is what
 /// follows the last colon if that consists of digits, and is otherwise empty.
@@ -55,7 +55,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
     const bool needs_whole_weights = options().points == nginx{}.points;
     auto found = validate_point_count(name, count_points(nodes));
     if (!found && needs_whole_weights)
-      found = validate_weights(name, nodes, options().unit, nginx_weight_max);
+      found = validate_weights(name, nodes, options().unit, max_nginx_weight);
     return found ? found : validate_distinct(name, servers(nodes), shown_name);
   }
 

@@ -112,13 +112,13 @@ void warn_of_ignored_weights(std::string_view placement, ring_detail::node_span 
 }
 
 std::optional<problem> validate_point_count(std::string_view system, std::uint64_t points) {
-  if (points <= ring_detail::points_max) {
+  if (points <= ring_detail::max_points) {
     return std::nullopt;
   }
   return problem{errc::too_many_points,
                  std::string{system} + ": ring is too large: the weights require " +
                      std::to_string(points) + " points, but the limit is " +
-                     std::to_string(ring_detail::points_max) + "; reduce the weights"};
+                     std::to_string(ring_detail::max_points) + "; reduce the weights"};
 }
 
 }  // namespace lifering::compat

@@ -26,7 +26,7 @@ std::vector<std::size_t> hash_fields(const member& subject) {
 }  // namespace
 
 event_history::event_history(cluster& member)
-    : members_max_(monitor(member).settings().limits.members +
+    : max_members_(monitor(member).settings().limits.members +
                    monitor(member).settings().limits.tombstones),
       subscription_(member, [this](const event& change) { record(change); }) {
   const base::unique_lock lock(mutex_);
@@ -46,12 +46,12 @@ void event_history::record(const event& change) {
     for (std::size_t i = 0; is_update && i < old_hashes.size(); ++i)
       if (old_hashes[i] != known.field_hashes[i]) object["changed"].push_back(changeable_fields[i]);
   }
-  if (members_.size() > members_max_) {
+  if (members_.size() > max_members_) {
     members_.erase(std::ranges::min_element(
         members_, {}, [](const auto& each) { return each.second.changed_at; }));
   }
   events_.emplace(object["number"].get<std::uint64_t>(), "data: " + serialize(object) + "\n\n");
-  if (events_.size() > events_max) events_.erase(events_.begin());
+  if (events_.size() > max_events) events_.erase(events_.begin());
   recorded_.notify_all();
 }
 

@@ -29,13 +29,13 @@ class subscription {
 
 /// Records the events of a cluster for as long as this object exists. Thread-safe.
 ///
-/// All readers share one list of the latest `events_max` events, and each reader keeps only its
+/// All readers share one list of the latest `max_events` events, and each reader keeps only its
 /// position in it, so a slow reader costs no memory. A reader that falls too far behind misses
 /// events, and sees a gap in their numbers.
 class event_history {
  public:
   using time_point = std::chrono::system_clock::time_point;
-  static constexpr std::size_t events_max = 1024;
+  static constexpr std::size_t max_events = 1024;
 
   explicit event_history(cluster& member);
 
@@ -63,7 +63,7 @@ class event_history {
   void record(const event& change);
 
   /// Limits the number of entries in `members_`.
-  const std::size_t members_max_;
+  const std::size_t max_members_;
   mutable base::mutex mutex_;
   /// Notified when an event has been recorded.
   mutable std::condition_variable recorded_;

@@ -117,7 +117,7 @@ handler::~handler() {
 }
 
 pending_call handler::operator()(request asked, callback<response> done) const {
-  constexpr int busy_workers_max = 64;
+  constexpr int max_busy_workers = 64;
   context& shared = *context_;
   const auto& thread = extension(shared.cluster).callbacks();
   if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics") &&
@@ -127,7 +127,7 @@ pending_call handler::operator()(request asked, callback<response> done) const {
     return base::answer_now(thread, done, error_reply(503, "this member is stopping"));
   std::call_once(shared.workers_started, [&shared] { shared.workers.emplace("lifering-http"); });
   const auto start_worker = [&](std::shared_ptr<async_detail::completion<response>> call) {
-    if (++shared.busy_workers > busy_workers_max) {
+    if (++shared.busy_workers > max_busy_workers) {
       --shared.busy_workers;
       return call->complete(error_reply(503, "too many pending requests; try again later"));
     }
@@ -176,7 +176,7 @@ bool bool_parameter(const request& asked, const std::string& name) {
 
 std::chrono::milliseconds timeout_parameter(const request& asked) {
   return std::chrono::milliseconds(
-      number_parameter(asked, "timeout_ms", default_timeout.count(), timeout_ms_max));
+      number_parameter(asked, "timeout_ms", default_timeout.count(), max_timeout_ms));
 }
 
 /// Throws status 400 if the request has a body, or a parameter that is not in `names`.

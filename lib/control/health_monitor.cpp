@@ -31,7 +31,7 @@ health_monitor::survey_result health_monitor::survey_now(scope coverage, const s
   return {std::move(health), results};
 }
 
-verdict health_monitor::latest_verdict(scope coverage, std::chrono::milliseconds wait_max) {
+verdict health_monitor::latest_verdict(scope coverage, std::chrono::milliseconds max_wait) {
   const bool is_running = monitor(cluster_).running();
   base::unique_lock lock(mutex_);
   if (is_running && !refreshing_since_ && clock::now() >= next_survey_at_[coverage]) {
@@ -44,7 +44,7 @@ verdict health_monitor::latest_verdict(scope coverage, std::chrono::milliseconds
     }
   }
   if (refreshing_since_) {
-    refreshed_.wait_until(lock, *refreshing_since_ + wait_max,
+    refreshed_.wait_until(lock, *refreshing_since_ + max_wait,
                           [this]() LIFERING_REQUIRES(mutex_) { return !refreshing_since_; });
   }
   const auto results = coverage == scope::all ? latest_full_survey_ : latest_survey_;
@@ -91,9 +91,9 @@ std::optional<blocked_path> health_monitor::find_blocked_path(const survey& resu
                                                               const member_names& sample,
                                                               std::vector<blocked_path> suspects) {
   // The number of network paths to test is limited, because they are tested one after the other.
-  constexpr std::size_t paths_max = 100;
+  constexpr std::size_t max_paths = 100;
   for (const member& each : results.members) {
-    if (suspects.size() == paths_max) break;
+    if (suspects.size() == max_paths) break;
     if (!sample.empty() && !std::ranges::binary_search(sample, each.name)) continue;
     const auto answer = results.answers.find(each.name);
     if (answer != results.answers.end() && answer->second.next_member.is_complete()) continue;

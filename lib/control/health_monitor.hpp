@@ -45,8 +45,8 @@ class health_monitor {
   /// Returns the cluster's health, judged from the members' latest answers (the survey). If the
   /// last survey of that scope ended at least a second ago, asks the members again in the
   /// background; in a large cluster that interval is longer. While a survey is under way, waits
-  /// until it has ended or has run for `wait_max`.
-  verdict latest_verdict(scope coverage, std::chrono::milliseconds wait_max);
+  /// until it has ended or has run for `max_wait`.
+  verdict latest_verdict(scope coverage, std::chrono::milliseconds max_wait);
 
  private:
   using clock = std::chrono::steady_clock;

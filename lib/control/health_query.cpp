@@ -29,7 +29,7 @@ std::uint32_t view_checksum(const member_list& members) {
 /// confirmation.
 std::vector<endpoint> addresses_of_other_side(const cluster& local) {
   // A seed is tried again every few minutes, but an absent member that has refused us is not.
-  constexpr std::chrono::minutes seed_evidence_age_max{10};
+  constexpr std::chrono::minutes max_seed_evidence_age{10};
   auto evidence = extension(local).rejections();
   std::erase_if(evidence, [](const rejection& each) { return !each.is_over_tcp; });
   if (evidence.empty()) return {};
@@ -51,7 +51,7 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
       if (has_connected || (absent.state == member_state::failed && each.address == absent.address))
         add(absent.address);
     }
-    const bool is_recent = std::chrono::steady_clock::now() - each.time < seed_evidence_age_max;
+    const bool is_recent = std::chrono::steady_clock::now() - each.time < max_seed_evidence_age;
     if (is_recent && std::ranges::count(seeds, each.address) > 0) add(each.address);
   }
   return suspects;
@@ -82,7 +82,7 @@ class surveyor {
 
   /// How many absent processes a survey contacts. A member has only 16 inspections
   /// under way, and one of a vanished host takes seconds.
-  static constexpr std::size_t inspections_max = 3;
+  static constexpr std::size_t max_inspections = 3;
 
   static inspection await(pending_inspection& pending,
                           std::chrono::steady_clock::time_point deadline) {
@@ -118,7 +118,7 @@ class surveyor {
 
   void confirm_other_side() {
     auto suspects = addresses_of_other_side(local_);
-    suspects.resize(std::min(suspects.size(), inspections_max - 1));  // Leave room for the peers'.
+    suspects.resize(std::min(suspects.size(), max_inspections - 1));  // Leave room for the peers'.
     for (const auto& [name, answer] : results_.answers) {
       const auto& address = answer.other_side_at;
       if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
@@ -127,7 +127,7 @@ class surveyor {
     for (const endpoint& address : suspects) {
       const auto present = std::ranges::find(results_.members, address, &member::address);
       if (present != results_.members.end() && !results_.silent.contains(present->name)) continue;
-      if (all.size() < inspections_max && is_inspectable(address))
+      if (all.size() < max_inspections && is_inspectable(address))
         all.emplace_back(address, extension(local_).inspect(address));
     }
     // A refusal takes only a round trip, so there is no need to wait long for a vanished host.
@@ -271,11 +271,11 @@ void peer_service::answer_view(const incoming_query& query) {
   survey_answer answer;
   answer.view_checksum = view_checksum(members);
   answer.condition = extension(cluster_).condition();
-  constexpr std::size_t absent_ids_max = 16;  // This many ids fit into any datagram.
+  constexpr std::size_t max_absent_ids = 16;  // This many ids fit into any datagram.
   const bool wants_all = query.payload == survey_depth::with_all_absent;
   const auto absent = absent_members(
       cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed);
-  for (std::size_t i = 0; i < std::min(absent.size(), absent_ids_max); ++i)
+  for (std::size_t i = 0; i < std::min(absent.size(), max_absent_ids); ++i)
     answer.absent_ids.push_back(absent_member_id(absent[i]));
   if (const auto suspects = addresses_of_other_side(cluster_); !suspects.empty())
     answer.other_side_at = suspects.front();

@@ -139,7 +139,7 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
   }
   const auto add = [&](bool member_condition::*flag, const char* cause, const char* singular,
                        const char* plural) {
-    constexpr std::size_t reports_max = 3;
+    constexpr std::size_t max_reports = 3;
     const bool is_about_components =
         flag == &member_condition::is_degraded || flag == &member_condition::is_rebalancing;
     member_names names;
@@ -150,8 +150,8 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
       if (condition == nullptr || !(condition->*flag)) continue;
       names.push_back(each.name);
       // Quote the member's status text in the fault's description. To keep that short, we quote at
-      // most `reports_max` texts, none twice, and none of a member that already has another fault.
-      if (!is_about_components || quoted.size() == reports_max ||
+      // most `max_reports` texts, none twice, and none of a member that already has another fault.
+      if (!is_about_components || quoted.size() == max_reports ||
           condition->component_reports.empty() || health.unhealthy.contains(each.name) ||
           !quoted.insert(condition->component_reports).second)
         continue;

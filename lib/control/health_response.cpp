@@ -32,14 +32,14 @@ std::string encode(reachability path) {
   return out.SerializeAsString();
 }
 
-std::string encode(survey_answer answer, std::size_t size_max) {
+std::string encode(survey_answer answer, std::size_t max_size) {
   std::string bytes = encode_whole(answer);
   for (std::string* text : {&answer.condition.component_reports, &answer.balancer_status}) {
-    if (bytes.size() <= size_max) break;
-    text->resize(text->size() - std::min(text->size(), bytes.size() - size_max));
+    if (bytes.size() <= max_size) break;
+    text->resize(text->size() - std::min(text->size(), bytes.size() - max_size));
     bytes = encode_whole(answer);
   }
-  while (bytes.size() > size_max && !answer.absent_ids.empty()) {
+  while (bytes.size() > max_size && !answer.absent_ids.empty()) {
     answer.absent_ids.pop_back();
     bytes = encode_whole(answer);
   }

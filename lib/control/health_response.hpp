@@ -38,8 +38,8 @@ struct survey_answer {
 
 std::string encode(reachability path);
 /// Shortens the components' reports, the balancer's status and at last `absent_ids`, to stay within
-/// `size_max`.
-std::string encode(survey_answer answer, std::size_t size_max);
+/// `max_size`.
+std::string encode(survey_answer answer, std::size_t max_size);
 
 // These return nothing for malformed bytes.
 std::optional<reachability> decode_reachability(std::string_view bytes);

@@ -10,8 +10,8 @@ std::string serialize(const json& value) {
 
 json parse_answer(const std::string& text) {
   return json::parse(text, [](int depth, json::parse_event_t, json&) {
-    constexpr int depth_max = 16;
-    if (depth > depth_max) throw std::length_error("the JSON is nested too deeply");
+    constexpr int max_depth = 16;
+    if (depth > max_depth) throw std::length_error("the JSON is nested too deeply");
     return true;
   });
 }

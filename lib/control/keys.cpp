@@ -214,7 +214,7 @@ std::vector<std::string> unknown_absences(const cluster& local, const survey& re
 /// Describes the seeds at whose address no member is known or responds. When all members on one
 /// side of a partition have restarted at the same time, only their seeds reveal the other side.
 std::vector<std::string> absent_seeds(const cluster& local, const member_list& members) {
-  constexpr std::size_t inspections_max = 8;
+  constexpr std::size_t max_inspections = 8;
   constexpr std::uint16_t default_port = 7946;
   const auto gone = monitor(local).tombstones();
   std::vector<std::pair<endpoint, std::future<result<inspection>>>> unknown;
@@ -232,7 +232,7 @@ std::vector<std::string> absent_seeds(const cluster& local, const member_list& m
       const bool is_known = std::ranges::count(members, address, &member::address) > 0 ||
                             std::ranges::count(gone, address, &member::address) > 0;
       if (is_known || !is_inspectable(address)) continue;
-      if (unknown.size() == inspections_max) {
+      if (unknown.size() == max_inspections) {
         add_absent(seed);
         break;
       }

@@ -88,8 +88,8 @@ response get_pins(context& shared, const request& asked) {
 
 /// GET /held: lists the keys that this member holds by a lease.
 response get_held(context& shared, const request& asked) {
-  constexpr std::uint64_t limit_max = 1'000'000;
-  const auto limit = static_cast<std::size_t>(number_parameter(asked, "limit", 100, limit_max));
+  constexpr std::uint64_t max_limit = 1'000'000;
+  const auto limit = static_cast<std::size_t>(number_parameter(asked, "limit", 100, max_limit));
   auto groups = json::array();
   for (const held_keys& service : extension(shared.cluster).list_held_keys(limit)) {
     auto rows = json::array();

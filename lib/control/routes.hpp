@@ -71,7 +71,7 @@ std::uint64_t number_parameter(const request& asked, const std::string& name,
 /// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
 bool bool_parameter(const request& asked, const std::string& name);
 /// The greatest value that a request may give for the parameter `timeout_ms`.
-inline constexpr std::uint64_t timeout_ms_max = 600'000;
+inline constexpr std::uint64_t max_timeout_ms = 600'000;
 
 /// The value of the parameter `timeout_ms`, or the cluster's default timeout if there is none.
 std::chrono::milliseconds timeout_parameter(const request& asked);

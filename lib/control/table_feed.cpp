@@ -20,11 +20,11 @@ constexpr unsigned flag_minority = 1;
 /// A bit in the table's header: the body is a delta from the client's table, not a whole table.
 constexpr unsigned flag_delta = 2;
 /// The most members in a table, whose format stores a member's number in 16 bits.
-constexpr std::size_t table_members_max = 0xffff;
+constexpr std::size_t max_table_members = 0xffff;
 
 /// The tables of at most this many service rings are cached at once. Each takes 1.3 MB with the
 /// default placement.
-constexpr std::size_t cached_rings_max = 64;
+constexpr std::size_t max_cached_rings = 64;
 /// A table that no client has requested or waited for within this time may be dropped from the
 /// cache.
 constexpr std::chrono::seconds cache_idle_time{5};
@@ -152,7 +152,7 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
       name.empty() || cache_.contains(name) || std::ranges::any_of(cluster_.members(), offers);
   if (exists && !make_room_for(name)) {
     return error_table(503, "clients are already watching the maximum of " +
-                                std::to_string(cached_rings_max) +
+                                std::to_string(max_cached_rings) +
                                 " service rings on this member; try another member");
   }
   const auto ring = exists ? routing(cluster_, name).snapshot() : empty_ring_;
@@ -160,7 +160,7 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
   const bool alone = monitor(cluster_).connectivity() == connectivity::alone;
   const bool has_custom_hash = ring.placement().hash != nullptr;
   if (ring.placement().kind != placement_kind::slots || has_custom_hash ||
-      ring.size() > table_members_max) {
+      ring.size() > max_table_members) {
     return error_table(409,
                        "the ring table requires the slots placement, the default hash function and "
                        "at most 65535 members. Current ring: " +
@@ -205,7 +205,7 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
 /// the tables that have not been requested lately.
 bool table_feed::make_room_for(const std::string& ring) {
   const auto has_room = [&]() LIFERING_REQUIRES(mutex_) {
-    return cache_.size() - cache_.count("") < cached_rings_max;
+    return cache_.size() - cache_.count("") < max_cached_rings;
   };
   if (ring.empty() || cache_.contains(ring) || has_room()) return true;
   const auto cutoff = std::chrono::steady_clock::now() - cache_idle_time;

@@ -9,8 +9,8 @@ namespace lifering::control {
 namespace {
 
 /// How long failed and left members stay listed in /members and /ring.
-constexpr std::chrono::minutes failed_age_max{60};
-constexpr std::chrono::minutes left_age_max{1};
+constexpr std::chrono::minutes max_failed_age{60};
+constexpr std::chrono::minutes max_left_age{1};
 
 /// Seconds since 1970, to the millisecond.
 double unix_seconds(std::chrono::system_clock::time_point time) {
@@ -27,8 +27,8 @@ std::vector<member> listed_members(const context& shared, bool all) {
   const auto now = std::chrono::system_clock::now();
   for (auto& gone : monitor(shared.cluster).tombstones()) {
     const auto gone_at = shared.events.changed_at(gone.name).value_or(shared.events.started_at);
-    const auto age_max = gone.state == member_state::failed ? failed_age_max : left_age_max;
-    const bool recent = now - gone_at < age_max;
+    const auto max_age = gone.state == member_state::failed ? max_failed_age : max_left_age;
+    const bool recent = now - gone_at < max_age;
     if ((all || recent) && !present.find(gone.name)) listed.push_back(std::move(gone));
   }
   std::ranges::sort(listed, {}, &member::name);
@@ -149,7 +149,7 @@ response get_ring(context& shared, const request& asked) {
 
 /// GET /overview: the members, their shares and the cluster's health, for the status page.
 response get_overview(context& shared, const request& asked) {
-  constexpr std::size_t rows_max = 200;
+  constexpr std::size_t max_rows = 200;
   const std::string ring = ring_parameter(shared, asked);
   // We wait up to 3.5 s for the members' answers about their health, which is long enough to notice
   // one that doesn't answer. The status page turns this wait off after its first request.
@@ -169,7 +169,7 @@ response get_overview(context& shared, const request& asked) {
     if (asked.query.contains("ring") && !is_on_ring(each, parameter(asked, "ring"))) continue;
     const bool is_match = !search.empty() && (each.name.find(search) != std::string::npos ||
                                               each.address.to_string().starts_with(search));
-    const bool is_listed_match = is_match && ++matches <= rows_max / 2;
+    const bool is_listed_match = is_match && ++matches <= max_rows / 2;
     const bool has_problem = each.state == member_state::suspect || !fault_of(each).empty();
     const bool serves = each.state == member_state::alive && each.phase == member_phase::serving;
     const bool is_self = each.name == shared.cluster.name();
@@ -177,7 +177,7 @@ response get_overview(context& shared, const request& asked) {
     by_urgency.emplace(urgency, &each);
   }
 
-  // The response lists at most `rows_max` members. The rest are only counted, in groups with equal
+  // The response lists at most `max_rows` members. The rest are only counted, in groups with equal
   // state, phase, zone and fault.
   struct group {
     std::size_t count = 0;
@@ -189,7 +189,7 @@ response get_overview(context& shared, const request& asked) {
   for (const auto& [urgency, listed] : by_urgency) {
     const double share = shares.current[listed->name];
     const double full_share = shares.if_all_served[listed->name];
-    if (rows.size() < rows_max) {
+    if (rows.size() < max_rows) {
       rows.push_back(writer.row(*listed));
       rows.back().update(
           {{"share", share}, {"full_share", full_share}, {"fault", fault_of(*listed)}});
@@ -219,9 +219,9 @@ response get_overview(context& shared, const request& asked) {
 }
 
 response get_owner(context& shared, const request& asked) {
-  constexpr std::uint64_t owners_max = 1024;
+  constexpr std::uint64_t max_owners = 1024;
   const auto& key = parameter(asked, "key");
-  const auto count = static_cast<std::size_t>(number_parameter(asked, "n", 3, owners_max));
+  const auto count = static_cast<std::size_t>(number_parameter(asked, "n", 3, max_owners));
   json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
   const auto ring = ring_parameter(shared, asked);
   const auto owners = routing(shared.cluster, ring).owners(key, count);
@@ -237,7 +237,7 @@ response get_owner(context& shared, const request& asked) {
 response get_events(context& shared, const request& asked) {
   const auto newest = shared.events.newest();
   auto position =
-      newest - std::min(newest, number_parameter(asked, "last", 200, event_history::events_max));
+      newest - std::min(newest, number_parameter(asked, "last", 200, event_history::max_events));
   return {.content_type = "text/event-stream",
           .body = "retry: 1000\n\n",
           .more = [&events = shared.events, position](std::chrono::milliseconds wait) mutable {
@@ -249,8 +249,8 @@ response get_metrics(context& shared, const request& asked) {
   // Wait at most 250 ms for fresh answers from the members about their health. They take longer
   // only if a member or a network path is down, and then we use the previous answers instead of
   // delaying the scrape.
-  const std::chrono::milliseconds wait_max(bool_parameter(asked, "wait") ? 250 : 0);
-  const verdict health = shared.health.latest_verdict(health_monitor::scope::sample, wait_max);
+  const std::chrono::milliseconds max_wait(bool_parameter(asked, "wait") ? 250 : 0);
+  const verdict health = shared.health.latest_verdict(health_monitor::scope::sample, max_wait);
   std::vector<metric> all = monitor(shared.cluster).stats();
   const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});

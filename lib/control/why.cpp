@@ -17,9 +17,9 @@ namespace lifering::control {
 namespace {
 
 /// How many other members we ask to test their own network path to the examined process.
-constexpr std::size_t checking_peers_max = 2;
+constexpr std::size_t max_checking_peers = 2;
 /// One response describes at most this many senders whose packets could not be decoded.
-constexpr std::size_t unknown_senders_max = 4;
+constexpr std::size_t max_unknown_senders = 4;
 
 /// A member's report that it has refused a packet or a join from some process.
 struct reported_rejection {
@@ -140,7 +140,7 @@ class investigation {
     std::vector<std::string> names;
     for (const auto& each : cluster_.members()) {
       if (each.name == subject || each.name == cluster_.name()) continue;
-      if (each.state == member_state::alive && names.size() < checking_peers_max)
+      if (each.state == member_state::alive && names.size() < max_checking_peers)
         names.push_back(each.name);
     }
     return names;
@@ -220,7 +220,7 @@ class investigation {
                     "it may be " +
                         base::quoted(target_) + '.');
       explained_.push_back(each.rejected.address);
-      if (++added == unknown_senders_max) break;
+      if (++added == max_unknown_senders) break;
     }
   }
 

@@ -85,7 +85,7 @@ class carrier {
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
     /// Reports an error of accept(). The carrier tries again after a pause.
     std::function<void(std::error_code)> accept_failed;
-    std::size_t datagram_max;  ///< Larger datagrams are dropped and counted.
+    std::size_t max_datagram;  ///< Larger datagrams are dropped and counted.
     /// Whether a datagram_pool sends the datagrams, so that the carrier requires no UDP socket.
     bool has_pool = false;
 

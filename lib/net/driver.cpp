@@ -19,7 +19,7 @@ namespace {
 /// We accept datagrams up to this size (a jumbo frame) even if the option `limits.datagram` is
 /// lower. This lets an operator raise that option on one member at a time: the members that still
 /// have the old value can read the larger datagrams.
-constexpr std::size_t receive_size_min = 9216;
+constexpr std::size_t min_receive_size = 9216;
 
 /// If the timer fires at least this late, our thread was probably stalled. We then read the waiting
 /// datagrams before we handle timeouts, so that we don't suspect a member that has answered.
@@ -27,12 +27,12 @@ constexpr base::duration stall_threshold = std::chrono::milliseconds(2);
 
 /// If the protocol's next deadline becomes later by less than this, we don't reset the timer.
 /// Waking up too early once is cheaper than resetting the timer after every packet.
-constexpr base::duration timer_postponement_min = std::chrono::milliseconds(10);
+constexpr base::duration min_timer_postponement = std::chrono::milliseconds(10);
 
 /// Inputs that arise while the protocol is busy are queued, and handling them can queue more. We
 /// empty that queue at most this many times in a row, so that the event loop's other handlers get
 /// to run.
-constexpr int deferred_rounds_max = 8;
+constexpr int max_deferred_rounds = 8;
 
 /// A pooled connection is replaced if it makes no progress for this many probe intervals. With the
 /// default interval, TCP has retransmitted three times by then.
@@ -44,7 +44,7 @@ constexpr int stall_intervals = 4;
 constexpr const char* last_run_seed = "peers of the last run";
 
 std::size_t max_received_datagram(const driver_options& options) {
-  return std::max(options.protocol.limits.datagram, receive_size_min);
+  return std::max(options.protocol.limits.datagram, min_receive_size);
 }
 
 bool has_only_streams(const driver_options& options) {
@@ -84,10 +84,10 @@ driver::driver(asio::any_io_executor executor, driver_options options, batch_han
       handshake_(codec_, options_.protocol.limits.datagram),
       timer_(strand_) {
   auto& config = options_.protocol;
-  const std::size_t overhead = codec_.overhead() + (options_.keys ? wire::handshake_size_max : 0);
+  const std::size_t overhead = codec_.overhead() + (options_.keys ? wire::max_handshake_size : 0);
   LIFERING_CHECK(config.limits.datagram > overhead);
   config.datagram_budget = config.limits.datagram - overhead;
-  config.vouching_room = options_.keys ? wire::vouchers_size_max : 0;
+  config.vouching_room = options_.keys ? wire::max_vouchers_size : 0;
   config.has_only_streams = has_only_streams(options_);
   config.allows = [this](const endpoint& address) { return options_.allow.allows(address); };
   if (options_.custom_transport) config.transport_name = options_.custom_transport->traits().name;
@@ -246,7 +246,7 @@ void driver::carry_out_effects() {
 void driver::batch_ended() {
   for (int round = 0; !effects_ && state_ == state::running; ++round) {
     datagrams().flush();
-    if (deferred_.empty() || round == deferred_rounds_max) return arm_timer();
+    if (deferred_.empty() || round == max_deferred_rounds) return arm_timer();
     for (const auto& each : std::exchange(deferred_, {}))
       apply(each);
   }
@@ -255,7 +255,7 @@ void driver::batch_ended() {
 void driver::arm_timer() {
   const auto due =
       deferred_.empty() ? protocol_->next_deadline() : std::min(now(), timer_deadline_);
-  if (due >= timer_deadline_ && due - timer_deadline_ < timer_postponement_min) return;
+  if (due >= timer_deadline_ && due - timer_deadline_ < min_timer_postponement) return;
   // After a pause, an input can get here before the overdue timer fires. Resetting the timer would
   // hide the pause from timer_expired(), which has to report it to the pool.
   if (pool_ && now() > timer_deadline_) return;
@@ -541,10 +541,10 @@ bool driver::has_member_at(const endpoint& source) {
 
 /// Until a peer has proved that it has our key, it may send only small frames. Otherwise anybody
 /// could make us buffer a megabyte per stream by never finishing a frame.
-std::size_t driver::frame_max(stream& peer_stream) {
+std::size_t driver::max_frame(stream& peer_stream) {
   if (peer_stream.datagram_source()) return max_received_datagram(options_);
   const bool is_trusted = peer_stream.handshake().has_proved_key() || !codec_.requires_encryption();
-  return is_trusted ? wire::packet_max : wire::handshake_frame_max;
+  return is_trusted ? wire::max_packet : wire::max_handshake_frame;
 }
 
 void driver::frame_received(stream& from, wire::bytes_view frame) {

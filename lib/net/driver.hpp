@@ -189,7 +189,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void stream_opened(swim::stream_id id) override;
   void stream_accepted(swim::stream_id id, const endpoint& from) override;
   /// The size limit for the next frame from this peer; it is small until the peer is trusted.
-  std::size_t frame_max(stream& peer_stream) override;
+  std::size_t max_frame(stream& peer_stream) override;
   void frame_received(stream& from, wire::bytes_view frame) override;
   /// Makes `from` a stream that carries datagrams, unless the address in its greeting is invalid.
   void greeting_received(stream& from, const endpoint& claimed);

@@ -22,7 +22,7 @@ constexpr std::chrono::seconds refresh_interval{1};
 
 /// When we choose our advertised address, we ask the routing table for a route to at most this many
 /// members. If the network is down, trying all members would only waste time.
-constexpr int routes_tried_max = 4;
+constexpr int max_routes_tried = 4;
 
 /// Whether other hosts could use this address. Loopback and link-local addresses mean something
 /// different on each host.
@@ -108,7 +108,7 @@ bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_
     // hosts can reach.
     const bool is_on_other_host =
         !record->address.is_loopback() && record->address.bytes != address_.bytes;
-    if (!found && state == in_state && is_on_other_host && tries++ < routes_tried_max) {
+    if (!found && state == in_state && is_on_other_host && tries++ < max_routes_tried) {
       found = adopt_route_to(record->address, "detected from the route to peers");
     }
   });

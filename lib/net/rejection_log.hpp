@@ -14,7 +14,7 @@ namespace lifering::net {
 /// The latest senders that we have rejected because their configuration differs from ours.
 class rejection_log {
  public:
-  static constexpr std::size_t entries_max = 32;
+  static constexpr std::size_t max_entries = 32;
 
   /// Records a rejected sender. The entry replaces an earlier one with the same sender and reason,
   /// or else the oldest one if the log is full. Pass false for `is_listening_port` if `address` has
@@ -43,7 +43,7 @@ class rejection_log {
       latest.is_over_tcp = latest.is_over_tcp || earlier->is_over_tcp;
       entries_.erase(earlier);
     }
-    if (entries_.size() == entries_max) entries_.erase(entries_.begin());
+    if (entries_.size() == max_entries) entries_.erase(entries_.begin());
     entries_.push_back(std::move(latest));
   }
 

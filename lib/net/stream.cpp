@@ -90,7 +90,7 @@ void stream::deliver_frames(std::size_t size) {
   reader_.feed({read_buffer_.data(), size});
   const auto handler_is_listening = [this] { return phase_ != phase::ended && !is_released_; };
   while (handler_is_listening()) {
-    const auto frame = reader_.next(set_.handler_.frame_max(*this));
+    const auto frame = reader_.next(set_.handler_.max_frame(*this));
     if (frame.empty()) break;
     set_.handler_.frame_received(*this, frame);
   }
@@ -102,7 +102,7 @@ void stream::deliver_frames(std::size_t size) {
 
 bool stream::reserve_queue_space(std::size_t bytes) {
   if (phase_ == phase::ended || has_overflowed_) return false;
-  has_overflowed_ = set_.queued_ + bytes > stream_set::queued_max;
+  has_overflowed_ = set_.queued_ + bytes > stream_set::max_queued;
   if (has_overflowed_) {
     fail_later(asio::error::no_buffer_space);
     return false;

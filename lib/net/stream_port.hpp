@@ -25,7 +25,7 @@ class stream_port {
   static constexpr std::chrono::seconds authentication_timeout{20};
   /// The limit for accepted connections that aren't authenticated yet. A further one evicts the
   /// oldest.
-  static constexpr std::ptrdiff_t unauthenticated_max = 128;
+  static constexpr std::ptrdiff_t max_unauthenticated = 128;
 
   struct handlers {
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;

@@ -23,7 +23,7 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
   LIFERING_CHECK(!swim::is_accepted(id) && !streams_.contains(id));
   std::unique_ptr<connection> made;
   std::error_code error = errc::busy;
-  if (streams_.size() < settings_.streams_max) {
+  if (streams_.size() < settings_.max_streams) {
     made = carrier_.make_connection(to, error);
   } else {
     ++count_.streams_refused_limit;
@@ -41,14 +41,14 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
 
 void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) {
   const auto source = host_of(from);
-  const std::size_t max = settings_.streams_max;
+  const std::size_t max = settings_.max_streams;
   const bool is_full = accepted_count_ >= max * 3 / 4 || streams_.size() >= max;
   if (is_full || (accepted_count_ >= max * 5 / 8 && !handler_.has_member_at(source))) {
     ++count_.streams_refused_limit;
     return;
   }
   const auto known = accepted_from_.find(source);
-  if (known != accepted_from_.end() && known->second >= settings_.per_source_max) {
+  if (known != accepted_from_.end() && known->second >= settings_.max_per_source) {
     ++count_.streams_refused_source;
     return;
   }

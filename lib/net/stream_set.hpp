@@ -26,7 +26,7 @@ class stream_handler {
   virtual void stream_opened(swim::stream_id id) = 0;
   virtual void stream_accepted(swim::stream_id id, const endpoint& from) = 0;
   /// The size limit for the next frame of this stream.
-  virtual std::size_t frame_max(stream& peer_stream) = 0;
+  virtual std::size_t max_frame(stream& peer_stream) = 0;
   virtual void frame_received(stream& from, wire::bytes_view frame) = 0;
   /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
   virtual void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) = 0;
@@ -52,11 +52,11 @@ class stream_set {
  public:
   /// The limit for the bytes that all streams together have queued for sending. Without it, peers
   /// could exhaust our memory by requesting a large member list and never reading it.
-  static constexpr std::size_t queued_max = std::size_t{64} << 20;
+  static constexpr std::size_t max_queued = std::size_t{64} << 20;
 
   struct settings {
-    std::size_t streams_max = 0;        ///< The most streams that may be open at once.
-    std::size_t per_source_max = 0;     ///< The most open incoming streams from one host.
+    std::size_t max_streams = 0;        ///< The most streams that may be open at once.
+    std::size_t max_per_source = 0;     ///< The most open incoming streams from one host.
     base::duration incoming_timeout{};  ///< How long an accepted stream may stay open.
   };
 
@@ -68,11 +68,11 @@ class stream_set {
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
 
   /// Takes an incoming connection, or closes it if one of these limits is reached:
-  /// - At most `streams_max` streams may be open, and 3/4 of that may be incoming ones. So we can
+  /// - At most `max_streams` streams may be open, and 3/4 of that may be incoming ones. So we can
   ///   still open streams during a flood of connections.
-  /// - Once incoming streams use 5/8 of `streams_max`, only hosts on which a member runs are
+  /// - Once incoming streams use 5/8 of `max_streams`, only hosts on which a member runs are
   ///   accepted. So members can still reach us during such a flood.
-  /// - One host may have `per_source_max` incoming streams.
+  /// - One host may have `max_per_source` incoming streams.
   void accept(std::unique_ptr<connection> made, const endpoint& from);
 
   /// Reports that a trusted peer has sent a datagram on this incoming stream. Until then, a stream

@@ -21,8 +21,8 @@ namespace {
 // loop, so that a flood can't delay timers and open streams.
 constexpr std::size_t arrival_batch_size = 64;
 /// The most bytes of datagrams from the application's transport that may wait to be handled.
-constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
-constexpr std::size_t inbox_streams_max = 128;  // Like the backlog of a listening socket.
+constexpr std::size_t max_inbox_bytes = std::size_t{4} << 20;
+constexpr std::size_t max_inbox_streams = 128;  // Like the backlog of a listening socket.
 
 /// One event that the application's transport has reported: an incoming stream if `stream` is set,
 /// a report that nothing listens at `peer` if `is_refusal` is set, and otherwise a datagram.
@@ -96,7 +96,7 @@ class transport_inbox final : public transport::listener,
     base::unique_lock lock(mutex_);
     if (!executor_) return;
     if (used_quota_for(item) + cost_of(item) >
-        (item.stream ? inbox_streams_max : inbox_bytes_max)) {
+        (item.stream ? max_inbox_streams : max_inbox_bytes)) {
       ++dropped_count_;
       return;
     }
@@ -298,7 +298,7 @@ class transport_carrier final : public carrier, private datagram_port {
     }
     ++settings_.count.datagrams_received;
     settings_.count.bytes_received += item.bytes.size();
-    if (item.bytes.size() > settings_.datagram_max) {
+    if (item.bytes.size() > settings_.max_datagram) {
       ++settings_.count.dropped_too_large;
     } else {
       settings_.datagrams->datagram_received(item.peer, item.bytes);

@@ -15,7 +15,7 @@ namespace lifering::ownership_detail {
 namespace {
 
 /// The most calls of enter() that may be pending at once.
-constexpr std::size_t waiting_requests_max = 65536;
+constexpr std::size_t max_waiting_requests = 65536;
 /// The timeout of the message that tells a peer that the lease store has changed.
 constexpr milliseconds notification_timeout{500};
 /// The payload of the query whether a member holds shards, and of a positive answer. A query
@@ -256,7 +256,7 @@ request_id shell::begin_call(auto& done) {
 void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
   bool is_full = false;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    is_full = waiting_enters_.size() >= waiting_requests_max;
+    is_full = waiting_enters_.size() >= max_waiting_requests;
     if (is_full) return;
     const request_id id = begin_call(*done);
     waiting_enters_.emplace(id, std::move(done));

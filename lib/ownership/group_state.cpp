@@ -8,8 +8,8 @@ namespace {
 
 /// The counter in fencing tokens is raised to at least the wall clock's milliseconds. A clock
 /// beyond this value (the year 2109) is ignored, since it would use up the counter's range.
-constexpr wall_time plausible_wall_time_max = wall_time{1} << 42;
-constexpr std::size_t crashes_remembered_max = 32;
+constexpr wall_time max_plausible_wall_time = wall_time{1} << 42;
+constexpr std::size_t max_crashes_remembered = 32;
 
 }  // namespace
 
@@ -46,7 +46,7 @@ bool group_state::add_crash(const session& revoked, wall_time now) {
   if (++history.count > 1)
     history.longest_uptime = std::max(history.longest_uptime, revoked.record.age);
   history.last_at = now;
-  if (crashes.size() > crashes_remembered_max) {
+  if (crashes.size() > max_crashes_remembered) {
     crashes.erase(std::ranges::min_element(crashes, {},
                                            [](const auto& each) { return each.second.last_at; }));
   }
@@ -67,7 +67,7 @@ void group_state::plan(const session_table& sessions, bool needs_new_term, base:
 }
 
 lease_record group_state::write(wall_time now) {
-  planned_record_.term = std::max(highest_term_ + 1, now < plausible_wall_time_max ? now : 0);
+  planned_record_.term = std::max(highest_term_ + 1, now < max_plausible_wall_time ? now : 0);
   return {group_record_name, version_, encode(planned_record_)};
 }
 

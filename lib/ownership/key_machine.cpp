@@ -13,31 +13,31 @@ namespace {
 using namespace std::chrono_literals;
 
 /// The range of the backoff before `acquire` or `start` is called again after a failure.
-constexpr duration start_pause_min = 50ms;
-constexpr duration start_pause_max = 2s;
+constexpr duration min_start_pause = 50ms;
+constexpr duration max_start_pause = 2s;
 /// For how long the status mentions a handler that has failed.
 constexpr duration trouble_shown_for = 5s;
 
 /// The range of the backoff after `release` has failed. The key serves requests in the meantime.
-constexpr duration release_pause_min = 1s;
-constexpr duration release_pause_max = 20s;
+constexpr duration min_release_pause = 1s;
+constexpr duration max_release_pause = 20s;
 /// The range of the backoff after `release` has failed while its shard is blocked for a move. It is
 /// short, because the key serves no requests in the meantime.
-constexpr duration blocked_pause_min = 20ms;
-constexpr duration blocked_pause_max = 500ms;
+constexpr duration min_blocked_pause = 20ms;
+constexpr duration max_blocked_pause = 500ms;
 
 /// How often a failing `release` is tried before the move of its shard is postponed. We retry
 /// because postponing is costly: the keys that were already released must be acquired again.
-constexpr unsigned release_attempts_max = 3;
+constexpr unsigned max_release_attempts = 3;
 /// A failed `release` gets those quick retries only if it has failed within this time, or if other
 /// calls have succeeded meanwhile. Otherwise the failure is unlikely to be transient.
-constexpr duration quick_failure_max = 300ms;
+constexpr duration max_quick_failure = 300ms;
 
 /// When a shard begins to move, it blocks new requests for about this long before it admits them
 /// again; see toggle_gate().
 constexpr duration first_gate_period = 80ms;
 
-/// Urgent handler calls (`stop`, and `release` during a leave) count as hung after `calls_max`
+/// Urgent handler calls (`stop`, and `release` during a leave) count as hung after `max_calls`
 /// times this duration, and then no longer hold up other calls. Each hung call may occupy a thread,
 /// so at worst we need about one more thread per millisecond.
 constexpr duration time_per_hung_call = 1ms;
@@ -46,7 +46,7 @@ constexpr duration time_per_hung_call = 1ms;
 constexpr duration first_hung_call_after = 1s;
 /// The most hung calls of `acquire` that are exempt from the limit on concurrent calls. Without
 /// this bound, clients could cause any number of hung calls by their choice of keys.
-constexpr std::size_t hung_acquires_max = 1024;
+constexpr std::size_t max_hung_acquires = 1024;
 
 std::string name_of(handler_kind kind) {
   return std::array{"acquire", "release", "start", "stop"}.at(static_cast<std::size_t>(kind));
@@ -335,13 +335,13 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   // application's database hangs. With a deadline, as in a leave, the moves must go on anyway.
   const std::size_t hung_calls = has_deadline() ? 0 : releases.hung_count;
   const std::size_t capacity = free_capacity(release_lane, now);
-  const std::size_t keys_max =
-      std::max(pace_.limit(now).keys, has_deadline() ? settings_.calls_max : 0);
+  const std::size_t max_keys =
+      std::max(pace_.limit(now).keys, has_deadline() ? settings_.max_calls : 0);
   const auto is_full = [&] {
     const std::size_t waiting = releases.queues[with_requests].size() +
                                 releases.queues[without_requests].size() + hung_calls;
     return !leases_.conflict_since() &&
-           (waiting >= capacity || releases.running.size() + waiting + draining >= keys_max);
+           (waiting >= capacity || releases.running.size() + waiting + draining >= max_keys);
   };
   for (const shard_id id : moving_shards_)
     count(shards_[id]);
@@ -586,11 +586,11 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
   std::string text = describe_stuck(key, now) + '.';
   const lane& calls = lanes_[key.tenure->lane];
   if (const std::size_t count = calls.running.size() + calls.hung_count;
-      count >= std::max<std::size_t>(2, settings_.calls_max / 4)) {
+      count >= std::max<std::size_t>(2, settings_.max_calls / 4)) {
     text += ' ' + std::to_string(count) +
             " calls to this handler are running concurrently. If the handler is slow because your "
             "database is overloaded, reduce ownership_options::max_threads (currently " +
-            std::to_string(settings_.calls_max) + ").";
+            std::to_string(settings_.max_calls) + ").";
   }
   log(notice::kind::handler_is_stuck, std::move(text));
 }
@@ -635,7 +635,7 @@ time_point key_machine::next_deadline_of(const key_state& key, time_point now) c
   if (!key.tenure) {
     // A key whose start has failed is remembered for a while, so that its next pause is longer.
     const time_point forget_at =
-        retry.failures > 0 ? retry.until + 2 * start_pause_max : base::never;
+        retry.failures > 0 ? retry.until + 2 * max_start_pause : base::never;
     return earliest_after(now, {retry.until, forget_at});
   }
   const tenure_state& tenure = *key.tenure;
@@ -679,7 +679,7 @@ void key_machine::call_handler(key_state& key, stage next, time_point now) {
 
 /// Called when `acquire` or `start` has failed.
 void key_machine::note_start_failure(key_state& key, const result<>& error, time_point now) {
-  key.start_backoff.note_failure(now, start_pause_min, start_pause_max);
+  key.start_backoff.note_failure(now, min_start_pause, max_start_pause);
   // Waiting requests get the handler's error, unless we had asked the handler to stop. In that case
   // we have probably caused the error ourselves, so the requests wait for the next attempt.
   key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
@@ -702,11 +702,11 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   // Don't count the failure if our lease has ended, since that may have caused it.
   if (!tenure.data->is_live) return;
   const shard_state& shard = shards_[key.shard];
-  const bool may_be_transient = retry.failures + 1 < release_attempts_max &&
-                                (took < quick_failure_max || pace_.succeeded_at() > now - took);
+  const bool may_be_transient = retry.failures + 1 < max_release_attempts &&
+                                (took < max_quick_failure || pace_.succeeded_at() > now - took);
   if (shard.phase == shard_phase::closing && (has_deadline() || may_be_transient))
-    return retry.note_failure(now, blocked_pause_min, blocked_pause_max);
-  retry.note_failure(now, std::max(took, release_pause_min), release_pause_max);
+    return retry.note_failure(now, min_blocked_pause, max_blocked_pause);
+  retry.note_failure(now, std::max(took, min_release_pause), max_release_pause);
   if (shard.phase == shard_phase::closing) defer_move(key, now);
   if (shard.phase == shard_phase::open)
     trouble_ = {"release handler failed for " + base::quoted(*key.name) + ": " + error.message,
@@ -761,11 +761,11 @@ auto key_machine::due_queue(const key_state& key, time_point now) const
 }
 
 std::size_t key_machine::free_capacity(lane_id id, time_point now) {
-  std::size_t limit = settings_.calls_max;
+  std::size_t limit = settings_.max_calls;
   if (id == release_lane && !has_deadline()) limit = std::min(limit, pace_.limit(now).calls);
   std::size_t taken = lanes_[id].running.size();
   if (id == acquire_lane)
-    taken += std::max(lanes_[id].hung_count, hung_acquires_max) - hung_acquires_max;
+    taken += std::max(lanes_[id].hung_count, max_hung_acquires) - max_hung_acquires;
   return limit - std::min(limit, taken);
 }
 
@@ -774,7 +774,7 @@ std::size_t key_machine::free_capacity(lane_id id, time_point now) {
 time_point key_machine::oldest_call_hung_at(lane_id id) const {
   if (lanes_[id].running.empty()) return base::never;
   const time_point began_at = lanes_[id].running.begin()->first;
-  const duration urgent_limit = static_cast<int>(settings_.calls_max) * time_per_hung_call;
+  const duration urgent_limit = static_cast<int>(settings_.max_calls) * time_per_hung_call;
   // A `stop` call counts as hung very soon, so that it can't delay the `stop` of other keys.
   // Another member may be about to start the background jobs of those keys.
   if (id != release_lane)
@@ -793,7 +793,7 @@ void key_machine::start_queued_calls(lane_id id, time_point now) {
     // During a leave, retries of `release` may use only three quarters of the concurrent calls.
     // They may hang, and the keys that have not had their first attempt need room too.
     const std::size_t reserved =
-        rank == release_retry && has_deadline() ? settings_.calls_max / 4 : 0;
+        rank == release_retry && has_deadline() ? settings_.max_calls / 4 : 0;
     for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
       key_state& key = *queue.front();
       // Check again whether the key needs this call, since its state may have changed in the queue.

@@ -73,7 +73,7 @@ class key_machine {
     duration idle_timeout{};  ///< 0 means that idle keys are never released.
     /// The limit on concurrent handler calls. It applies separately to each kind of call
     /// (`lane_id`).
-    std::size_t calls_max = 0;
+    std::size_t max_calls = 0;
     /// After this many acquisitions of keys, a shard has run out of fencing tokens. It is then
     /// released and acquired again, which gives it a new range of them.
     std::uint32_t tenures_per_term = (1U << tenure_bits) - 1;

@@ -12,8 +12,8 @@ namespace {
 /// three, since we renew three times per lease.
 constexpr int requests_per_lease = 6;
 /// A slow store lengthens a lease at most by this factor, and not beyond this time.
-constexpr int lengthening_max = 5;
-constexpr milliseconds lengthened_lease_max = std::chrono::seconds{20};
+constexpr int max_lengthening = 5;
+constexpr milliseconds max_lengthened_lease = std::chrono::seconds{20};
 
 }  // namespace
 
@@ -110,7 +110,7 @@ milliseconds own_session::wanted_lease() const {
   const auto needed = std::chrono::ceil<milliseconds>(requests_per_lease *
                                                       std::max(slowest_answer_, slowest_failure_));
   return std::max(base_lease_,
-                  std::min({needed, lengthening_max * base_lease_, lengthened_lease_max}));
+                  std::min({needed, max_lengthening * base_lease_, max_lengthened_lease}));
 }
 
 // The timeout is about twice the time of the slowest recent store call. It has a lower bound, and

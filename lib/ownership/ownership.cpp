@@ -13,16 +13,16 @@ namespace lifering {
 namespace ownership_detail {
 namespace {
 
-constexpr std::size_t key_max = 65535;  ///< The greatest length of a key, in bytes.
+constexpr std::size_t max_key = 65535;  ///< The greatest length of a key, in bytes.
 
 bool is_valid_key(std::string_view key) {
-  return !key.empty() && key.size() <= key_max;
+  return !key.empty() && key.size() <= max_key;
 }
 
 result<> bad_key_error(std::string_view key) {
   if (key.empty()) return {errc::empty_key, "the key must not be empty"};
   return {errc::message_too_large, "the key " + base::quoted(key) +
-                                       " is too long; the maximum is " + std::to_string(key_max) +
+                                       " is too long; the maximum is " + std::to_string(max_key) +
                                        " bytes"};
 }
 
@@ -73,8 +73,8 @@ std::optional<problem> ownership_options::validate() const {
   using namespace std::chrono_literals;
   base::option_checks check;
   check.range("the length of the name", name.size(), 1, 64);
-  check.range("shard_bits", shard_bits, 1, ownership_detail::shard_bits_max);
-  check.range("lease", lease, 100ms, ownership_detail::lease_max);
+  check.range("shard_bits", shard_bits, 1, ownership_detail::max_shard_bits);
+  check.range("lease", lease, 100ms, ownership_detail::max_lease);
   check.range("release_timeout", release_timeout, 1ms, 1h);
   check.range("handler_timeout", handler_timeout, 1ms, 1h);
   check.zero_or_range("idle_timeout", idle_timeout, 10ms, std::chrono::years{1});

@@ -11,10 +11,10 @@ namespace lifering::ownership_detail {
 namespace {
 
 /// The longest time for which a member that keeps crashing gets no shards after a restart.
-constexpr milliseconds probation_max = std::chrono::minutes{10};
+constexpr milliseconds max_probation = std::chrono::minutes{10};
 /// The most peers that we ask to confirm that they hold shards, if gossip says so but our store has
 /// no record of them. We ask several, since our link to one of them may be broken.
-constexpr std::size_t holders_asked_max = 3;
+constexpr std::size_t max_holders_asked = 3;
 
 /// A sort key that puts older members first. If members use different stores, all must follow the
 /// store of the first. Members that have fully joined come before new ones, whatever their clocks
@@ -118,7 +118,7 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
     const auto found = is_overdue.find(each.announced.process);
     const bool is_absent = found == is_overdue.end();
     sees_holder_without_lease_ |= is_absent || found->second;
-    if (is_absent && absent.size() < holders_asked_max) absent.push_back(each.contact->name);
+    if (is_absent && absent.size() < max_holders_asked) absent.push_back(each.contact->name);
     if (seniority(each.announced, each.contact->name) < oldest) {
       oldest = seniority(each.announced, each.contact->name);
       absent_oldest_holder = is_absent ? &each : nullptr;
@@ -195,7 +195,7 @@ offer reachability::offered(duration age, time_point now, wall_time wall) const 
   result.claims.segment_bits = 0;
   result.is_cut_off = is_cut_off(now);
   result.is_on_probation = crashes_ && crashes_->is_recent(wall) &&
-                           age < std::min(2 * crashes_->longest_uptime, probation_max);
+                           age < std::min(2 * crashes_->longest_uptime, max_probation);
   return result;
 }
 

@@ -21,7 +21,7 @@ class release_pace {
 
   /// Records a call that has succeeded after the time `took`.
   void note_success(base::duration took, base::time_point now) {
-    if (took >= trivial_max) quickest_ = std::min(took, quickest_.value_or(took));
+    if (took >= max_trivial) quickest_ = std::min(took, quickest_.value_or(took));
     // We sum the calls' durations instead of counting calls. Otherwise many quick calls that had
     // nothing to save would raise the limit, and the slow calls would then overload the database.
     recent_.push_back({now, std::min(took, period())});
@@ -47,18 +47,18 @@ class release_pace {
   /// is usually a second.
   limits limit(base::time_point now) {
     forget_old(now);
-    return {.calls = limit_min + static_cast<std::size_t>(2 * total_time_ / period()),
-            .keys = limit_min + 2 * recent_.size()};
+    return {.calls = min_limit + static_cast<std::size_t>(2 * total_time_ / period()),
+            .keys = min_limit + 2 * recent_.size()};
   }
 
  private:
   /// The limit on concurrent calls never falls below this.
-  static constexpr std::size_t limit_min = 8;
+  static constexpr std::size_t min_limit = 8;
   /// The shortest window over which the durations of recent calls are summed.
-  static constexpr base::duration period_min = std::chrono::milliseconds{500};
+  static constexpr base::duration min_period = std::chrono::milliseconds{500};
   /// A call shorter than this probably had nothing to save, so it says nothing about the database's
   /// speed.
-  static constexpr base::duration trivial_max = period_min / 10;
+  static constexpr base::duration max_trivial = min_period / 10;
 
   struct call {
     base::time_point ended_at;
@@ -67,14 +67,14 @@ class release_pace {
 
   /// The length of the sliding window over which calls are summed. It is at least as long as the
   /// quickest call.
-  base::duration period() const { return std::max(period_min, quickest_.value_or(period_min)); }
+  base::duration period() const { return std::max(min_period, quickest_.value_or(min_period)); }
 
   void forget_old(base::time_point now) {
     for (; !recent_.empty() && now > recent_.front().ended_at + period(); recent_.pop_front())
       total_time_ -= recent_.front().work;
   }
 
-  std::optional<base::duration> quickest_;  ///< The quickest call that took at least `trivial_max`.
+  std::optional<base::duration> quickest_;  ///< The quickest call that took at least `max_trivial`.
   std::deque<call> recent_;                 ///< The calls that have succeeded in the last period.
   base::duration total_time_{};             ///< The total duration of the calls in `recent_`.
   base::duration slowest_{};                ///< The duration of the slowest recent successful call.

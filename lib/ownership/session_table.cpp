@@ -11,7 +11,7 @@ namespace {
 
 /// How long and how many ended sessions are remembered, to notice if one appears again.
 constexpr duration ended_remembered_for = std::chrono::hours{24};
-constexpr std::size_t ended_remembered_max = 4096;
+constexpr std::size_t max_ended_remembered = 4096;
 
 /// How many members are ranked as the holder and the successors of a shard. With this many, one of
 /// them nearly always stays even if a quarter of the group leaves at once.
@@ -25,11 +25,11 @@ std::uint64_t digest_of(std::string text) {
   return forwards << 32 | crc32(text);
 }
 
-/// Removes the candidates whose offer `is_unfit`, provided that at least `left_min` remain.
-void drop_unfit(std::vector<const session*>& candidates, std::size_t left_min, auto is_unfit) {
+/// Removes the candidates whose offer `is_unfit`, provided that at least `min_left` remain.
+void drop_unfit(std::vector<const session*>& candidates, std::size_t min_left, auto is_unfit) {
   auto fit = candidates;
   std::erase_if(fit, [&](const session* each) { return is_unfit(each->record.offered); });
-  if (fit.size() >= left_min) candidates = std::move(fit);
+  if (fit.size() >= min_left) candidates = std::move(fit);
 }
 
 }  // namespace
@@ -47,7 +47,7 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
   bool has_changed = false;
   if (known.version != found.version) {
     session_record record = decode_session(found.value)
-                                .value_or(session_record{.member = found.key, .lease = lease_max});
+                                .value_or(session_record{.member = found.key, .lease = max_lease});
     has_changed = record.offered != known.record.offered;
     known = {found.key, found.version, std::move(record), now, false, known.has_reappeared};
   }
@@ -76,7 +76,7 @@ session_table::changes session_table::replace(const std::vector<lease_record>& r
     return true;
   });
   std::erase_if(ended_, [&](const auto& each) { return now > each.second + ended_remembered_for; });
-  while (ended_.size() > ended_remembered_max)
+  while (ended_.size() > max_ended_remembered)
     ended_.erase(ended_.begin());
 
   assign_targets(own_key);

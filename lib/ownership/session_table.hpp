@@ -23,7 +23,7 @@ using base::time_point;
 struct session {
   std::string key;      ///< The record's name in the store.
   std::string version;  ///< The record's version, which changes with every write.
-  /// For an unreadable record, `shard_bits` is 0 and `lease` is `lease_max`.
+  /// For an unreadable record, `shard_bits` is 0 and `lease` is `max_lease`.
   session_record record;
   time_point unchanged_since{};  ///< When the first answer with this version arrived.
   bool is_overdue = false;  ///< The version was still the same when a renewal should have arrived.

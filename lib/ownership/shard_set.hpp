@@ -13,7 +13,7 @@ namespace lifering::ownership_detail {
 
 using shard_id = std::uint32_t;
 
-inline constexpr unsigned shard_bits_max = 16;
+inline constexpr unsigned max_shard_bits = 16;
 
 inline std::uint32_t hash_of(std::string_view key) noexcept {
   return mix32(crc32(key));

@@ -20,7 +20,7 @@ namespace lifering::ring_detail {
 /// The placement `slots` always builds a table of at least 2^10 entries. If a ring is configured
 /// with fewer segments, each segment covers several entries, and takes its owner and its replicas
 /// from the first of them.
-inline constexpr std::uint32_t table_bits_min = 10;
+inline constexpr std::uint32_t min_table_bits = 10;
 
 /// Returns a problem if the node's pins or claims are invalid under this placement.
 std::optional<problem> check_claims(const placement_options& placement, const ring_node& node);

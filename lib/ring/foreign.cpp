@@ -83,7 +83,7 @@ class foreign_adapter final : public placement_rule {
   built_table build(const placement_options& options, node_span nodes, const owner_table* previous,
                     const node_changes& changes) const override {
     const foreign_rule& rule = *options.foreign.rule();
-    if (rule.count_points(nodes) > points_max) return {};
+    if (rule.count_points(nodes) > max_points) return {};
     std::vector<point> points;
     auto foreign = rule.build(nodes, points);
     // In some systems, a change of one node moves the points of all nodes. So we mark every node as

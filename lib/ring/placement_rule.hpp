@@ -45,10 +45,10 @@ class owner_table {
   /// Fills `list` with the start of a hash's preference list: its owner, and then the nodes that
   /// would take over, in order. Zones are ignored. The hash must have an owner, and `list` must not
   /// be longer than the number of nodes that can own keys. Allocates only if `list` is longer than
-  /// `short_list_max`.
+  /// `max_short_list`.
   virtual void preference_list(std::uint32_t hash, std::span<node_number> list) const = 0;
   /// The longest preference list that can be computed without allocating memory.
-  static constexpr std::size_t short_list_max = 16;
+  static constexpr std::size_t max_short_list = 16;
 
   /// If the placement has its own rule for bounded loads (as HAProxy does), returns the load at
   /// which this node counts as full. See ring_table::pick() for `total` and `factor`.
@@ -102,7 +102,7 @@ class placement_rule {
   virtual void add_to_id(const placement_options& options, hash64& id) const noexcept = 0;
 
   /// Builds the table for `nodes`. The result holds no table if that would need more than
-  /// points_max points. `previous` is the ring's current table, which has the same options; it is
+  /// max_points points. `previous` is the ring's current table, which has the same options; it is
   /// null for the empty table with which a hash_ring starts. An implementation may reuse parts of
   /// it to save time, but must arrive at the same owners as a build from scratch.
   virtual built_table build(const placement_options& options, node_span nodes,

@@ -44,7 +44,7 @@ struct point {
 };
 
 /// The most points that a ring may have; they occupy 256 MB.
-inline constexpr std::uint64_t points_max = std::uint64_t{1} << 26;
+inline constexpr std::uint64_t max_points = std::uint64_t{1} << 26;
 
 /// Sorts points by hash, and keeps points with equal hashes in their order. Long lists get a radix
 /// sort, in three passes of eleven bits each.

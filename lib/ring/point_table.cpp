@@ -18,7 +18,7 @@ constexpr std::uint32_t last_hash = ~std::uint32_t{0};
 /// The result is also the number of bits in which an entry stores its node number, so it is raised
 /// if there are too many nodes for that.
 unsigned bucket_bits(std::size_t points, std::size_t nodes) noexcept {
-  LIFERING_CHECK(points <= points_max && nodes <= points_max);
+  LIFERING_CHECK(points <= max_points && nodes <= max_points);
   return static_cast<unsigned>(std::bit_width(std::max(points * 3 / 16 + 1, nodes)));
 }
 
@@ -155,7 +155,7 @@ std::size_t point_table::find_in_large_bucket(std::uint32_t first, std::uint32_t
 void point_table::preference_list(std::uint32_t hash, std::span<node_number> list) const {
   // A node must be listed only once. For a short list we search the list itself, which needs no
   // allocation. For a long one we keep a bit for each node.
-  std::vector<bool> listed(list.size() > short_list_max ? std::size_t{owner_mask_} + 1 : 0);
+  std::vector<bool> listed(list.size() > max_short_list ? std::size_t{owner_mask_} + 1 : 0);
   auto end = list.begin();
   for (std::size_t index = find(hash), passed = 0; end != list.end(); ++index, ++passed) {
     // One lap around the circle must fill the list, since every node that we may list has a point.

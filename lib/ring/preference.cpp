@@ -78,7 +78,7 @@ class preference_reader {
   }
 
  private:
-  static constexpr std::size_t short_size = owner_table::short_list_max;
+  static constexpr std::size_t short_size = owner_table::max_short_list;
   /// Stored in `rounds_` for a node that the caller's filter excludes, so that no round visits it.
   static constexpr std::uint32_t never_visited = ~std::uint32_t{0};
 

@@ -24,7 +24,7 @@
 namespace lifering::ring_detail {
 namespace {
 
-constexpr std::uint32_t segment_bits_max = 22;
+constexpr std::uint32_t max_segment_bits = 22;
 
 /// With fewer nodes than this, all of equal weight, we build the table by simply scoring every node
 /// for every segment, which is then the fastest way.
@@ -71,7 +71,7 @@ class segment_table : public owner_table {
 
   void preference_list(std::uint32_t hash, std::span<node_number> list) const final {
     LIFERING_CHECK(list.size() <= scores_.size());
-    std::array<node_score, short_list_max> best;
+    std::array<node_score, max_short_list> best;
     std::vector<node_score> all;
     if (list.size() <= best.size()) {
       scores_.lowest_scores(hash >> shift_, std::span{best}.first(list.size()));
@@ -202,7 +202,7 @@ class segment_table : public owner_table {
     // Each removed node costs about as many steps as the ring has segments, because its segments
     // must be scored for all other nodes. With more removed nodes than this, a full build is
     // faster.
-    constexpr std::size_t leaves_max = 128;
+    constexpr std::size_t max_leaves = 128;
     const auto leaves = static_cast<std::size_t>(
         std::count(changes.unchanged.begin() + 1, changes.unchanged.end(), no_node));
     const bool is_cheap_anyway = scores_.has_equal_weights() && scores_.size() <= few_nodes;
@@ -210,7 +210,7 @@ class segment_table : public owner_table {
     // examines every segment for which a new node scores below `worst_score_`. With more nodes that
     // threshold could be lower and save work, but only a full build lowers it.
     const bool has_tight_bound = scores_.weights() - scores_.weights() / 5 < old.least_weight_sum_;
-    return leaves <= leaves_max && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
+    return leaves <= max_leaves && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
            has_tight_bound && (changes.added.empty() || !is_cheap_anyway);
   }
 
@@ -260,9 +260,9 @@ class slots_placement final : public placement_rule {
  public:
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
-    if (options.segments < 1 || options.segments > segment_bits_max) {
+    if (options.segments < 1 || options.segments > max_segment_bits) {
       return invalid_placement("invalid segments value " + to_string(options.segments) +
-                               ": expected 1 to " + to_string(segment_bits_max) +
+                               ": expected 1 to " + to_string(max_segment_bits) +
                                " (the base-2 logarithm of the segment count)");
     }
     const placement_options defaults;
@@ -320,7 +320,7 @@ class slots_placement final : public placement_rule {
     const auto build_with = [&]<class Number>(Number) -> built_table {
       const auto table =
           std::make_shared<table_with_lookups<segment_table<Number>, key_hasher<true>>>(
-              key_hasher<true>{options}, std::max(options.segments, table_bits_min), nodes,
+              key_hasher<true>{options}, std::max(options.segments, min_table_bits), nodes,
               previous, changes);
       return {table, table->moved()};
     };

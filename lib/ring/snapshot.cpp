@@ -9,8 +9,8 @@
 namespace lifering::ring_detail {
 namespace {
 
-constexpr std::size_t name_bytes_max = 255;
-constexpr std::size_t zone_bytes_max = 64;
+constexpr std::size_t max_name_bytes = 255;
+constexpr std::size_t max_zone_bytes = 64;
 
 void check_length(const ring_node& node, const char* field, std::size_t size, std::size_t max,
                   errc code) {
@@ -30,8 +30,8 @@ void sort_and_check(std::vector<ring_node>& nodes, const placement_options& plac
     const ring_node& node = nodes[i];
     if (node.name.empty())
       throw_if(problem{errc::empty_name, "node name is empty: expected 1 to 255 bytes"});
-    check_length(node, "name", node.name.size(), name_bytes_max, errc::name_too_long);
-    check_length(node, "zone", node.zone.size(), zone_bytes_max, errc::zone_too_long);
+    check_length(node, "name", node.name.size(), max_name_bytes, errc::name_too_long);
+    check_length(node, "zone", node.zone.size(), max_zone_bytes, errc::zone_too_long);
     throw_if(check_claims(placement, node));
     if (i > 0 && node.name == nodes[i - 1].name) {
       throw_if(problem{errc::duplicate_node,
@@ -103,9 +103,9 @@ void snapshot::count_moves_of_overrides(const snapshot& previous, const node_cha
     const bool is_same = changes.same_name[before.owner_at(hash)] == after.owner_at(hash);
     return is_same ? 0 : std::uint64_t{1} << shift;
   };
-  // The placement's table always has at least 2^table_bits_min segments. If the ring has fewer,
+  // The placement's table always has at least 2^min_table_bits segments. If the ring has fewer,
   // that table's count of moved hashes is wrong for it, so we count anew, segment by segment.
-  if (placement_.segments < table_bits_min) {
+  if (placement_.segments < min_table_bits) {
     moved_ = 0;
     for (std::uint32_t segment = 0; segment < table_->size(); ++segment)
       moved_ += moved(*previous.table_, *table_, segment);
@@ -126,7 +126,7 @@ void snapshot::set_table(built_table built) {
   LIFERING_CHECK(built.table != nullptr && built.moved <= std::uint64_t{1} << 32);
   table_ = placement_table_ = std::move(built.table);
   claims_ = claim_list(nodes(), *placement_table_, placement_.segments);
-  if (!claims_.all().empty() || placement_.segments < table_bits_min)
+  if (!claims_.all().empty() || placement_.segments < min_table_bits)
     table_ = table_with_overrides(placement_, placement_table_, nodes(), claims_);
   moved_ = built.moved;
   std::unordered_map<std::string_view, std::size_t> zone_sizes;
@@ -158,14 +158,14 @@ std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes
   // If no name or weight has changed, we reuse the placement's table, which depends on nothing
   // else.
   built_table built{placement_table_};
-  if (next->nodes_.size() > points_max) {
+  if (next->nodes_.size() > max_points) {
     built = {};
   } else if (!changes.added.empty() || next->nodes_.size() != nodes_.size()) {
     built = rule_of(placement_).build(placement_, placed, placement_table_.get(), changes);
   }
   if (built.table == nullptr) {
     throw_if(problem{errc::too_many_points, "ring is too large: the nodes require more than " +
-                                                std::to_string(points_max) +
+                                                std::to_string(max_points) +
                                                 " points; use fewer nodes or smaller weights"});
   }
   next->set_table(std::move(built));

@@ -11,9 +11,9 @@ namespace {
 
 /// The default and the limit for the number of points (virtual nodes) of a node of weight 1.
 constexpr std::uint32_t vnodes_default = 150;
-constexpr std::uint32_t vnodes_max = 65536;
+constexpr std::uint32_t max_vnodes = 65536;
 /// The size limit for the option `label`: the pattern of the strings hashed to get a node's points.
-constexpr std::size_t label_bytes_max = 255;
+constexpr std::size_t max_label_bytes = 255;
 constexpr std::string_view node_placeholder = "{node}";
 constexpr std::string_view index_placeholder = "{i}";
 
@@ -93,14 +93,14 @@ class virtual_nodes_rule final : public placement_rule {
  public:
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
-    if (options.vnodes > vnodes_max) {
+    if (options.vnodes > max_vnodes) {
       return invalid_placement("invalid vnodes value " + to_string(options.vnodes) +
-                               ": expected 1 to " + to_string(vnodes_max) +
+                               ": expected 1 to " + to_string(max_vnodes) +
                                ", or 0 for the default of " + to_string(vnodes_default));
     }
-    if (options.label.size() > label_bytes_max) {
+    if (options.label.size() > max_label_bytes) {
       return invalid_placement("label is too long: " + to_string(options.label.size()) +
-                               " bytes, but the limit is " + to_string(label_bytes_max));
+                               " bytes, but the limit is " + to_string(max_label_bytes));
     }
     if (!occurs_once(options.label, node_placeholder) ||
         !occurs_once(options.label, index_placeholder)) {
@@ -120,11 +120,11 @@ class virtual_nodes_rule final : public placement_rule {
                                   node_span nodes) const override {
     using std::to_string;
     const std::uint64_t points = points_of(options, nodes);
-    if (points <= points_max) return std::nullopt;
+    if (points <= max_points) return std::nullopt;
     return problem{errc::too_many_points,
                    "ring is too large: with vnodes=" + to_string(vnodes_of(options)) +
                        ", the weights require " + to_string(points) + " points, but the limit is " +
-                       to_string(points_max) + "; reduce vnodes or the weights"};
+                       to_string(max_points) + "; reduce vnodes or the weights"};
   }
 
   std::vector<std::string> warnings(const placement_options& options,
@@ -139,7 +139,7 @@ class virtual_nodes_rule final : public placement_rule {
   built_table build(const placement_options& options, node_span nodes, const owner_table* previous,
                     const node_changes& changes) const override {
     const std::uint64_t points = points_of(options, nodes);
-    if (points > points_max) return {};
+    if (points > max_points) return {};
     const key_hasher<Mixes> hasher{options};
     std::vector<point> added;
     for (const node_number node : changes.added) {

@@ -73,9 +73,9 @@ class protocol {
 
   /// The longest payloads in bytes: of a datagram to one member, of a broadcast, and of a query or
   /// its answer.
-  std::size_t direct_payload_max() const;
-  std::size_t broadcast_payload_max() const { return broadcaster_.payload_max(); }
-  std::size_t query_payload_max() const { return querier_.payload_max(); }
+  std::size_t max_direct_payload() const;
+  std::size_t max_broadcast_payload() const { return broadcaster_.max_payload(); }
+  std::size_t max_query_payload() const { return querier_.max_payload(); }
 
   /// A packet with as many queued updates as fit into `budget` bytes, for the encryption handshake
   /// to send. The updates don't count as gossiped, so that an attacker cannot empty the gossip

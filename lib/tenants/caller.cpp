@@ -10,12 +10,12 @@ namespace {
 
 /// How many times in a row we resend a request without a pause, because the reply was a redirect or
 /// demanded a new ticket.
-constexpr unsigned hops_max = 6;
+constexpr unsigned max_hops = 6;
 /// The range of the pause before a failed request is sent again.
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
 /// The pending requests of all tenants together may take this many times `max_queue_size` bytes.
-constexpr std::uint64_t full_queues_max = 64;
+constexpr std::uint64_t max_full_queues = 64;
 /// For how long we reuse a ticket. The older it is, the more the clocks may have drifted.
 constexpr milliseconds ticket_cache_time{10'000};
 /// For how long after its timeout a change may still be stored, and its response is kept. It covers
@@ -23,7 +23,7 @@ constexpr milliseconds ticket_cache_time{10'000};
 constexpr milliseconds expiry_margin{30'000};
 /// A request that crashes its holder would crash each next one. But one repeat is needed, so that
 /// the other requests of that holder outlast the crash.
-constexpr std::size_t silent_holders_max = 2;
+constexpr std::size_t max_silent_holders = 2;
 
 /// Stands in for the category of a rejection's code, if the application has not listed that.
 class unlisted_category final : public std::error_category {
@@ -103,7 +103,7 @@ result<> caller::check_room(const request& asked) const {
   const auto waiting = queued_bytes_.find(asked.key);
   const bool is_queue_full = waiting != queued_bytes_.end() &&
                              waiting->second + queued_size_of(asked) > options_.max_queue_size;
-  if (!is_queue_full && pending_bytes_ < full_queues_max * options_.max_queue_size) return {};
+  if (!is_queue_full && pending_bytes_ < max_full_queues * options_.max_queue_size) return {};
   const std::string subject =
       is_queue_full ? "tenant " + base::quoted(asked.key) : "all tenants combined";
   return {errc::busy, "too many pending requests for " + subject + " (max_queue_size is " +
@@ -118,7 +118,7 @@ void caller::take_ticket(const std::string& address, const ticket& given, time_p
 }
 
 bool caller::must_spare(const call& pending, std::uint64_t member) {
-  return pending.silent_holders.size() >= silent_holders_max &&
+  return pending.silent_holders.size() >= max_silent_holders &&
          std::ranges::count(pending.silent_holders, member) == 0;
 }
 
@@ -220,7 +220,7 @@ void caller::retry(call& pending, const std::string& address, const reply& got, 
       now >= pending.deadline - pending.timeout / 32)
     return schedule(pending, pending.deadline, "");
   const bool is_error = got.type != reply_type::redirect && got.type != reply_type::needs_ticket;
-  if (!is_error && ++pending.hops <= hops_max) {
+  if (!is_error && ++pending.hops <= max_hops) {
     schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
     // An attempt at this member is left to advance(), or the driver could recurse without end.
     if (!pending.address.empty() && now < pending.deadline) make_attempt(pending, now);

@@ -34,7 +34,7 @@ class channel {
 
   static constexpr std::size_t challenge_size = 16;
   /// The largest frame that a peer may send before it is authenticated.
-  static constexpr std::size_t handshake_frame_max = 512;
+  static constexpr std::size_t max_handshake_frame = 512;
 
   /// `address` is the acceptor's advertised address. `challenge` must be unpredictable. `sealer`
   /// must outlive this object.
@@ -60,7 +60,7 @@ class channel {
     while (rest.size() >= length_size) {
       const auto size =
           static_cast<std::size_t>(base::read_big_endian(rest.substr(0, length_size)));
-      if (size > handshake_frame_max && !is_authenticated()) return {wrong_protocol(), {}};
+      if (size > max_handshake_frame && !is_authenticated()) return {wrong_protocol(), {}};
       if (size > rest.size() - length_size) break;
       const std::string_view frame = rest.substr(length_size, size);
       rest.remove_prefix(length_size + size);

@@ -23,27 +23,27 @@ using namespace std::chrono_literals;
 
 constexpr int default_port_offset = 2000;
 /// The limit for accepted connections. A further one evicts the one that was quiet for longest.
-constexpr std::size_t accepted_max = 4096;
+constexpr std::size_t max_accepted = 4096;
 /// Each connection may buffer this many received bytes. More has to fit into the limit for all
-/// connections, which is `shared_bytes_min` plus a few of the largest messages.
-constexpr std::size_t own_bytes_max = 64 << 10;
-constexpr std::size_t shared_bytes_min = 64 << 20;
+/// connections, which is `min_shared_bytes` plus a few of the largest messages.
+constexpr std::size_t max_own_bytes = 64 << 10;
+constexpr std::size_t min_shared_bytes = 64 << 20;
 constexpr send_buffer::limits send_limits{.write = 64 << 10, .queue = 1 << 20, .total = 64 << 20};
 
 constexpr base::duration check_interval = 1s;
 /// For how long a peer may leave what we have sent unconfirmed.
-constexpr base::duration silence_max = 3s;
+constexpr base::duration max_silence = 3s;
 /// A dialer closes a connection that has brought nothing for this long, and its peer does so after
 /// twice the time.
-constexpr base::duration idle_max = 60s;
+constexpr base::duration max_idle = 60s;
 /// A large batch is written in chunks of this size, so that its progress can be seen.
 constexpr std::size_t chunk_size = 256 << 10;
 /// The time limit for writing one chunk.
-constexpr base::duration write_time_max = 20s;
+constexpr base::duration max_write_time = 20s;
 /// For this long after a connection has failed, requests for its address fail at once.
 constexpr base::duration redial_pause = 50ms;
 /// For how long stop() waits for the last writes.
-constexpr base::duration linger_max = 500ms;
+constexpr base::duration max_linger = 500ms;
 
 std::span<std::uint8_t> as_bytes(std::string& text) {
   return {reinterpret_cast<std::uint8_t*>(text.data()), text.size()};
@@ -63,7 +63,7 @@ class links::driver {
       : events_(events),
         envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
                   options.name),
-        shared_bytes_max_(shared_bytes_min +
+        max_shared_bytes_(min_shared_bytes +
                           4 * std::max(options.max_request_size, options.max_state_size)),
         mask_(net::is_custom(monitor(members).settings().transport)
                   ? base::signal_mask::of_this_thread()
@@ -99,7 +99,7 @@ class links::driver {
 
   void stop() {
     if (base::unique_lock lock(mutex_); std::exchange(is_stopped_, true)) return;
-    net::io::post(port_.strand(), [this] { close_port_by(base::boot_time() + linger_max); });
+    net::io::post(port_.strand(), [this] { close_port_by(base::boot_time() + max_linger); });
     until_stop_.reset();
     thread_.joinable() ? thread_.join() : void(io_.run());
   }
@@ -163,7 +163,7 @@ class links::driver {
       owner.receive(*this, {input.data(), size});
       if (is_closed) return;
       if (size == input.size() && protocol.is_authenticated())
-        input.resize(std::min(4 * size, own_bytes_max / 2));
+        input.resize(std::min(4 * size, max_own_bytes / 2));
       is_reading = false;
       write_and_read();
     }
@@ -202,7 +202,7 @@ class links::driver {
 
     static void recycle(std::string& buffer) {
       buffer.clear();
-      if (buffer.capacity() > own_bytes_max) buffer.shrink_to_fit();
+      if (buffer.capacity() > max_own_bytes) buffer.shrink_to_fit();
     }
 
     driver& owner;
@@ -238,8 +238,8 @@ class links::driver {
     for (const auto& [id, each] : accepted_) {
       if (!each->protocol.is_authenticated()) strangers.push_back(each.get());
     }
-    if (std::ssize(strangers) >= net::stream_port::unauthenticated_max) close(*strangers[0], "");
-    if (accepted_.size() >= accepted_max) {
+    if (std::ssize(strangers) >= net::stream_port::max_unauthenticated) close(*strangers[0], "");
+    if (accepted_.size() >= max_accepted) {
       const auto heard_at = [](const auto& each) { return each.second->heard_at; };
       close(*std::ranges::min_element(accepted_, {}, heard_at)->second, "");
     }
@@ -289,13 +289,13 @@ class links::driver {
   }
 
   bool exceeds_receive_buffer(const link& checked) const {
-    if (checked.unparsed() <= own_bytes_max) return false;
+    if (checked.unparsed() <= max_own_bytes) return false;
     std::size_t total = 0;
     for (const auto& [address, each] : dialed_)
       total += each->unparsed();
     for (const auto& [id, each] : accepted_)
       total += each->unparsed();
-    return total > shared_bytes_max_;
+    return total > max_shared_bytes_;
   }
 
   /// The messages of one moment share a wakeup of the thread, and a write.
@@ -380,7 +380,7 @@ class links::driver {
     failures& so_far = failures_.try_emplace(address, failures{now}).first->second;
     so_far.last = now;
     so_far.reason = reason;
-    if (now >= so_far.first + silence_max) events_.on_unreachable(address, reason);
+    if (now >= so_far.first + max_silence) events_.on_unreachable(address, reason);
   }
 
   std::vector<link_ptr> all_links() const {
@@ -396,14 +396,14 @@ class links::driver {
   static const char* expiry_of(const link& checked, base::time_point time) {
     using port = net::stream_port;
     const bool is_unresponsive =
-        (checked.is_connected ? time - silence_max >= checked.awaited_since
+        (checked.is_connected ? time - max_silence >= checked.awaited_since
                               : time >= checked.began + port::connect_timeout) ||
         (!checked.protocol.is_authenticated() &&
          time >= checked.began + port::authentication_timeout) ||
-        time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * idle_max;
+        time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * max_idle;
     if (is_unresponsive)
       return "the peer is unresponsive; it may be suspended, partitioned or blocked by a firewall";
-    return time - write_time_max >= checked.writing_since ? "the connection is too slow" : nullptr;
+    return time - max_write_time >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
 
   /// Sends heartbeats, and closes the connections that have expired. That is judged by the time of
@@ -426,7 +426,7 @@ class links::driver {
       }
     }
     std::erase_if(failures_,
-                  [&](const auto& each) { return before >= each.second.last + idle_max; });
+                  [&](const auto& each) { return before >= each.second.last + max_idle; });
     timer_.expires_after(check_interval);
     port_.pending().wait(timer_, [this] {
       if (!is_closing_) check_links();
@@ -461,7 +461,7 @@ class links::driver {
 
   listener& events_;
   const envelope envelope_;
-  const std::size_t shared_bytes_max_;
+  const std::size_t max_shared_bytes_;
   const base::signal_mask mask_;
   asio::io_context io_{1};
   asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};

@@ -58,8 +58,8 @@ std::string encode(const request& value) {
 
 bool decode(std::string_view bytes, request& value) {
   pb::Request in;
-  if (!parse(bytes, in) || in.key().empty() || in.key().size() > key_max ||
-      in.idempotency_key().size() > idempotency_key_max)
+  if (!parse(bytes, in) || in.key().empty() || in.key().size() > max_key ||
+      in.idempotency_key().size() > max_idempotency_key)
     return false;
   value = {pb::Request::Operation_IsValid(in.operation()) ? static_cast<operation>(in.operation())
                                                           : operation::unknown,

@@ -139,8 +139,8 @@ inline std::size_t queued_size_of(const request& asked) {
 }
 
 /// The greatest lengths, in bytes, of a tenant's key and of an idempotency key.
-inline constexpr std::size_t key_max = 1024;
-inline constexpr std::size_t idempotency_key_max = 255;
+inline constexpr std::size_t max_key = 1024;
+inline constexpr std::size_t max_idempotency_key = 255;
 
 std::string encode(const request& value);
 std::string encode(const reply& value);

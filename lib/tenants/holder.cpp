@@ -154,7 +154,7 @@ void holder::run(pass& current) {
   std::size_t response_size = 0;
   for (const request& asked : batch_) {
     const std::uint64_t steady = current.now.steady();
-    if (!replies_.empty() && steady >= began + batch_time_max) break;
+    if (!replies_.empty() && steady >= began + max_batch_time) break;
     if (response_size >= max_batch_response_size) break;
     if (!has_valid_ticket(asked, current.now.clocks.member, steady))
       replies_.push_back({reply_type::needs_ticket});

@@ -73,7 +73,7 @@ class holder {
 
   /// Once the application's functions have run for this many milliseconds, the batch is saved and
   /// answered, and its other requests are left for the next.
-  static constexpr std::uint64_t batch_time_max = 50;
+  static constexpr std::uint64_t max_batch_time = 50;
   /// The same applies once the responses have this many bytes, because all of them stay in memory
   /// until the batch ends.
   static constexpr std::size_t max_batch_response_size = 8 << 20;

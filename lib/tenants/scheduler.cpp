@@ -180,7 +180,7 @@ scheduler::forecast scheduler::forecast_for(const resident* tenant, const reques
   base::duration delay = shared;
   if (tenant != nullptr && !tenant->origins.empty()) {
     const auto& oldest = tenant->batch.empty() ? tenant->queue.front() : tenant->batch.front();
-    const std::size_t capacity = tenant->batch_capacity != 0 ? tenant->batch_capacity : batch_max;
+    const std::size_t capacity = tenant->batch_capacity != 0 ? tenant->batch_capacity : max_batch;
     own = {now - oldest.arrived,
            tenant->drain.time_for(1 + tenant->origins.size() / capacity, now)};
     // A batch that has begun must finish its way through the shared queues before the next begins.
@@ -329,7 +329,7 @@ resident* scheduler::next_task(time_point now) {
   resident& tenant = *ready_.front();
   ready_.pop_front();
   if (!tenant.loaded) {
-    for (; !tenant.queue.empty() && tenant.batch.size() < batch_max; tenant.queue.pop_front()) {
+    for (; !tenant.queue.empty() && tenant.batch.size() < max_batch; tenant.queue.pop_front()) {
       tenant.queued_bytes -= queued_size_of(tenant.queue.front().asked);
       tenant.batch.push_back(std::move(tenant.queue.front()));
     }
@@ -401,7 +401,7 @@ void scheduler::end_batch(resident& tenant, time_point now) {
     batch[i].asked = std::move(requests[i]);
   for (std::size_t i = 0; i < replies.size(); ++i)
     end_request(tenant, batch[i], std::move(replies[i]));
-  // The batch has reached a limit before these requests; see holder::batch_time_max.
+  // The batch has reached a limit before these requests; see holder::max_batch_time.
   const bool has_leftovers = batch.size() > replies.size();
   for (; batch.size() > replies.size(); batch.pop_back()) {
     tenant.queued_bytes += queued_size_of(batch.back().asked);

@@ -88,7 +88,7 @@ struct resident {
 class scheduler {
  public:
   /// The most requests of one tenant that share one save.
-  static constexpr std::size_t batch_max = 256;
+  static constexpr std::size_t max_batch = 256;
   /// For how long a task waits behind running ones before it gets a worker of its own.
   static constexpr std::chrono::milliseconds worker_delay{1};
   /// How often waiting requests are checked for being late or recalled.

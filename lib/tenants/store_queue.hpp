@@ -22,8 +22,8 @@ struct resident;
 class store_queue {
  public:
   /// The most tenants, and roughly the most bytes, that share one call.
-  static constexpr std::size_t tenants_per_call_max = 64;
-  static constexpr std::size_t bytes_per_call_max = 1 << 20;
+  static constexpr std::size_t max_tenants_per_call = 64;
+  static constexpr std::size_t max_bytes_per_call = 1 << 20;
   /// Group commit. While one call is running, the next one waits until it has this many tenants, or
   /// until the first has waited for `gather_time`. One large call is cheaper than many small ones.
   static constexpr std::size_t tenants_to_gather = 16;
@@ -74,7 +74,7 @@ class store_queue {
   /// is not overloaded.
   bool keeps_up() const {
     const bool are_calls_small =
-        !are_states_large_ && size_ < options_.store_threads * tenants_per_call_max / 2;
+        !are_states_large_ && size_ < options_.store_threads * max_tenants_per_call / 2;
     return (running_.size() < options_.store_threads || are_calls_small) &&
            !lacks_memory(lanes_[0]);
   }
@@ -109,14 +109,14 @@ class store_queue {
     const std::size_t share = std::max(size_ / options_.store_threads, tenants_to_gather);
     std::size_t bytes = 0;
     while (!from.jobs.empty() && made.tenants.size() < std::min(from.tenants_per_call, share) &&
-           bytes < bytes_per_call_max && !lacks_memory(from)) {
+           bytes < max_bytes_per_call && !lacks_memory(from)) {
       const job& next = from.jobs.front();
       made.tenants.push_back(next.tenant);
       (from.id.is_save ? bytes : reserved_bytes_) += next.bytes;
       made.final_jobs += next.is_final;
       from.jobs.pop_front();
     }
-    if (from.id.is_save) are_states_large_ = bytes >= bytes_per_call_max;
+    if (from.id.is_save) are_states_large_ = bytes >= max_bytes_per_call;
     ++from.running_calls;
     running_.insert(made.batch_began);
     return made;
@@ -131,7 +131,7 @@ class store_queue {
     if (!from.id.is_suspect) return;
     from.tenants_per_call = std::clamp<std::size_t>(
         has_succeeded ? 2 * from.tenants_per_call : ended.tenants.size() / 2, 1,
-        tenants_per_call_max);
+        max_tenants_per_call);
   }
 
  private:
@@ -142,7 +142,7 @@ class store_queue {
     /// For suspects, each failed call halves it and each successful call doubles it. So a tenant
     /// that the store rejects is soon alone, and the many suspects of an outage soon share calls
     /// again.
-    std::size_t tenants_per_call = tenants_per_call_max;
+    std::size_t tenants_per_call = max_tenants_per_call;
   };
 
   lane& lane_of(lane_id id) { return lanes_[(id.is_suspect ? 2U : 0U) + (id.is_save ? 1U : 0U)]; }
@@ -171,7 +171,7 @@ class store_queue {
   std::multiset<base::time_point> running_;  ///< The call::batch_began of each running call.
   std::size_t size_ = 0;                     ///< The tenants in all lanes and running calls.
   std::size_t reserved_bytes_ = 0;
-  bool are_states_large_ = false;  ///< The last save has reached `bytes_per_call_max`.
+  bool are_states_large_ = false;  ///< The last save has reached `max_bytes_per_call`.
   drain_rate drain_;               ///< In batches that need no further call.
 };
 

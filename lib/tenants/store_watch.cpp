@@ -10,7 +10,7 @@
 namespace lifering::tenants_detail {
 namespace {
 
-constexpr std::size_t peers_asked_max = 3;
+constexpr std::size_t max_peers_asked = 3;
 constexpr std::chrono::milliseconds question_timeout{500};
 constexpr const char* works_text = "works";
 
@@ -158,7 +158,7 @@ bool store_watch::has_working_peer() {
   if (peers.empty()) return false;
   const auto first = static_cast<std::ptrdiff_t>(base::random_seed() % peers.size());
   std::rotate(peers.begin(), peers.begin() + first, peers.end());
-  peers.resize(std::min(peers.size(), peers_asked_max));
+  peers.resize(std::min(peers.size(), max_peers_asked));
   bool works = false;
   // A question that can't be sent is treated like one that is lost.
   static_cast<void>(base::run_catching([&] {

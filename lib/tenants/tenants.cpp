@@ -36,11 +36,11 @@ struct arguments {
           {}};
     }
     if (key.empty()) return outcome{{errc::empty_key, "a tenant's key must not be empty"}, {}};
-    if (key.size() > key_max) return too_large("the tenant's key", key.size(), key_max);
+    if (key.size() > max_key) return too_large("the tenant's key", key.size(), max_key);
     if (body.size() > driver.options().max_request_size)
       return too_large("the request", body.size(), driver.options().max_request_size);
-    if (options.idempotency_key.size() > idempotency_key_max)
-      return too_large("the idempotency key", options.idempotency_key.size(), idempotency_key_max);
+    if (options.idempotency_key.size() > max_idempotency_key)
+      return too_large("the idempotency key", options.idempotency_key.size(), max_idempotency_key);
     if (type != operation::read || options.timeout <= milliseconds::zero()) return std::nullopt;
     return driver.read_at_once(key, body);
   }

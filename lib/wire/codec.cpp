@@ -25,11 +25,11 @@ struct reusable_message {
   /// Clears the message. After an unusually large packet it also frees the memory, so that a peer
   /// can't make us keep a lot of it.
   void clear() {
-    constexpr std::size_t reused_size_max = 1500;
-    constexpr int reused_items_max = 64;
+    constexpr std::size_t max_reused_size = 1500;
+    constexpr int max_reused_items = 64;
     const int items = message.updates_size() + message.broadcasts_size();
     const bool has_rows = message.has_view_rows() || message.has_view_delta();
-    if (encoded_size > reused_size_max || items > reused_items_max || has_rows)
+    if (encoded_size > max_reused_size || items > max_reused_items || has_rows)
       message = pb::Packet();
     message.Clear();
   }
@@ -71,22 +71,22 @@ swim::rank rank_in(bytes_view frame) noexcept {
 
 codec::codec(std::string cluster_id, std::shared_ptr<const keyring> keys, bool streams_only)
     : cluster_id_(std::move(cluster_id)), keys_(std::move(keys)), streams_only_(streams_only) {
-  LIFERING_CHECK(!cluster_id_.empty() && cluster_id_.size() <= swim::cluster_id_max);
+  LIFERING_CHECK(!cluster_id_.empty() && cluster_id_.size() <= swim::max_cluster_id);
 }
 
 std::size_t codec::overhead() const {
   return envelope_prefix_size + cluster_id_.size() +
-         (keys_ ? encryption_overhead + vouchers_size_max : 0);
+         (keys_ ? encryption_overhead + max_vouchers_size : 0);
 }
 
 void codec::encode(const swim::packet& from, std::vector<std::uint8_t>& out,
                    const handshake_numbers& handshake) {
-  write(from, handshake, vouchers_size_max, std::nullopt, out);
+  write(from, handshake, max_vouchers_size, std::nullopt, out);
 }
 
 void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                          const handshake_numbers& handshake) {
-  write(from, handshake, packet_max, std::nullopt, out);
+  write(from, handshake, max_packet, std::nullopt, out);
 }
 
 void codec::encode_key_mismatch(swim::rank own, std::vector<std::uint8_t>& out) const {
@@ -114,11 +114,11 @@ std::optional<endpoint> codec::decode_greeting(bytes_view frame) const noexcept 
   return sender;
 }
 
-bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
+bool codec::encode_trimmed(const swim::packet& from, std::size_t max_size,
                            std::vector<std::uint8_t>& out) {
   const auto fits = [&, start = out.size()](const swim::packet& tried) {
     encode(tried, out);
-    if (out.size() - start <= size_max) return true;
+    if (out.size() - start <= max_size) return true;
     out.resize(start);
     return false;
   };
@@ -132,11 +132,11 @@ bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
 
 bool codec::encode_within(const swim::packet& from, const handshake_numbers& handshake,
                           std::size_t size, std::vector<std::uint8_t>& out) {
-  return write(from, handshake, vouchers_size_max, size, out);
+  return write(from, handshake, max_vouchers_size, size, out);
 }
 
 bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
-                  std::size_t vouchers_max, std::optional<std::size_t> padded_size,
+                  std::size_t max_vouchers, std::optional<std::size_t> padded_size,
                   std::vector<std::uint8_t>& out) {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const bool encrypted = keys && keys->encrypts();
@@ -147,18 +147,18 @@ bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
   message.mutable_sender()->set_echo(handshake.echo);
   if (encrypted) {
     message.mutable_sender()->set_counter(++packets_encrypted_);
-    write_vouchers(from, replay_guard_, vouchers_max, message);
+    write_vouchers(from, replay_guard_, max_vouchers, message);
   }
   body_size = message.ByteSizeLong();
 
   const std::size_t header_size = envelope_prefix_size + cluster_id_.size();
   const std::size_t encryption_bytes = encrypted ? encryption_size : 0;
   if (padded_size) {
-    constexpr std::size_t padding_max = 16'384;
+    constexpr std::size_t max_padding = 16'384;
     const std::size_t needed = header_size + encryption_bytes + body_size;
     if (needed > *padded_size) return false;
     const std::size_t spare = std::max(*padded_size - needed, padding_slack) - padding_slack;
-    message.mutable_padding()->resize(std::min(spare, padding_max));
+    message.mutable_padding()->resize(std::min(spare, max_padding));
     body_size = message.ByteSizeLong();
   }
 
@@ -208,9 +208,9 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   receipt_.number = message.sender().counter();
   // Free the buffer for vouchers (encryption/vouchers.hpp) if an earlier packet has made it large.
   // One frame can have thousands of them.
-  constexpr std::size_t capacity_max = 32;
-  if (last_vouchers_.capacity() > capacity_max) last_vouchers_ = std::vector<std::uint64_t>();
-  const int count = std::min(message.vouchers_size(), static_cast<int>(items_max));
+  constexpr std::size_t max_capacity = 32;
+  if (last_vouchers_.capacity() > max_capacity) last_vouchers_ = std::vector<std::uint64_t>();
+  const int count = std::min(message.vouchers_size(), static_cast<int>(max_items));
   last_vouchers_.assign(message.vouchers().begin(), message.vouchers().begin() + count);
   return decode_error::none;
 }

@@ -30,7 +30,7 @@ struct handshake_numbers {
 };
 
 /// How many bytes the two handshake numbers add to a packet.
-inline constexpr std::size_t handshake_size_max = 18;
+inline constexpr std::size_t max_handshake_size = 18;
 
 /// The security properties of a received packet, which the codec finds while decoding it.
 struct receipt {
@@ -51,7 +51,7 @@ swim::rank rank_in(bytes_view frame) noexcept;
 /// change from any thread at any time.
 class codec {
  public:
-  /// `cluster_id` has 1 to `swim::cluster_id_max` bytes. If `keys` is null, nothing is encrypted,
+  /// `cluster_id` has 1 to `swim::max_cluster_id` bytes. If `keys` is null, nothing is encrypted,
   /// and encrypted packets are refused. `streams_only` indicates that this member sends its
   /// datagrams on streams. Packets of a member that differs in this are rejected as
   /// `wrong_transport`.
@@ -75,7 +75,7 @@ class codec {
               const handshake_numbers& handshake = {});
 
   /// Like encode(), but appends a frame for a stream. The only difference is that the vouchers
-  /// (encryption/vouchers.hpp) of a frame are not limited to `vouchers_size_max` bytes.
+  /// (encryption/vouchers.hpp) of a frame are not limited to `max_vouchers_size` bytes.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& handshake = {});
 
@@ -101,10 +101,10 @@ class codec {
   // `size` by up to this many bytes.
   static constexpr std::size_t padding_slack = 5;
 
-  /// Appends a datagram of at most `size_max` bytes. If the packet is too large, its piggybacked
+  /// Appends a datagram of at most `max_size` bytes. If the packet is too large, its piggybacked
   /// gossip (updates and broadcasts) is left out. Appends nothing and returns false if the packet
   /// is still too large, or consisted only of gossip.
-  bool encode_trimmed(const swim::packet& from, std::size_t size_max,
+  bool encode_trimmed(const swim::packet& from, std::size_t max_size,
                       std::vector<std::uint8_t>& out);
 
   /// Decodes one datagram into `to`, reusing the memory that `to` has allocated. After an error the
@@ -143,9 +143,9 @@ class codec {
   std::string describe_keys() const;
 
  private:
-  /// Implements the encode functions. `vouchers_max` limits the bytes for vouchers
+  /// Implements the encode functions. `max_vouchers` limits the bytes for vouchers
   /// (encryption/vouchers.hpp). Returns false if the packet exceeds `padded_size`.
-  bool write(const swim::packet& from, const handshake_numbers& handshake, std::size_t vouchers_max,
+  bool write(const swim::packet& from, const handshake_numbers& handshake, std::size_t max_vouchers,
              std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out);
   /// Decrypts and parses a packet and fills `receipt_`, without checking for replays.
   decode_error read(bytes_view from, swim::packet& to);
@@ -153,7 +153,7 @@ class codec {
   std::string cluster_id_;
   std::shared_ptr<const keyring> keys_;
   bool streams_only_;
-  replay_guard replay_guard_{senders_max};
+  replay_guard replay_guard_{max_senders};
   /// How many packets we have encrypted. This count is also each packet's sequence number.
   std::uint64_t packets_encrypted_ = 0;
   receipt receipt_;  ///< The security properties of the last decoded packet.

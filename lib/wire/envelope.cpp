@@ -22,7 +22,7 @@ constexpr std::size_t id_size_offset = 5;
 constexpr std::size_t payload_size_offset = 6;
 
 static_assert(payload_size_offset + 4 == envelope_prefix_size);
-static_assert(packet_max < (std::uint64_t{1} << 32));
+static_assert(max_packet < (std::uint64_t{1} << 32));
 
 }  // namespace
 
@@ -41,10 +41,10 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept {
     return decode_error::bad_field;
   const std::size_t id_size = bytes[id_size_offset];
   if (id_size == 0) return decode_error::bad_field;
-  if (id_size > swim::cluster_id_max) return decode_error::over_limit;
+  if (id_size > swim::max_cluster_id) return decode_error::over_limit;
   const auto payload_size =
       static_cast<std::size_t>(base::read_big_endian(bytes.subspan(payload_size_offset, 4)));
-  if (payload_size > packet_max) return decode_error::over_limit;
+  if (payload_size > max_packet) return decode_error::over_limit;
   total_size = envelope_prefix_size + id_size + payload_size;
   return decode_error::none;
 }
@@ -75,8 +75,8 @@ std::string describe_versions(bytes_view bytes) {
 
 void append_header(std::string_view cluster_id, bool encrypted, std::size_t payload_size,
                    std::vector<std::uint8_t>& out, bool streams_only) {
-  LIFERING_CHECK(!cluster_id.empty() && cluster_id.size() <= swim::cluster_id_max);
-  LIFERING_CHECK(payload_size <= packet_max);
+  LIFERING_CHECK(!cluster_id.empty() && cluster_id.size() <= swim::max_cluster_id);
+  LIFERING_CHECK(payload_size <= max_packet);
   out.insert(out.end(), magic.begin(), magic.end());
   out.push_back(protocol_version);
   out.push_back(oldest_reader);

@@ -13,13 +13,13 @@ void frame_reader::feed(bytes_view arrived) {
   buffer_.insert(buffer_.end(), arrived.begin(), arrived.end());
 }
 
-bytes_view frame_reader::next(std::size_t frame_max) {
+bytes_view frame_reader::next(std::size_t max_frame) {
   if (error_ != decode_error::none) return {};
   const bytes_view rest = bytes_view(buffer_).subspan(begin_);
   std::size_t size = 0;
   const auto error = read_prefix(rest, size);
   if (error == decode_error::truncated) return {};
-  if (error != decode_error::none || size > frame_max) {
+  if (error != decode_error::none || size > max_frame) {
     error_ = error != decode_error::none ? error : decode_error::over_limit;
     std::copy_n(rest.begin(), std::min(rest.size(), refused_.size()), refused_.begin());
     buffer_.clear();

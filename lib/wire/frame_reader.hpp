@@ -26,8 +26,8 @@ class frame_reader {
 
   /// Returns the next complete frame, for codec::decode_frame(). Returns an empty view if there is
   /// none yet, or after an error. The view is valid until the next feed(). A frame of more than
-  /// `frame_max` bytes, including its envelope, is an error.
-  bytes_view next(std::size_t frame_max = packet_max);
+  /// `max_frame` bytes, including its envelope, is an error.
+  bytes_view next(std::size_t max_frame = max_packet);
 
   /// The reason why the stream is invalid, or `none`. After an error, further bytes are ignored.
   decode_error error() const noexcept { return error_; }

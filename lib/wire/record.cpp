@@ -37,13 +37,13 @@ static_assert(std::size(accessors) == swim::text_descriptions.size());
 /// Protobuf refuses messages that are nested more than 100 deep. Forwarding can add levels, so
 /// deeply nested fields could make our own packets unreadable.
 bool may_relay(const std::string& unknown_fields) {
-  constexpr int depth_max = 8;
+  constexpr int max_depth = 8;
   if (unknown_fields.empty()) return true;
-  if (unknown_fields.size() > swim::unknown_fields_max) return false;
+  if (unknown_fields.size() > swim::max_unknown_fields) return false;
   google::protobuf::io::CodedInputStream bytes(
       reinterpret_cast<const std::uint8_t*>(unknown_fields.data()),
       static_cast<int>(unknown_fields.size()));
-  bytes.SetRecursionLimit(depth_max);
+  bytes.SetRecursionLimit(max_depth);
   return pb::Record().ParseFromCodedStream(&bytes);
 }
 
@@ -96,7 +96,7 @@ decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   auto error = read_endpoint(from.address(), value.address);
   swim::for_each_text<member>(value, [&](const swim::text_description& description, auto& field) {
     const std::string& text = (from.*accessors[static_cast<int>(description.field)].get)();
-    if (text.size() > description.size_max) {
+    if (text.size() > description.max_size) {
       error = decode_error::over_limit;
     } else if (!swim::from_text(text, field)) {
       error = decode_error::bad_field;

@@ -247,7 +247,7 @@ TEST_CASE("a loader chooses each key's expiry, and may say that a key has no val
   const auto load = [&](const std::string& key) -> lifering::loaded {
     const std::string number = std::to_string(++loads);
     if (key == "absent") return std::nullopt;
-    if (key == "huge") return std::string(detail::value_size_max, 'v');
+    if (key == "huge") return std::string(detail::max_value_size, 'v');
     if (key == "lasting") return number;
     return {number, milliseconds{key == "brief" ? 1 : 0}};
   };

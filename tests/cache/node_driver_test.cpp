@@ -149,7 +149,7 @@ TEST_CASE("a node takes exactly max_requests requests, and counts each key that 
 TEST_CASE("only a key's owner reads it on the caller's thread, up to the largest key and request") {
   nodes_in_memory nodes;
   member_with_node& a = nodes.add("a");
-  const std::string key(key_size_max, 'k'), request(value_size_max, 'r');
+  const std::string key(max_key_size, 'k'), request(max_value_size, 'r');
   write_key(a.node, key, "value").or_throw();
   CHECK(eventually([&] { return a.node.try_read(key, request) == "value"; }));
   CHECK(!(a.node.try_read(key + 'k', "") || a.node.try_read(key, request + 'r') ||

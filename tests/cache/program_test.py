@@ -450,11 +450,11 @@ def statistics():
         expect(sorted(stats), ["bytes", "curr_connections", "max_connections", "time", "total_connections", "uptime"])
         expect(stats["total_connections"], "3")
         assert abs(int(stats["time"]) - time.time()) < PATIENCE and int(stats["bytes"]) > 0
-        descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        clients_max = min(4096, descriptors_max - min(descriptors_max // 2, 2048))
-        expect(int(stats["max_connections"]), clients_max)
+        max_descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        max_clients = min(4096, max_descriptors - min(max_descriptors // 2, 2048))
+        expect(int(stats["max_connections"]), max_clients)
         expect(all_stats(0, "settings"), dict(
-            evictions="on", cas_enabled="yes", binding_protocol="auto-negotiate", maxbytes=str(128 * MIB), maxconns=str(clients_max),
+            evictions="on", cas_enabled="yes", binding_protocol="auto-negotiate", maxbytes=str(128 * MIB), maxconns=str(max_clients),
             tcpport="11300", udpport="0", num_threads="2", item_size_max=str(MIB)))
         eventually(lambda: stat(0, "curr_connections") == 1)
 

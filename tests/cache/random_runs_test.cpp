@@ -127,7 +127,7 @@ void run_group(std::uint64_t seed) {
       .partition_timeout = lease * one_of(choices, {2, 4, 8, 20}),
       .move_bytes_per_second = one_of(choices, {0U, 3000U, 60'000U}),
       .max_requests = one_of(choices, {4U, 1000U, 1000U})};
-  shard_simulator::small_group_max = one_of(choices, {2U, 3U, 6U});
+  shard_simulator::max_small_group = one_of(choices, {2U, 3U, 6U});
   shard_simulator world(
       seed, settings, 0,
       seed % 2 == 0 ? detail::entry_source::loader : detail::entry_source::clients,
@@ -153,7 +153,7 @@ void run_group(std::uint64_t seed) {
     world.run_for(one_of(choices, {20ms, 60ms, lease, 3 * lease, 6 * lease}));
     cause_any_event(world);
   }
-  shard_simulator::small_group_max = shard_simulator::host_count;
+  shard_simulator::max_small_group = shard_simulator::host_count;
 }
 
 TEST_CASE("groups keep the simulator's invariants under random options and faults") {
@@ -311,7 +311,7 @@ class loading_run {
 
   struct member final : single_flight::effects {
     member(loading_run& of, detail::node_id own)
-        : run(of), id(own), machine(run.settings_, run.fetches_max_, own << 32, *this) {}
+        : run(of), id(own), machine(run.settings_, run.max_fetches_, own << 32, *this) {}
 
     void submit(detail::shard_request request, detail::reply then) override {
       run.trace_.add(id, request.kind, request.key, request.timeout_ms, request.waits_for_deadline);
@@ -496,7 +496,7 @@ class loading_run {
       .near_time = step_ * one_of(random_, {0, 1, 4}),
       .load_timeout = step_ * (has_large_values_ ? 200 : one_of(random_, {10, 20, 60})),
       .loaders = has_large_values_ ? 4 : one_of(random_, {1U, 2U, 100U})};
-  const std::size_t fetches_max_ = has_large_values_ ? 1000 : one_of(random_, {2U, 6U, 100U});
+  const std::size_t max_fetches_ = has_large_values_ ? 1000 : one_of(random_, {2U, 6U, 100U});
   const std::uint64_t key_count_ = has_large_values_ ? 1000 : one_of(random_, {1U, 3U, 8U});
   cache_store store_{one_of(random_, {1200U, 12'000U, 200'000U, 200'000U}), 0};
   std::deque<member> members_;

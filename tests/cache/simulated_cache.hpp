@@ -40,7 +40,7 @@ class simulated_cache {
       : settings(given),
         world(seed, node, running, detail::entry_source::loader, [&](shard_simulator::host& at) {
           cache_store& store =
-              stores_[at.index].emplace(shard_simulator::bytes_max, node.shard_bits);
+              stores_[at.index].emplace(shard_simulator::max_bytes, node.shard_bits);
           store.replace_clock([&at] { return cache_store::clock::time_point(at.world->now); });
           at.store = &store;
         }) {

@@ -660,7 +660,7 @@ TEST_CASE("a key is loaded once for all who wait, even if its value is not kept"
 TEST_CASE("those who wait for a value that fits in no store load it side by side") {
   simulated_cache cache(1, with_replicas(1), 3, {});
   cache.load_time = 500ms;
-  cache.value_size = shard_simulator::bytes_max + 1;
+  cache.value_size = shard_simulator::max_bytes + 1;
   CHECK(ask_all(cache, 1300ms) == "0 0 0 ");
 }
 
@@ -796,7 +796,7 @@ TEST_CASE("while the loader hangs, its calls and its queue stay bounded") {
     while (queue.begin_call(now))
       ++calls;
   }
-  CHECK(calls == 8 + queue.hung_calls_max);
+  CHECK(calls == 8 + queue.max_hung_calls);
   queue.end_call(1);
   CHECK(queue.begin_call(now).value().loads.at(0).id == 20'000);  // The newest can still succeed.
   CHECK(!queue.take(19'900));

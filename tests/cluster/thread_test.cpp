@@ -58,7 +58,7 @@ std::error_code change_everything(cluster& member, int round) {
   return found;
 }
 
-constexpr int joins_min = 3;
+constexpr int min_joins = 3;
 
 std::error_code join_and_leave(cluster& member, const std::vector<std::string>& seeds, int round,
                                std::atomic<int>& joins) {
@@ -66,7 +66,7 @@ std::error_code join_and_leave(cluster& member, const std::vector<std::string>& 
   if (!is_expected(error)) return error;
   if (!error) ++joins;
   // A leave is final, so let the joins have their time first.
-  if (joins < joins_min || round < 60) {
+  if (joins < min_joins || round < 60) {
     std::this_thread::sleep_for(5ms);
     return {};
   }
@@ -101,7 +101,7 @@ void call_from_many_threads(cluster& member, const std::vector<std::string>& see
     });
   }
   std::this_thread::sleep_for(700ms);
-  CHECK(eventually([&] { return joins >= joins_min; }));
+  CHECK(eventually([&] { return joins >= min_joins; }));
   std::thread other([&] { member.stop(); });
   member.stop();
   other.join();

@@ -46,12 +46,12 @@ TEST_CASE("an answer that is too long loses only the ends of its texts") {
   survey_answer whole = sample_answer();
   whole.condition.component_reports.assign(300, 'r');
   whole.balancer_status.assign(200, 'b');
-  for (std::size_t size_max = 50; size_max < 600; ++size_max) {
-    const std::string bytes = encode(whole, size_max);
-    REQUIRE(bytes.size() <= size_max);
+  for (std::size_t max_size = 50; max_size < 600; ++max_size) {
+    const std::string bytes = encode(whole, max_size);
+    REQUIRE(bytes.size() <= max_size);
     survey_answer read = decode_survey_answer(bytes).value();
     REQUIRE(read.condition.component_reports.size() + read.balancer_status.size() >=
-            std::min<std::size_t>(500, size_max - std::min<std::size_t>(size_max, 60)));
+            std::min<std::size_t>(500, max_size - std::min<std::size_t>(max_size, 60)));
     read.condition.component_reports = whole.condition.component_reports;
     read.balancer_status = whole.balancer_status;
     REQUIRE((read == whole));

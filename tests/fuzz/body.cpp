@@ -7,7 +7,7 @@ void run(bytes_view input) {
   static wire::codec with("golden");
   static swim::packet packet;
   static std::vector<std::uint8_t> bytes;
-  if (input.size() > wire::packet_max) return;
+  if (input.size() > wire::max_packet) return;
   bytes.clear();
   wire::append_header("golden", false, input.size(), bytes);
   bytes.insert(bytes.end(), input.begin(), input.end());

@@ -59,13 +59,13 @@ class generator {
   std::uint64_t number() {
     const auto kind = below(256);
     if (kind < 240) return (kind + 1) % 8;
-    return (kind < 248 ? incarnation_max : ~std::uint64_t{0}) - kind % 2;
+    return (kind < 248 ? max_incarnation : ~std::uint64_t{0}) - kind % 2;
   }
   std::uint32_t number32() { return static_cast<std::uint32_t>(number()); }
 
   std::string name() {
     const auto kind = below(32);
-    if (kind == 31) return std::string(name_max, 'x');
+    if (kind == 31) return std::string(max_name, 'x');
     return "m" + std::to_string(kind < 24 ? kind % 6 : kind);
   }
 
@@ -87,7 +87,7 @@ class generator {
     made.epoch = epoch();
     made.incarnation = number();
     made.phase = static_cast<member_phase>(below(3));
-    if (below(8) == 1) made.metadata.assign(metadata_max, 'm');
+    if (below(8) == 1) made.metadata.assign(max_metadata, 'm');
     if (below(8) == 1) made.broadcasts = number();
     return make_record(made);
   }

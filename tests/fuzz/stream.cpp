@@ -8,7 +8,7 @@
 namespace lifering::fuzz {
 namespace {
 
-constexpr std::size_t frame_max = 4096;
+constexpr std::size_t max_frame = 4096;
 
 struct outcome {
   std::vector<std::vector<std::uint8_t>> frames;
@@ -24,11 +24,11 @@ outcome read(bytes_view stream, std::size_t piece) {
     const auto size = std::min(piece, stream.size());
     reader.feed(stream.first(size));
     stream = stream.subspan(size);
-    for (auto frame = reader.next(frame_max); !frame.empty(); frame = reader.next(frame_max)) {
-      LIFERING_CHECK(frame.size() <= frame_max);
+    for (auto frame = reader.next(max_frame); !frame.empty(); frame = reader.next(max_frame)) {
+      LIFERING_CHECK(frame.size() <= max_frame);
       result.frames.emplace_back(frame.begin(), frame.end());
     }
-    LIFERING_CHECK(reader.buffered() < frame_max);
+    LIFERING_CHECK(reader.buffered() < max_frame);
   }
   result.error = reader.error();
   result.left = reader.buffered();

@@ -17,7 +17,7 @@ std::optional<std::vector<std::string>> receive_all(channel end, std::string_vie
     if (!got) return std::nullopt;
     LIFERING_CHECK(end.is_authenticated() || got.value.empty());
     LIFERING_CHECK(end.is_authenticated() ||
-                   end.partial_frame_bytes() < 4 + channel::handshake_frame_max);
+                   end.partial_frame_bytes() < 4 + channel::max_handshake_frame);
     all.insert(all.end(), got.value.begin(), got.value.end());
   }
   return all;

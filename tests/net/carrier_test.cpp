@@ -38,7 +38,7 @@ struct recorded_carrier final : stream_handler, datagram_handler {
     subject = streams->find(id);
     note("accepted");
   }
-  std::size_t frame_max(stream&) override { return 100; }
+  std::size_t max_frame(stream&) override { return 100; }
   void frame_received(stream&, wire::bytes_view) override { note("frame"); }
   void frame_refused(stream& from, wire::decode_error, wire::bytes_view) override {
     note("refused");
@@ -138,10 +138,10 @@ TEST_CASE("Streams count their bytes, and may queue exactly as many as the limit
   CHECK(test.count.bytes_sent == frame_of("x").size());
   CHECK(test.count.bytes_received == 2 * frame_of("x").size());
   CHECK(test.streams->has_accepted_from({}));
-  test.subject->send(std::vector<std::uint8_t>(stream_set::queued_max));
-  CHECK(test.streams->queued() == stream_set::queued_max);
+  test.subject->send(std::vector<std::uint8_t>(stream_set::max_queued));
+  CHECK(test.streams->queued() == stream_set::max_queued);
   test.subject->send(frame_of("x"));
-  CHECK(test.streams->queued() == stream_set::queued_max);
+  CHECK(test.streams->queued() == stream_set::max_queued);
   test.run("got_written");
   CHECK(test.end_error == std::errc::no_buffer_space);
   CHECK_FALSE(test.streams->has_accepted_from({}));

@@ -188,7 +188,7 @@ struct recording_carrier final : carrier {
   struct recorded_connection final : connection {
     explicit recorded_connection(std::vector<attempt>& record) : attempts(record) {}
     void connect(std::shared_ptr<connection_user> user) override {
-      attempts.push_back({tcp_connection::attempts_max, user});
+      attempts.push_back({tcp_connection::max_attempts, user});
     }
     void connect_once(std::shared_ptr<connection_user> user) override {
       attempts.push_back({1, user});
@@ -233,7 +233,7 @@ TEST_CASE("While many connections are connecting, a further one uses only one so
   // Established connections don't count.
   network.attempts.at(0).user.lock()->connected({});
   network.attempts.at(1).user.lock()->connected({});
-  CHECK(extra_sockets_of_next() == tcp_connection::attempts_max - 1);
+  CHECK(extra_sockets_of_next() == tcp_connection::max_attempts - 1);
 
   // The limit also applies when a full pool replaces its connections.
   extra_sockets = 0;

@@ -172,9 +172,9 @@ TEST_CASE("A message to a member may fill its datagram, since it vouches for nob
   peer& to = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   const auto& settings = from.driver().protocol().settings();
-  const std::size_t largest = from.driver().protocol().direct_payload_max();
+  const std::size_t largest = from.driver().protocol().max_direct_payload();
   // Less would be left, beside the sender and the message's number, in the room for updates.
-  CHECK(largest + wire::vouchers_size_max > settings.datagram_budget);
+  CHECK(largest + wire::max_vouchers_size > settings.datagram_budget);
   const auto* refused =
       from.completion(from.send("member-1", std::string(largest + 1, 'x'), false));
   REQUIRE(refused);
@@ -190,9 +190,9 @@ TEST_CASE("Datagrams keep their limit in every mode", "[encryption]") {
     all.add(encryption_mode::require);
   for (const auto& each : all.members) {
     const auto& settings = each->driver().protocol().settings();
-    CHECK(settings.vouching_room == wire::vouchers_size_max);
+    CHECK(settings.vouching_room == wire::max_vouchers_size);
     CHECK(settings.datagram_budget + 10 + std::string("test").size() + 49 +
-              wire::handshake_size_max + wire::vouchers_size_max ==
+              wire::max_handshake_size + wire::max_vouchers_size ==
           settings.limits.datagram);
   }
 }

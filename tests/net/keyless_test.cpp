@@ -50,18 +50,18 @@ TEST_CASE("Before it has proved the key, a peer can't begin a large frame", "[en
   }
   const bool is_encrypted = GENERATE(false, true);
   CAPTURE(recorded.size(), is_encrypted);
-  CHECK_FALSE(refuses_frame(all, recorded, wire::handshake_frame_max, is_encrypted));
-  CHECK(refuses_frame(all, recorded, wire::handshake_frame_max + 1, is_encrypted));
-  CHECK(refuses_frame(all, recorded, wire::packet_max, is_encrypted));
+  CHECK_FALSE(refuses_frame(all, recorded, wire::max_handshake_frame, is_encrypted));
+  CHECK(refuses_frame(all, recorded, wire::max_handshake_frame + 1, is_encrypted));
+  CHECK(refuses_frame(all, recorded, wire::max_packet, is_encrypted));
   all.rings[0]->set_mode(encryption_mode::accept);
-  CHECK_FALSE(refuses_frame(all, recorded, wire::packet_max, is_encrypted));
+  CHECK_FALSE(refuses_frame(all, recorded, wire::max_packet, is_encrypted));
 }
 
 TEST_CASE("The longest names join, and the largest message is a stream's first", "[encryption]") {
   asio::io_context context;
   const auto options_of = [](char letter) {
-    auto options = test::quick_options(std::string(swim::name_max, letter), "127.0.0.1:0");
-    options.cluster = std::string(swim::cluster_id_max, 'c');
+    auto options = test::quick_options(std::string(swim::max_name, letter), "127.0.0.1:0");
+    options.cluster = std::string(swim::max_cluster_id, 'c');
     options.keys = test::ring_of(encryption_mode::require, {1});
     return options;
   };
@@ -74,7 +74,7 @@ TEST_CASE("The longest names join, and the largest message is a stream's first",
   other.join({one.address()});
   REQUIRE(run_until(context, [&] { return one.present() == 2 && other.present() == 2; }));
   const auto* sent =
-      other.completion(other.send(one.name(), std::string(swim::user_payload_max, 'x'), true));
+      other.completion(other.send(one.name(), std::string(swim::max_user_payload, 'x'), true));
   REQUIRE(sent);
   CHECK_FALSE(sent->error);
   for (auto* each : {&one, &other}) {

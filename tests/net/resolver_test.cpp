@@ -111,7 +111,7 @@ TEST_CASE("A member of one family is given no addresses of the other", "[dns]") 
 
 TEST_CASE("Of very many addresses each lookup takes the next ones, until all have come", "[dns]") {
   constexpr unsigned ports = 13, hosts = 20;
-  static_assert(ports * hosts > name_lookup::addresses_max);
+  static_assert(ports * hosts > name_lookup::max_addresses);
   name_server server;
   for (unsigned port = 1; port <= ports; ++port)
     server.add_service("shop.test", 0, 0, port, "many.test");
@@ -121,7 +121,7 @@ TEST_CASE("Of very many addresses each lookup takes the next ones, until all hav
   std::set<std::string> seen;
   for (int turn = 0; turn < 20 && seen.size() < ports * hosts; ++turn) {
     const auto found = asks.ask("srv:shop.test").addresses;
-    CHECK(found.size() <= name_lookup::addresses_max);
+    CHECK(found.size() <= name_lookup::max_addresses);
     seen.insert(found.begin(), found.end());
   }
   CHECK(seen.size() == ports * hosts);

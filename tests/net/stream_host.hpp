@@ -30,9 +30,9 @@ inline std::vector<std::uint8_t> frame_of(std::string_view text) {
 /// Records the calls of its handler functions.
 class stream_host final : public stream_handler, public datagram_handler {
  public:
-  explicit stream_host(asio::io_context& context, std::size_t streams_max = 16,
+  explicit stream_host(asio::io_context& context, std::size_t max_streams = 16,
                        base::duration incoming_timeout = std::chrono::seconds(20),
-                       std::size_t per_source_max = 1000)
+                       std::size_t max_per_source = 1000)
       : context_(context), pending_(asio::make_strand(context)) {
     const carrier::settings with{asio::make_strand(context),
                                  pending_,
@@ -46,7 +46,7 @@ class stream_host final : public stream_handler, public datagram_handler {
     REQUIRE_FALSE(open_sockets(*endpoint::parse("127.0.0.1:0"), "bind", with, carrier_));
     address = carrier_->local();
     streams.emplace(asio::make_strand(context),
-                    stream_set::settings{streams_max, per_source_max, incoming_timeout}, *carrier_,
+                    stream_set::settings{max_streams, max_per_source, incoming_timeout}, *carrier_,
                     pending_, *this, count);
     carrier_->start();
   }
@@ -70,7 +70,7 @@ class stream_host final : public stream_handler, public datagram_handler {
     accepted.push_back(id);
     callers.push_back(from);
   }
-  std::size_t frame_max(stream&) override { return wire::packet_max; }
+  std::size_t max_frame(stream&) override { return wire::max_packet; }
   void frame_received(stream&, std::span<const std::uint8_t> frame) override {
     wire::envelope content;
     REQUIRE(wire::read_envelope(frame, content) == wire::decode_error::none);

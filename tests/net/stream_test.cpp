@@ -217,12 +217,12 @@ TEST_CASE("Streams that together queue more than the bound fail instead of takin
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
   const std::string large(1'000'000, 'x');
   std::size_t sent = 0;
-  for (; sent * large.size() < 2 * stream_set::queued_max && server.ended.empty(); ++sent) {
+  for (; sent * large.size() < 2 * stream_set::max_queued && server.ended.empty(); ++sent) {
     server.send(server.accepted[0], large);
     context.restart();
     context.poll();
   }
-  CHECK(sent * large.size() >= stream_set::queued_max);
+  CHECK(sent * large.size() >= stream_set::max_queued);
   REQUIRE(server.ended.size() == 1);
   CHECK(server.ended[0].second == std::errc::no_buffer_space);
 }

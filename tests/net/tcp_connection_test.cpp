@@ -94,7 +94,7 @@ TEST_CASE("While a SYN gets no answer, further attempts are made, up to four") {
     return most;
   };
   REQUIRE(attempts() == 1);
-  REQUIRE(run_until(on.context, [&] { return attempts() == tcp_connection::attempts_max; }));
+  REQUIRE(run_until(on.context, [&] { return attempts() == tcp_connection::max_attempts; }));
 
   // The first that comes through is the connection, and the others end.
   std::vector<asio::ip::tcp::socket> accepted;
@@ -110,7 +110,7 @@ TEST_CASE("While a SYN gets no answer, further attempts are made, up to four") {
     return !on.user->results.empty() && open_attempts() == 0;
   }));
   CHECK(on.user->results == std::vector<std::error_code>{{}});
-  CHECK(most == tcp_connection::attempts_max);
+  CHECK(most == tcp_connection::max_attempts);
 }
 
 TEST_CASE("A connection that is closed while it is being made makes no further attempt") {

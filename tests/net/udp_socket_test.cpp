@@ -21,10 +21,10 @@ struct arrival {
 /// A UDP socket that records the calls of its handler.
 class listener final : public datagram_handler {
  public:
-  listener(asio::io_context& context, const std::string& bind, std::size_t datagram_max = 1400)
+  listener(asio::io_context& context, const std::string& bind, std::size_t max_datagram = 1400)
       : context_(context),
         pending_(asio::make_strand(context)),
-        settings_{asio::make_strand(context), pending_, count, this, {}, {}, datagram_max} {
+        settings_{asio::make_strand(context), pending_, count, this, {}, {}, max_datagram} {
     io::udp_socket bound(asio::make_strand(context));
     const auto found = net::open_port({*endpoint::parse(bind), SOCK_DGRAM, "bind"}, bound, address);
     INFO((found ? found->text : std::string()));
@@ -286,7 +286,7 @@ TEST_CASE("Datagrams that the system can't take yet follow when it can, up to a 
       run_until(context, [&] { return one.count.datagrams_sent + one.count.send_errors == many; }));
   CHECK(one.failed.size() == one.count.send_errors);
   // 4 MiB of 60,000 bytes is 69 datagrams.
-  CHECK(one.count.datagrams_sent == udp_socket::backlog_max / large.size());
+  CHECK(one.count.datagrams_sent == udp_socket::max_backlog / large.size());
   for (const auto& [to, error] : one.failed)
     CHECK(error == std::errc::no_buffer_space);
 }

@@ -69,7 +69,7 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
   simulator::process& source =
-      *world.start_group(1, {.shard_bits = 8, .calls_max = leaves ? 32U : 256U}).front();
+      *world.start_group(1, {.shard_bits = 8, .max_calls = leaves ? 32U : 256U}).front();
   store_through_pool(world, 8, 300ms, static_cast<unsigned>(changed_percent));
   world.start_clients(simulator::numbered("job-", 100), 500ms);
   if (leaves) world.after(4400ms, [&] { world.leave(source, 1min); });
@@ -142,9 +142,9 @@ TEST_CASE("a leave stores every key whose database has the time for it, whatever
     const handler_behaviour sick =
         any_of(handler_behaviour{2ms, false}, handler_behaviour{3s, false}, handler_behaviour{1h});
     const duration healthy = any_of(1ms, 20ms, 100ms);
-    const std::size_t calls_max = any_of(healthy < 100ms ? 16U : 64U, 256U);
+    const std::size_t max_calls = any_of(healthy < 100ms ? 16U : 64U, 256U);
     world.jobs = simulator::numbered("job-", keys);
-    auto& only = *world.start_group(1, {.shard_bits = 8, .calls_max = calls_max}).front();
+    auto& only = *world.start_group(1, {.shard_bits = 8, .max_calls = max_calls}).front();
     release_as(world, [=](int key) { return key % one_in ? handler_behaviour{healthy} : sick; });
     // Some keys can be tried only when the repeats of the sick ones are under way.
     for (int key = 1; key < 40; key += 8) {
@@ -176,7 +176,7 @@ TEST_CASE("streams that need time to close don't slow a leave down by that time 
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 4'000 : 16'000);
   // So each shard alone fills the calls, as with 100,000 keys and the default options.
-  simulator::process& only = *world.start_group(1, {.shard_bits = 9, .calls_max = 8}).front();
+  simulator::process& only = *world.start_group(1, {.shard_bits = 9, .max_calls = 8}).front();
   store_through_pool(world, 8, 2ms);
   std::list<std::stop_callback<std::function<void()>>> streams;
   for (std::size_t i = 0; i < world.jobs.size(); i += 10) {
@@ -480,7 +480,7 @@ TEST_CASE("a shard with many keys moves although some releases fail by chance") 
 TEST_CASE("calls of start or stop that hang don't keep other jobs running without a lease") {
   const handler_kind hanging = GENERATE(handler_kind::start, handler_kind::stop);
   traced_simulator world(1);
-  simulator::process& only = *world.start_group(1, {.calls_max = 4}).front();
+  simulator::process& only = *world.start_group(1, {.max_calls = 4}).front();
   const auto outage = [&] {
     world.stores[0].is_down = true;
     world.run_for(4s);

@@ -13,7 +13,7 @@ namespace large_group_test {
 using process = simulator::process;
 
 /// In a small group every poll may lead to a listing. With this, one in 16 does, as among 1,000.
-const member_options like_a_thousand{.shard_bits = 5, .unaffected_listings_max = 2};
+const member_options like_a_thousand{.shard_bits = 5, .max_unaffected_listings = 2};
 constexpr int group_size = 30;
 
 process& member_with_shards(simulator& world) {
@@ -33,7 +33,7 @@ void require_no_complaint(simulator& world) {
 /// The lists in a second, while one member is replaced in each second.
 double lists_in_a_rollout(int members, unsigned shard_bits) {
   traced_simulator world(1);
-  large_group group(world, members, {.shard_bits = shard_bits, .unaffected_listings_max = 8});
+  large_group group(world, members, {.shard_bits = shard_bits, .max_unaffected_listings = 8});
   world.start_clients(simulator::numbered("tenant-", 200), 100ms);
   for (int second = 0; second < 8; ++second) {
     group.replace_one();

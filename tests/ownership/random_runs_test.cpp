@@ -194,9 +194,9 @@ class random_run {
   const member_options shared_options_{.lease = one_of({600ms, 1200ms, 2400ms}),
                                        .shard_bits = one_of({1U, 2U, 3U}),
                                        .idle_timeout = one_of({0ms, 0ms, 300ms, 1200ms}),
-                                       .calls_max = one_of({1U, 4U, 256U}),
+                                       .max_calls = one_of({1U, 4U, 256U}),
                                        .tenures_per_term = one_of({12U, 100U, 1000U}),
-                                       .unaffected_listings_max = one_of({1U, 64U}),
+                                       .max_unaffected_listings = one_of({1U, 64U}),
                                        .release_timeout = one_of({300ms, 1000ms, 3000ms}),
                                        .handler_timeout = one_of({1s, 3s}),
                                        .cut_off_after = one_of({1s, 3s})};

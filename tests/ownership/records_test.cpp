@@ -37,9 +37,9 @@ TEST_CASE("recorded records are read, and written again in the same way") {
 
 TEST_CASE("a record grows with the shards that it claims, and never beyond a bit for each") {
   session_record record = decode_session(recorded_session).value();
-  record.shard_bits = shard_bits_max;
+  record.shard_bits = max_shard_bits;
   const auto claims_of_every = [&](shard_id step) {
-    record.requested = shard_set(shard_bits_max);
+    record.requested = shard_set(max_shard_bits);
     for (shard_id id = step - 1; id < 65536; id += step)
       record.requested.insert(id);
     const std::string text = encode(record);
@@ -86,7 +86,7 @@ TEST_CASE("any cluster and name give a group of their own that every store accep
 
 TEST_CASE("a record may have exactly the values of its limits, and any bytes in a name") {
   session_record record = decode_session(recorded_session).value();
-  record.lease = lease_max;
+  record.lease = max_lease;
   record.member.clear();
   for (int byte = 1; byte < 256; ++byte)
     record.member += static_cast<char>(byte);
@@ -99,8 +99,8 @@ TEST_CASE("a record may have exactly the values of its limits, and any bytes in 
   CHECK(!decode_session(encode(record)));
 
   record.member = "m";
-  record.shard_bits = shard_bits_max;
-  record.requested = shard_set(shard_bits_max);
+  record.shard_bits = max_shard_bits;
+  record.requested = shard_set(max_shard_bits);
   for (const std::size_t excess : {0U, 1U}) {
     auto& segments = record.offered.claims.segments;
     segments.resize(lifering::max_claimed_segments + excess);

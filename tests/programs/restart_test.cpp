@@ -34,7 +34,7 @@ words addresses_of(const agents& all) {
 
 /// With the lan profile no failure is detected faster than this: a quarter of the shortest
 /// suspicion, when the host reports that the port is closed.
-constexpr std::chrono::milliseconds detection_min{250};
+constexpr std::chrono::milliseconds min_detection{250};
 
 /// Waits until the agent has seen the second epoch of a member.
 void await_restart_seen(agent& reporter, const std::string& name) {
@@ -58,7 +58,7 @@ const words one_return{"joined", "failed", "joined"};
 /// Checks the events about a member that was killed and restarted: one update, or, if the restart
 /// took long enough to be detected, one failure and a second join.
 void check_restart_events(agent& reporter, const std::string& name, process::clock::duration took) {
-  if (took < detection_min) return check_events_are_one_of(reporter, name, {one_update});
+  if (took < min_detection) return check_events_are_one_of(reporter, name, {one_update});
   check_events_are_one_of(reporter, name, {one_update, one_return});
 }
 

@@ -72,7 +72,7 @@ class Shops(Processes):
         """wrk calls HAProxy, which has the guide's configuration. Fails unless every request has succeeded, and the database
         has each addition once when all members have stopped. Returns wrk's report."""
         class Proxy(Haproxy):
-            connections_max = connections + 100
+            max_connections = connections + 100
 
         proxy = self.enter_context(Proxy([f"{host}:7947" for host in HOSTS.values()], edits, token=""))
         eventually(lambda: ask(proxy.address, "/cart", headers={"X-Tenant": "acme"})[0] == 200, proxy.log)

@@ -141,13 +141,13 @@ class Haproxy(Proxy):
     members_pattern = r"  server a .*?127.0.0.3:7947\n"
     key_of_header, key_of_cookie, key_of_path = "req.fhdr(x-tenant,1)", "req.cook(tenant)", "path,field(3,/),url_dec"
     named_ring = ("global\n", "global\n  setenv LIFERING_RING_tenants history\n")
-    connections_max = 400  # By default HAProxy reserves memory for as many connections as the system allows.
+    max_connections = 400  # By default HAProxy reserves memory for as many connections as the system allows.
 
     def list_of(self, members):
         return "".join(f"  server m{number} {address}\n" for number, address in enumerate(members))
 
     def run(self, **how):
-        (self.folder / self.file).write_text(self.text.replace("global\n", f"global\n  maxconn {self.connections_max}\n"))
+        (self.folder / self.file).write_text(self.text.replace("global\n", f"global\n  maxconn {self.max_connections}\n"))
         return self.start(["haproxy", "-W", "-db", "-f", self.file], **how)
 
 

@@ -9,7 +9,7 @@
 
 using namespace ring_test;
 using lifering_test::allocations;
-using lifering_test::allocations_max;
+using lifering_test::max_allocations;
 
 TEST_CASE("a lookup takes nothing from the heap", "[ring]") {
   for (const placement_options& placement : all_placements()) {
@@ -61,14 +61,14 @@ TEST_CASE("a change that finds no memory leaves the ring as it was", "[ring]") {
       bool done = false;
       std::size_t failures = 0;
       while (!done) {
-        allocations_max = allocations + failures;
+        max_allocations = allocations + failures;
         try {
           change(ring);
           done = true;
         } catch (const std::bad_alloc&) {
           ++failures;
         }
-        allocations_max = SIZE_MAX;
+        max_allocations = SIZE_MAX;
         if (!done) {
           REQUIRE(ring.view().version() == view.version());
           REQUIRE(ring.view().owner("key") == view.owner("key"));

@@ -76,7 +76,7 @@ std::string to_json(const result& of) {
                     {"false_failures", of.false_failures},
                     {"false_failure_observers", of.false_failure_observers},
                     {"events", of.events},
-                    {"fingerprints_max", of.fingerprints_max},
+                    {"fingerprints_max", of.max_fingerprints},
                     {"ring_versions", ring_versions},
                     {"packets_per_s", rate_json(of.packets_per_s)},
                     {"bytes_per_s", rate_json(of.bytes_per_s)},
@@ -96,7 +96,7 @@ std::string to_text(const result& of) {
   text.append(of.converged ? "  agreed" : "  not agreed");
   if (of.agree_s) text += formatted(", %.3f s after the last disturbance", *of.agree_s);
   text += formatted("; at most %llu rings at once, disagreement %.3f s\n",
-                    static_cast<unsigned long long>(of.fingerprints_max), of.disagreement_s);
+                    static_cast<unsigned long long>(of.max_fingerprints), of.disagreement_s);
   for (const auto& crash : of.crashes) {
     text += formatted("  node-%u stopped at %.1f s: ", crash.member, crash.at_s);
     text.append(crash.first_s ? formatted("first %.3f s, ", *crash.first_s) : "never noticed, ");

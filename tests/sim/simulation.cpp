@@ -283,7 +283,7 @@ result simulation::report() {
         event_kind::declared_failed}) {
     out.events[std::string(to_string(one))] = history_.events(one);
   }
-  out.fingerprints_max = history_.distinct_rings_max();
+  out.max_fingerprints = history_.max_distinct_rings();
   for (member_id which = 1; which <= scenario_.member_count; ++which)
     if (cluster_.running(which)) out.ring_versions.add(cluster_.at(which).published().versions);
   out.packets_per_s = traffic_.packets();

@@ -40,7 +40,7 @@ struct result {
   std::uint64_t false_failures = 0;
   std::uint64_t false_failure_observers = 0;
   std::map<std::string, std::uint64_t> events;
-  std::uint64_t fingerprints_max = 0;
+  std::uint64_t max_fingerprints = 0;
   distribution ring_versions;
   distribution packets_per_s;
   distribution bytes_per_s;

@@ -84,7 +84,7 @@ struct outcome {
 
 /// The writer's scan takes time. Meanwhile each of the three readers may move its hazard pointer to
 /// a state that it loaded before the publication, and so be found at two replaced states.
-constexpr std::size_t retired_max = 2 * 3;
+constexpr std::size_t max_retired = 2 * 3;
 
 /// Runs three readers and a writer that publishes as fast as it can. Stops after that many
 /// publications, or at the first invalid read.
@@ -166,20 +166,20 @@ TEST_CASE("no reader ever sees a freed state", "[ring][stress]") {
   const outcome seen = run<publication_rules>(publications);
   CHECK(seen.invalid_reads == 0);
   CHECK(seen.reads > 0);
-  CHECK(seen.most_retired <= retired_max);
+  CHECK(seen.most_retired <= max_retired);
 }
 
 TEST_CASE("no reader sees a freed state, however late it pins", "[ring][stress]") {
   const outcome seen = run<with_delays>(publications);
   CHECK(seen.invalid_reads == 0);
-  CHECK(seen.most_retired <= retired_max);
+  CHECK(seen.most_retired <= max_retired);
 }
 
 TEST_CASE("no reader sees a freed state with full fences in place of membarrier",
           "[ring][stress]") {
   const outcome seen = run<with_full_fences>(publications);
   CHECK(seen.invalid_reads == 0);
-  CHECK(seen.most_retired <= retired_max);
+  CHECK(seen.most_retired <= max_retired);
 }
 
 TEST_CASE("without the reader's second load, a reader sees a freed state", "[ring][stress]") {

@@ -12,12 +12,12 @@ namespace lifering_test {
 inline thread_local std::size_t allocations = 0;
 inline thread_local std::size_t allocated_bytes = 0;
 /// Once `allocations` has reached this, all further ones fail.
-inline thread_local std::size_t allocations_max = SIZE_MAX;
+inline thread_local std::size_t max_allocations = SIZE_MAX;
 
 inline void* allocate(std::size_t size, std::size_t alignment) noexcept {
   allocated_bytes += size;
   void* memory = nullptr;
-  if (allocations++ >= allocations_max) return nullptr;
+  if (allocations++ >= max_allocations) return nullptr;
   return ::posix_memalign(&memory, alignment, size) == 0 ? memory : nullptr;
 }
 

@@ -54,10 +54,10 @@ TEST_CASE("a silent candidate is refused with a reason after half the stream tim
   CHECK(refused(tested)->detail ==
         "the advertised address 10.0.0.77:7946 did not respond over UDP or TCP (host down or "
         "blocked by a firewall). Advertise an address that other members can reach");
-  CHECK(pings_for(tested, process).size() == admission::tries_max);
+  CHECK(pings_for(tested, process).size() == admission::max_tries);
   CHECK(tested.count(event_kind::joined) == 0);
   tested.run_for(10s);
-  CHECK(pings_for(tested, process).size() == admission::tries_max);
+  CHECK(pings_for(tested, process).size() == admission::max_tries);
   CHECK(tested.count(event_kind::joined) == 0);
 }
 
@@ -68,7 +68,7 @@ TEST_CASE("a refusal's text fits into a frame, whatever the address", "[swim]") 
   request_by_stream(tested, process);
   tested.run_for(5s);
   REQUIRE(refused(tested));
-  CHECK(refused(tested)->detail.size() <= name_max);
+  CHECK(refused(tested)->detail.size() <= max_name);
 }
 
 TEST_CASE("a candidate whose port is closed is refused after a quarter of the timeout", "[swim]") {

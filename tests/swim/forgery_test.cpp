@@ -129,7 +129,7 @@ TEST_CASE("a member outlives the highest forged numbers, and later members accep
   const update_kind kind = GENERATE(update_kind::suspect, update_kind::failed, update_kind::left);
   SECTION("incarnations") {
     forged_updates.push_back(cluster.accusation(
-        kind, own.epoch, GENERATE(incarnation_max / 2, incarnation_max, ~std::uint64_t{0})));
+        kind, own.epoch, GENERATE(max_incarnation / 2, max_incarnation, ~std::uint64_t{0})));
   }
   SECTION("generations, raised step by step") {
     for (std::uint64_t step = 1; step <= 20; ++step)

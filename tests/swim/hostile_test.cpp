@@ -60,7 +60,7 @@ TEST_CASE("a failure with too few accusers counts only as a suspicion", "[swim][
 
 TEST_CASE("updates beyond the highest incarnation are refused and counted", "[swim][hostile]") {
   fixture tested(9, paper_settings());
-  const std::uint64_t edge = incarnation_max;
+  const std::uint64_t edge = max_incarnation;
   const std::uint64_t beyond = edge + 1;
   std::uint64_t dropped = 0;
   for (const std::uint64_t incarnation : {beyond, top}) {
@@ -211,7 +211,7 @@ TEST_CASE("no update makes a member publish a record that its peers would refuse
     CHECK(generation_of(epochs.machine.self()->epoch) <= 1 + generation_window);
 
     fixture incarnations(3);
-    incarnations.receive(1, incarnations.suspect(0, 1, incarnation_max + beyond));
+    incarnations.receive(1, incarnations.suspect(0, 1, max_incarnation + beyond));
     CHECK((generation_of(incarnations.machine.self()->epoch) == 2) == (beyond == 0));
     CHECK(incarnations.machine.self()->incarnation == 1);
   }

@@ -35,14 +35,14 @@ TEST_CASE(
     "[swim][metadata]") {
   test_cluster cluster(6);
   cluster.form();
-  const std::string first(metadata_max, 'x');
+  const std::string first(max_metadata, 'x');
   set_metadata(cluster, 2, first);
   REQUIRE(cluster.run_until([&] { return all_have(cluster, 2, first); }, 5s));
   const auto late = cluster.add("late");
   cluster.join(late, 0);
   REQUIRE(cluster.run_until([&] { return cluster.all_see(7) && all_have(cluster, 2, first); }, 5s));
   for (const std::string& next :
-       {std::string(metadata_max, 'y'), std::string("small"), std::string()}) {
+       {std::string(max_metadata, 'y'), std::string("small"), std::string()}) {
     set_metadata(cluster, 2, next);
     REQUIRE(cluster.run_until([&] { return all_have(cluster, 2, next); }, 5s));
   }
@@ -53,7 +53,7 @@ TEST_CASE("metadata reaches a member that has no path to its owner", "[swim][met
   cluster.form();
   cluster.cut(0, 4);
   cluster.cut(4, 0);
-  const std::string largest(metadata_max, 'x');
+  const std::string largest(max_metadata, 'x');
   set_metadata(cluster, 4, largest);
   REQUIRE(cluster.run_until([&] { return all_have(cluster, 4, largest); }, 5s));
 }

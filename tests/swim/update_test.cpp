@@ -202,7 +202,7 @@ TEST_CASE("a record too large for a datagram causes no endless wake-ups, and tra
   test_cluster cluster(4, narrow);
   cluster.form();
   cluster.command(1, update_command{command_id{1}, std::nullopt, std::nullopt,
-                                    std::string(metadata_max, 'x'), std::nullopt});
+                                    std::string(max_metadata, 'x'), std::nullopt});
   REQUIRE(cluster.run_until([&] { return cluster.same_view(); }, 10s));
   std::size_t sent = 0;
   cluster.filter = [&](std::size_t, std::size_t, const packet&) {
@@ -215,7 +215,7 @@ TEST_CASE("a record too large for a datagram causes no endless wake-ups, and tra
     CHECK(cluster.machine(i).queued_updates() == 0);
     view_row row;
     REQUIRE(cluster.machine(i).find_member("m2", row));
-    CHECK(row.subject->metadata().size() == metadata_max);
+    CHECK(row.subject->metadata().size() == max_metadata);
   }
 }
 

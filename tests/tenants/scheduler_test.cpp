@@ -314,7 +314,7 @@ TEST_CASE("A request is rejected if its tenant's current batch and its own would
 TEST_CASE("A slow save causes rejections only if its states are large") {
   member_fixture at({.store_threads = 1});
   const bool is_large = GENERATE(true, false);
-  at.ask("a", std::string(is_large ? store_queue::bytes_per_call_max : 1, 'x'));
+  at.ask("a", std::string(is_large ? store_queue::max_bytes_per_call : 1, 'x'));
   REQUIRE(at.next_save());
   at.now += 11s;
   at.ask("b", "x");
@@ -333,7 +333,7 @@ TEST_CASE("The requests for which a batch had no time don't delay a handoff") {
   static std::uint64_t clock = 0;
   clock = steady_of(at.now);
   member_snapshot slow = at.snapshot();
-  slow.read_steady = [] { return clock += holder::batch_time_max; };
+  slow.read_steady = [] { return clock += holder::max_batch_time; };
   task.run(slow);
   at.is_recalled = true;
   at.machine.finish_task(task, at.now);

@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::uint64_t day = 24 * 3600'000;
 /// As in connections.cpp, a connection fails if its peer is unresponsive for this long.
-constexpr std::uint64_t silence_max = 3000;
+constexpr std::uint64_t max_silence = 3000;
 
 /// The ticket::steady of the member that is running a task, and what each function adds to it.
 std::uint64_t task_clock = 0, function_time = 0;
@@ -182,7 +182,7 @@ void simulator::run_events() {
 
 void simulator::tick() {
   for (member& each : members_) {
-    const bool is_silent = now_ < each.paused_until && now_ >= each.paused_since + silence_max;
+    const bool is_silent = now_ < each.paused_until && now_ >= each.paused_since + max_silence;
     for (member& dialer : members_) {
       if (is_silent) disconnect(dialer, each);
     }

@@ -93,10 +93,10 @@ TEST_CASE("With a keyring the overhead leaves room for encryption and for vouche
           "[wire][encryption]") {
   node one(encryption_mode::off, {1});
   const std::size_t header = 10 + std::string("cluster").size();
-  CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::vouchers_size_max);
+  CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
   CHECK_FALSE(one.with.encrypts());
   one.keys->set_mode(encryption_mode::accept);
-  CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::vouchers_size_max);
+  CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
   CHECK(one.with.encrypts());
   CHECK(codec("cluster").overhead() == header);
   CHECK_FALSE(codec("cluster").encrypts());

@@ -103,18 +103,18 @@ TEST_CASE("A stream that is cut within a frame leaves bytes behind", "[wire]") {
 }
 
 TEST_CASE("An over-long frame is refused at its first ten bytes", "[wire]") {
-  const std::size_t frame_max = 100;
+  const std::size_t max_frame = 100;
   frame_reader reader;
-  const auto largest = in_envelope("c", std::string(frame_max - 11, 'x'));
-  REQUIRE(largest.size() == frame_max);
-  const auto too_large = in_envelope("c", std::string(frame_max - 10, 'x'));
+  const auto largest = in_envelope("c", std::string(max_frame - 11, 'x'));
+  REQUIRE(largest.size() == max_frame);
+  const auto too_large = in_envelope("c", std::string(max_frame - 10, 'x'));
   reader.feed(largest);
-  CHECK(to_bytes(reader.next(frame_max)) == largest);
+  CHECK(to_bytes(reader.next(max_frame)) == largest);
   reader.feed(bytes_view(too_large).first(9));
-  CHECK(reader.next(frame_max).empty());
+  CHECK(reader.next(max_frame).empty());
   CHECK(reader.error() == decode_error::none);
   reader.feed(bytes_view(too_large).subspan(9, 1));
-  CHECK(reader.next(frame_max).empty());
+  CHECK(reader.next(max_frame).empty());
   CHECK(reader.error() == decode_error::over_limit);
 }
 

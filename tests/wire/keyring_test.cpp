@@ -287,7 +287,7 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][encrypt
 
 TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
           "[wire][encryption]") {
-  const lifering_test::scratch_file file(std::string(wire::key_file_max + 1, '#'));
+  const lifering_test::scratch_file file(std::string(wire::max_key_file + 1, '#'));
   CHECK(load_keys(file.path()).message.find("exceeds the size limit of 4096 bytes") !=
         std::string::npos);
   CHECK(load_keys(file.folder.path).message.find("is not a regular file") != std::string::npos);

@@ -218,7 +218,7 @@ TEST_CASE("Targets, details and payloads are limited", "[wire]") {
         decode_error::over_limit);
   CHECK(outcome_beside_sender(refusal_field, raw_bytes(2, of_size(256))) ==
         decode_error::over_limit);
-  const auto largest = swim::user_payload_max;
+  const auto largest = swim::max_user_payload;
   CHECK(outcome_beside_sender(user_message_field, raw_bytes(2, of_size(largest))) ==
         decode_error::none);
   CHECK(outcome_beside_sender(user_message_field, raw_bytes(2, of_size(largest + 1))) ==
@@ -235,7 +235,7 @@ TEST_CASE("The items of a packet are limited in number", "[wire]") {
   const auto broadcast = raw_bytes(broadcasts_field, raw_bytes(1, "n"));
   const auto row = raw_bytes(1, raw_bytes(1, record()));
   std::string body = sender + broadcast;
-  for (std::size_t i = 2; i < wire::items_max; ++i)
+  for (std::size_t i = 2; i < wire::max_items; ++i)
     body += update;
   CHECK(outcome(body + update) == decode_error::none);
   CHECK(outcome(body + raw_bytes(view_rows_field, row)) == decode_error::none);
@@ -280,7 +280,7 @@ TEST_CASE("What a delta wants is limited in number, and its rows are items", "[w
   CHECK(outcome_beside_sender(view_delta_field, raw_bytes(2, of_size(8 * 8'193))) ==
         decode_error::over_limit);
   std::string many;
-  for (std::size_t i = 0; i <= wire::items_max; ++i)
+  for (std::size_t i = 0; i <= wire::max_items; ++i)
     many += row;
   CHECK(outcome_beside_sender(view_delta_field, many) == decode_error::over_limit);
 }

@@ -68,7 +68,7 @@ class maker {
   }
 
   std::string name() {
-    std::string made = text(swim::name_max);
+    std::string made = text(swim::max_name);
     return made.empty() ? "n" : made;
   }
 
@@ -94,7 +94,7 @@ class maker {
     made += "\x61"s + std::string(8, '\x11');  // 12: a fixed64.
     made += "\x6d"s + std::string(4, '\x22');  // 13: a fixed32.
     if (size_ == extent::hostile && random_.chance(1, 3)) {
-      const std::size_t size = swim::unknown_fields_max - made.size() - 3;
+      const std::size_t size = swim::max_unknown_fields - made.size() - 3;
       made += '\x72';  // 14: as many bytes as are allowed.
       made += static_cast<char>((size & 127) | 128);
       made += static_cast<char>(size >> 7);
@@ -112,12 +112,12 @@ class maker {
     made.weight =
         weight::from_thousandths(random_.chance(1, 4) ? 0 : 10 + random_.below(99'991)).value();
     made.phase = static_cast<member_phase>(random_.below(3));
-    made.zone = text(swim::zone_max);
-    made.service = text(swim::service_max);
+    made.zone = text(swim::max_zone);
+    made.service = text(swim::max_service);
     if (random_.chance(1, 3)) made.services = {{"http", text(200)}, {"rpc" + text(40), text(200)}};
-    made.metadata = text(size_ == extent::small ? 64 : swim::metadata_max);
+    made.metadata = text(size_ == extent::small ? 64 : swim::max_metadata);
     if (random_.chance(1, 4)) made.broadcasts = number();
-    if (random_.chance(1, 2)) made.version = text(swim::version_max);
+    if (random_.chance(1, 2)) made.version = text(swim::max_version);
     made.unknown_fields = unknown_fields();
     return swim::make_record(made);
   }
@@ -131,9 +131,9 @@ class maker {
   swim::body body() {
     switch (random_.below(18)) {
       case 0:
-        return swim::ping{number(), text(swim::name_max), number()};
+        return swim::ping{number(), text(swim::max_name), number()};
       case 1:
-        return swim::ping_request{number(), text(swim::name_max), number(), address(), number32()};
+        return swim::ping_request{number(), text(swim::max_name), number(), address(), number32()};
       case 2:
         return swim::ack{number(), random_.chance(1, 2), number()};
       case 3:
@@ -146,7 +146,7 @@ class maker {
         return view_rows();
       case 7:
         return swim::refusal{static_cast<swim::refusal_reason>(random_.below(9)),
-                             text(swim::name_max), number()};
+                             text(swim::max_name), number()};
       case 8:
         return swim::user_message{number(), text(size_ == extent::small ? 100 : 70'000)};
       case 9:
@@ -165,8 +165,8 @@ class maker {
       case 15:
         return swim::inspect_request{number(), number32() % 600};
       case 16:
-        return swim::inspect_reply{number(), address(), random_.chance(1, 2), text(swim::name_max),
-                                   text(swim::name_max)};
+        return swim::inspect_reply{number(), address(), random_.chance(1, 2), text(swim::max_name),
+                                   text(swim::max_name)};
       default:
         return std::monostate{};
     }
@@ -217,7 +217,7 @@ class maker {
       made.epoch = number();
     }
     made.incarnation = number();
-    made.accuser = text(swim::name_max);
+    made.accuser = text(swim::max_name);
     made.accuser_epoch = number();
     made.refused = random_.chance(1, 2);
     made.unreachable = random_.chance(1, 2);

@@ -22,7 +22,7 @@ class plain_window {
     if (number <= floor_ || seen_.contains(number)) return false;
     highest_ = std::max(highest_, number);
     if (highest_ > replay_window::width) raise_floor(highest_ - replay_window::width);
-    if (seen_.size() == replay_window::recent_max) raise_floor(*seen_.begin());
+    if (seen_.size() == replay_window::max_recent) raise_floor(*seen_.begin());
     return number > floor_ && seen_.insert(number).second;
   }
 
@@ -59,12 +59,12 @@ TEST_CASE("The window agrees with a model that stores whole numbers", "[wire][en
 
 TEST_CASE("A packet that 15 later ones have overtaken is taken, once, and no later",
           "[wire][encryption]") {
-  for (const std::uint64_t later : {replay_window::recent_max - 1, replay_window::recent_max}) {
+  for (const std::uint64_t later : {replay_window::max_recent - 1, replay_window::max_recent}) {
     replay_window window;
     for (std::uint64_t i = 1; i <= later; ++i)
       REQUIRE(window.accept(100 + 10 * i));
     CAPTURE(later);
-    CHECK(window.accept(100) == (later < replay_window::recent_max));
+    CHECK(window.accept(100) == (later < replay_window::max_recent));
     CHECK_FALSE(window.accept(100));
     CHECK_FALSE(window.accept(110));
   }

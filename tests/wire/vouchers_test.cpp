@@ -226,7 +226,7 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
   const auto datagram = teller.sends(view);
   CHECK(datagram.size() <= teller.with.overhead() + swim::size_bound(view));
   node ignorant("teller");
-  CHECK(datagram.size() <= ignorant.sends(view).size() + wire::vouchers_size_max);
+  CHECK(datagram.size() <= ignorant.sends(view).size() + wire::max_vouchers_size);
   node few("few");
   few.believes(datagram);
   bytes frame;
@@ -239,7 +239,7 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
     CHECK(all.has_verified(name) == (i % 10 != 3));
     by_datagram += few.has_verified(name) ? 1U : 0U;
   }
-  const std::size_t numbers = (wire::vouchers_size_max - 5) / (spoken == 1 ? 1 : 2);
+  const std::size_t numbers = (wire::max_vouchers_size - 5) / (spoken == 1 ? 1 : 2);
   CHECK(by_datagram <= numbers);
   CHECK(by_datagram >= numbers * 8 / 10);
 }

@@ -32,15 +32,15 @@ namespace web {
 
 using namespace std::chrono_literals;
 
-inline constexpr std::size_t request_body_max = 1 << 20;
-inline constexpr std::ptrdiff_t hops_max = 8;  ///< The most proxies that a request may pass.
+inline constexpr std::size_t max_request_body = 1 << 20;
+inline constexpr std::ptrdiff_t max_hops = 8;  ///< The most proxies that a request may pass.
 
 /// A proxy accepts fewer clients than a plain server, because it stores each client's request body
 /// in memory or in a temporary file.
 inline constexpr server_options proxy_options{
-    .threads = 1, .clients_max = 1024, .header_timeout = 5s};
+    .threads = 1, .max_clients = 1024, .header_timeout = 5s};
 
-/// One temporary file for all large bodies, with a region of `request_body_max` bytes for each. A
+/// One temporary file for all large bodies, with a region of `max_request_body` bytes for each. A
 /// file is used because memory would need a total limit, which a few stalled uploads could use up.
 struct spool {
   struct closer {
@@ -64,7 +64,7 @@ class stored_body {
   ~stored_body() {
     if (!region_) return;
     ::fallocate(spool_.descriptor(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, *region_,
-                request_body_max);
+                max_request_body);
     spool_.free_regions.push_back(*region_);
   }
 
@@ -101,7 +101,7 @@ class stored_body {
     if (region_) return *region_;
     if (spool_.free_regions.empty()) {
       spool_.free_regions.push_back(spool_.end);
-      spool_.end += off_t{request_body_max};
+      spool_.end += off_t{max_request_body};
     }
     region_ = spool_.free_regions.back();
     spool_.free_regions.pop_back();
@@ -118,7 +118,7 @@ struct stored_request : http::request_header<> {
   explicit stored_request(spool& overflow) : content(overflow) {}
 
   awaitable<void> read_from(client& peer) {
-    return peer.read_request(*this, request_body_max,
+    return peer.read_request(*this, max_request_body,
                              [this](auto piece) { content.append(piece); });
   }
 
@@ -152,7 +152,7 @@ class connection_pool : public asio::execution_context::service {
 
   void give_back(const std::string& key, tcp::socket socket) {
     idle_.push_front({key, std::move(socket), steady_clock::now()});
-    if (idle_.size() > idle_max_) idle_.pop_back();
+    if (idle_.size() > max_idle_) idle_.pop_back();
   }
 
  private:
@@ -164,7 +164,7 @@ class connection_pool : public asio::execution_context::service {
 
   void shutdown() override { idle_.clear(); }
 
-  std::size_t idle_max_ = clients_allowed(proxy_options.clients_max) / 4;
+  std::size_t max_idle_ = clients_allowed(proxy_options.max_clients) / 4;
   std::list<entry> idle_;  ///< The newest first.
 };
 
@@ -175,7 +175,7 @@ inline bool count_hop(stored_request& incoming) {
     if (field.name() == http::field::via) hops += 1 + std::ranges::count(field.value(), ',');
   }
   incoming.insert(http::field::via, incoming.version() == 11 ? "1.1 router" : "1.0 router");
-  return hops < hops_max;
+  return hops < max_hops;
 }
 
 /// One request to a backend, and its response. Each step may take up to `timeout`.

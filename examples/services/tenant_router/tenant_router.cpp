@@ -104,7 +104,7 @@ class backend {
 
   awaitable<void> serve(web::client& client) {
     web::request request;
-    co_await client.read_request(request, web::request_body_max, [](std::string_view) {});
+    co_await client.read_request(request, web::max_request_body, [](std::string_view) {});
     co_await client.reply(handle(request));
   }
 
@@ -118,9 +118,9 @@ class backend {
   }
 
  private:
-  static constexpr std::size_t sessions_max = 10'000;
-  static constexpr std::ptrdiff_t sessions_per_tenant_max = 256;
-  static constexpr std::size_t tenant_size_max = 256;  ///< Each session stores its tenant's name.
+  static constexpr std::size_t max_sessions = 10'000;
+  static constexpr std::ptrdiff_t max_sessions_per_tenant = 256;
+  static constexpr std::size_t max_tenant_size = 256;  ///< Each session stores its tenant's name.
 
   web::response handle(const web::request& request) {
     const lifering::member self = cluster_.self();
@@ -134,11 +134,11 @@ class backend {
     const std::lock_guard lock(mutex_);
     expire_sessions();
     if (id == "new") {
-      if (tenant.size() > tenant_size_max) {
+      if (tenant.size() > max_tenant_size) {
         return text_response("X-Tenant must not exceed 256 bytes in a session",
                              status::bad_request);
       }
-      if (sessions_of(tenant) == sessions_per_tenant_max || last_used_.size() == sessions_max) {
+      if (sessions_of(tenant) == max_sessions_per_tenant || last_used_.size() == max_sessions) {
         return text_response("too many sessions", status::service_unavailable);
       }
       id = random_id() + '@' + self.name;  // Routers find the session's backend by this name.

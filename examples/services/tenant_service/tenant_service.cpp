@@ -261,7 +261,7 @@ class service final : public tenants::Tenants::CallbackService {
   }
 
  private:
-  static constexpr std::size_t items_max = 10'000;
+  static constexpr std::size_t max_items = 10'000;
 
   static grpc::ServerUnaryReactor* reject_name(grpc::CallbackServerContext& call) {
     grpc::ServerUnaryReactor* const reactor = call.DefaultReactor();
@@ -272,7 +272,7 @@ class service final : public tenants::Tenants::CallbackService {
   /// Adds an item. Returns false if the tenant has too many items.
   static bool add(tenant& state, const std::string& item) {
     const std::lock_guard lock(state.mutex);
-    if (state.items.size() == items_max && !state.items.contains(item)) return false;
+    if (state.items.size() == max_items && !state.items.contains(item)) return false;
     state.items.insert(item);
     ++state.version;
     return true;

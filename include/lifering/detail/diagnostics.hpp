@@ -24,7 +24,7 @@ struct member_condition {
   bool is_degraded = false;     ///< A component works only in a reduced way.
   bool is_out_of_descriptors = false;  ///< The member can't open a file descriptor.
   bool is_unhealthy = false;           ///< See monitor::set_health().
-  /// One call of a listener or a callback has been running for longer than `call_time_max`.
+  /// One call of a listener or a callback has been running for longer than `max_call_time`.
   bool is_stalled = false;
   std::string component_reports{};  ///< The status texts of its components, as far as they fit.
   bool has_warning = false;         ///< See component_report::warning.
@@ -33,7 +33,7 @@ struct member_condition {
   std::optional<std::chrono::seconds> flap_damping_left{};
 
   static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
-  static constexpr std::chrono::seconds call_time_max{3};  ///< See `is_stalled`.
+  static constexpr std::chrono::seconds max_call_time{3};  ///< See `is_stalled`.
 
   /// The bytes of the response; see lib/cluster/condition.proto.
   LIFERING_API std::string encode() const;

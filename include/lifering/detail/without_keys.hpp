@@ -17,7 +17,7 @@ inline std::string without_keys(std::string text) {
   constexpr std::string_view base64 =
       "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
   constexpr std::string_view replacement = "<secret>";
-  constexpr std::size_t secret_size_min = 24;
+  constexpr std::size_t min_secret_size = 24;
   for (auto from = text.find_first_of(base64); from != text.npos;) {
     const auto end = text.find_first_not_of(base64, from);
     const auto run = std::string_view(text).substr(from, end - from);
@@ -29,9 +29,9 @@ inline std::string without_keys(std::string text) {
       if (each >= 'A' && each <= 'Z') ++capitals;
       word_size = each == '/' ? 0 : word_size + 1;
       word_has_non_lowercase = each != '/' && (word_has_non_lowercase || each < 'a');
-      is_secret = is_secret || (word_has_non_lowercase && word_size >= secret_size_min);
+      is_secret = is_secret || (word_has_non_lowercase && word_size >= min_secret_size);
     }
-    is_secret = is_secret || (run.size() >= secret_size_min && capitals >= 8);
+    is_secret = is_secret || (run.size() >= min_secret_size && capitals >= 8);
     const std::size_t new_run_size = is_secret ? replacement.size() : run.size();
     if (is_secret) text.replace(from, run.size(), replacement);
     from = text.find_first_of(base64, from + new_run_size);

@@ -34,7 +34,7 @@ class scratch {
   ~scratch() {
     if constexpr (requires(T & object) { object.clear(); }) object_->clear();
     const base::unique_lock lock(pool_.mutex);
-    if (pool_.idle.size() < idle_max) pool_.idle.push_back(std::move(object_));
+    if (pool_.idle.size() < max_idle) pool_.idle.push_back(std::move(object_));
   }
 
   T& operator*() const noexcept { return *object_; }
@@ -42,10 +42,10 @@ class scratch {
 
  private:
   /// The pool keeps at most this many unused objects; further ones are destroyed.
-  static constexpr std::size_t idle_max = 16;
+  static constexpr std::size_t max_idle = 16;
 
   struct pool {
-    pool() { idle.reserve(idle_max); }
+    pool() { idle.reserve(max_idle); }
     base::mutex mutex;
     std::vector<std::unique_ptr<T>> idle LIFERING_GUARDED_BY(mutex);
   };
@@ -67,8 +67,8 @@ struct byte_buffer {
 
   /// Empties the vector but keeps its capacity, unless that exceeds the largest datagram.
   void clear() {
-    constexpr std::size_t kept_max = std::size_t{64} << 10;
-    if (bytes.capacity() > kept_max) bytes = std::vector<std::uint8_t>();
+    constexpr std::size_t max_kept = std::size_t{64} << 10;
+    if (bytes.capacity() > max_kept) bytes = std::vector<std::uint8_t>();
     bytes.clear();
   }
 };

@@ -23,7 +23,7 @@ class slot_index {
   static constexpr std::uint32_t none = ~std::uint32_t{0};
 
   /// Every slot (array position) must be less than this, so that it fits into 24 bits.
-  static constexpr std::uint32_t slots_max = (std::uint32_t{1} << 24) - 1;
+  static constexpr std::uint32_t max_slots = (std::uint32_t{1} << 24) - 1;
 
   /// Returns the slot of the element with this hash for which `matches` is true, or `none`. O(1).
   template <class Matches>
@@ -40,7 +40,7 @@ class slot_index {
   /// Adds an array position that isn't indexed yet. Its element must be in the array already.
   template <class HashOf>
   void insert(std::uint32_t slot, HashOf hash_of) {
-    LIFERING_CHECK(slot < slots_max);
+    LIFERING_CHECK(slot < max_slots);
     ++size_;
     if (size_ * 8 > buckets_.size() * 7) grow(hash_of);
     place(hash_of(slot), slot);
@@ -66,7 +66,7 @@ class slot_index {
 
  private:
   /// Extracts the array position from a bucket.
-  static constexpr std::uint32_t slot_mask = slots_max;
+  static constexpr std::uint32_t slot_mask = max_slots;
 
   /// The bucket at which linear probing for this hash begins.
   std::size_t first_bucket(std::uint64_t hash) const noexcept {

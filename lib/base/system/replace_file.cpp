@@ -73,11 +73,11 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
 
 }  // namespace
 
-std::error_code read_file(const std::string& path, std::string& content, std::size_t size_max) try {
+std::error_code read_file(const std::string& path, std::string& content, std::size_t max_size) try {
   content.clear();
   const descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   for (char chunk[4096];;) {
-    const auto size = ::read(file.get(), chunk, std::min(sizeof chunk, size_max - content.size()));
+    const auto size = ::read(file.get(), chunk, std::min(sizeof chunk, max_size - content.size()));
     if (checked(size) == 0) return {};
     content.append(chunk, static_cast<std::size_t>(size));
   }

@@ -13,9 +13,9 @@
 
 namespace lifering::base {
 
-/// Sets `content` to the file's first `size_max` bytes. After an error it is empty.
+/// Sets `content` to the file's first `max_size` bytes. After an error it is empty.
 std::error_code read_file(const std::string& path, std::string& content,
-                          std::size_t size_max = SIZE_MAX);
+                          std::size_t max_size = SIZE_MAX);
 
 /// Writes a new file with the usual permissions, and doesn't wait for the disk.
 std::error_code create_file(const std::string& path, std::string_view content);

@@ -103,7 +103,7 @@ void secret_text::shrink(std::size_t size) noexcept {
   size_ = size;
 }
 
-std::optional<problem> read_secret_file(const std::string& path, std::size_t size_max,
+std::optional<problem> read_secret_file(const std::string& path, std::size_t max_size,
                                         secret_text& out) try {
   // Without O_NONBLOCK, opening a named pipe would wait until somebody opens its other end.
   const descriptor source(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK));
@@ -111,16 +111,16 @@ std::optional<problem> read_secret_file(const std::string& path, std::size_t siz
   checked(::fstat(source.get(), &status));
   if (auto found = check_access(path, status)) return found;
   // Reading one byte more than the limit shows whether the file is too long.
-  secret_text text(size_max + 1);
+  secret_text text(max_size + 1);
   std::size_t size = 0;
-  while (size <= size_max) {
-    const auto bytes_read = ::read(source.get(), text.data() + size, size_max + 1 - size);
+  while (size <= max_size) {
+    const auto bytes_read = ::read(source.get(), text.data() + size, max_size + 1 - size);
     if (bytes_read < 0 && errno == EINTR) continue;
     if (checked(bytes_read) == 0) break;
     size += static_cast<std::size_t>(bytes_read);
   }
-  if (size > size_max) {
-    return file_problem(path, "exceeds the size limit of " + std::to_string(size_max) + " bytes");
+  if (size > max_size) {
+    return file_problem(path, "exceeds the size limit of " + std::to_string(max_size) + " bytes");
   }
   text.shrink(size);
   out = std::move(text);

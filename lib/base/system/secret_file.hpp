@@ -39,11 +39,11 @@ class secret_text {
   std::size_t size_;
 };
 
-/// Reads a regular file of at most `size_max` bytes that holds a secret. The file must belong to
+/// Reads a regular file of at most `max_size` bytes that holds a secret. The file must belong to
 /// our user or to root, and only its owner may have access. As an exception, a file of root may be
 /// readable by our group or root's group. The checks are made on the opened file, so nobody can
 /// swap it after them. An error message names the path, but never shows the content.
-std::optional<problem> read_secret_file(const std::string& path, std::size_t size_max,
+std::optional<problem> read_secret_file(const std::string& path, std::size_t max_size,
                                         secret_text& out);
 
 }  // namespace lifering::base

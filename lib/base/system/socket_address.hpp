@@ -28,7 +28,7 @@ inline bool is_socket_path(std::string_view address) noexcept {
 /// An IP or Unix socket address in the form that bind() and connect() take.
 class socket_address {
  public:
-  static constexpr std::size_t path_max = sizeof(sockaddr_un::sun_path) - 1;
+  static constexpr std::size_t max_path = sizeof(sockaddr_un::sun_path) - 1;
 
   explicit socket_address(const endpoint& at) noexcept {
     if (at.is_v4()) {
@@ -42,10 +42,10 @@ class socket_address {
     }
   }
 
-  /// The address of a Unix socket. The path must have at most `path_max` bytes.
+  /// The address of a Unix socket. The path must have at most `max_path` bytes.
   explicit socket_address(std::string_view path) noexcept {
     sockaddr_un local{AF_UNIX, {}};
-    path.copy(local.sun_path, path_max);
+    path.copy(local.sun_path, max_path);
     store(local);
   }
 

@@ -44,7 +44,7 @@ using callback_thread_ptr = std::shared_ptr<callback_thread>;
 /// makes another call whose callback is invoked immediately. At the limit, the next callback is
 /// posted to the callback thread instead, so that the stack can't overflow.
 inline thread_local int nested_callbacks = 0;
-inline constexpr int nested_callbacks_max = 16;
+inline constexpr int max_nested_callbacks = 16;
 
 /// Queues a call of the application's callback with this answer on the callback thread.
 template <class Result>
@@ -63,7 +63,7 @@ void post_answer(callback_thread& to, std::shared_ptr<async_detail::kept_functio
 template <class Result>
 pending_call answer_now(const callback_thread_ptr& thread, callback<Result>& done,
                         std::type_identity_t<Result>&& answer) {
-  if (nested_callbacks == nested_callbacks_max) [[unlikely]] {
+  if (nested_callbacks == max_nested_callbacks) [[unlikely]] {
     thread->start();
     post_answer<Result>(*thread, async_detail::access::keep(done), std::move(answer));
     return {};

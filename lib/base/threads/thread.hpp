@@ -91,13 +91,13 @@ class sigpipe_suppressed {
 /// `top` and in debuggers. Throws std::system_error if the system can't create a thread.
 template <class Work>
 [[nodiscard]] std::jthread start_thread(std::string_view name, const signal_mask& mask, Work work) {
-  constexpr std::size_t name_max = 15;
+  constexpr std::size_t max_name = 15;
   // Block signals while creating the thread, which inherits that state and then applies `mask`
   // itself. Applying `mask` here instead could unblock signals that the calling thread must keep
   // blocked.
   const scoped_signal_mask inherited_by_the_thread(signal_mask::of_library());
   return std::jthread(
-      [name = std::string(name.substr(0, name_max)), mask, work = std::move(work)]() mutable {
+      [name = std::string(name.substr(0, max_name)), mask, work = std::move(work)]() mutable {
         pthread_setname_np(pthread_self(), name.c_str());
         mask.apply();
         work();

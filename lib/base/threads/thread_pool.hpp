@@ -67,7 +67,7 @@ class thread_pool {
         : name_(std::move(name)), max_threads_(max_threads) {}
 
     /// An idle thread ends after this time, unless it is the last one.
-    static constexpr std::chrono::seconds idle_time_max{10};
+    static constexpr std::chrono::seconds max_idle_time{10};
 
     void add_thread() LIFERING_REQUIRES(mutex_) {
       threads_.push_back(start_thread(name_, mask_, [self = shared_from_this()] { self->work(); }));
@@ -91,7 +91,7 @@ class thread_pool {
     void work() {
       unique_lock lock(mutex_);
       for (;;) {
-        has_task_.wait_for(lock, idle_time_max, [this]() LIFERING_REQUIRES(mutex_) {
+        has_task_.wait_for(lock, max_idle_time, [this]() LIFERING_REQUIRES(mutex_) {
           return !tasks_.empty() || is_finishing_;
         });
         if (tasks_.empty() && (is_finishing_ || threads_.size() > 1)) break;

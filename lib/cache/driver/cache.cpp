@@ -14,9 +14,9 @@ namespace {
 /// Converts a loader's answer into the value, errc::not_found, or std::errc::value_too_large.
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
-  if (value->size() <= cached_size_max) return {{}, *std::move(value)};
+  if (value->size() <= max_cached_size) return {{}, *std::move(value)};
   const std::string explanation = "value is too large: " + std::to_string(value->size()) +
-                                  " bytes, but the limit is " + std::to_string(cached_size_max);
+                                  " bytes, but the limit is " + std::to_string(max_cached_size);
   return {{std::make_error_code(std::errc::value_too_large), explanation}, {}};
 }
 

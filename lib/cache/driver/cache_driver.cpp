@@ -121,11 +121,11 @@ void cache_shell::feed(const std::function<void()>& input) {
 }
 
 result<> cache_shell::check_key(std::string_view key) const {
-  const std::size_t size_max = key_size_max - prefix_.size();
+  const std::size_t max_size = max_key_size - prefix_.size();
   if (key.empty()) return {errc::empty_key, "key must not be empty"};
-  if (key.size() <= size_max) return {};
+  if (key.size() <= max_size) return {};
   return {errc::message_too_large, "key is too long: " + std::to_string(key.size()) +
-                                       " bytes, but the limit is " + std::to_string(size_max)};
+                                       " bytes, but the limit is " + std::to_string(max_size)};
 }
 
 // Looks for the key among the entries that this member owns, or else in the near cache. It also
@@ -343,7 +343,7 @@ load_id cache_shell::near_version(const std::string& key) {
   if (!has_large_near_entry_) return 0;
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near_cache.find_record(shard_of(key), key);
-  return copy.value.size() >= revalidated_size_min ? copy.version : 0;
+  return copy.value.size() >= min_revalidated_size ? copy.version : 0;
 }
 
 std::optional<result<std::string>> cache_shell::near_value(const std::string& key,
@@ -354,7 +354,7 @@ std::optional<result<std::string>> cache_shell::near_value(const std::string& ke
 }
 
 void cache_shell::store_near_entry(const std::string& key, const record& copy) {
-  const bool is_large = copy.value.size() >= revalidated_size_min;
+  const bool is_large = copy.value.size() >= min_revalidated_size;
   has_large_near_entry_ = has_large_near_entry_ || is_large;
   const base::unique_lock lock(host_.mutex);
   host_.near_cache.put_record(shard_of(key), key, copy,

@@ -10,13 +10,13 @@ namespace lifering::cache_detail {
 namespace {
 
 /// The limit for all connections: two for each other node, plus a reserve.
-constexpr std::size_t connections_max = 3 * nodes_max;
+constexpr std::size_t max_connections = 3 * max_nodes;
 /// The bounds for the size of one read. Most connections carry little, so each starts with a small
 /// buffer, which grows only once the peer is authenticated and sends a lot.
-constexpr std::size_t read_size_min = 256;
-constexpr std::size_t read_size_max = 64 << 10;
+constexpr std::size_t min_read_size = 256;
+constexpr std::size_t max_read_size = 64 << 10;
 /// A buffer that has grown beyond this size is freed as soon as it is empty.
-constexpr std::size_t idle_buffer_max = 2 << 20;
+constexpr std::size_t max_idle_buffer = 2 << 20;
 /// A connection frees its buffers only when it has sent no large message for this long, since
 /// growing large buffers again and again would fragment the heap.
 constexpr duration shrink_interval = std::chrono::seconds{5};
@@ -43,16 +43,16 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
       owner.events_.on_refused(address, began);
     if (net::io::to_standard(error) == std::errc::connection_reset) return fail();
     if (error) return owner.close(shared_from_this());
-    deadline = clock_now() + owner.silence_max_;
+    deadline = clock_now() + owner.max_silence_;
     read();
     write();
   }
 
   void read() {
     if (closed) return;
-    if (filled == 0 && (should_shrink || input.size() > idle_buffer_max)) {
+    if (filled == 0 && (should_shrink || input.size() > max_idle_buffer)) {
       input = std::vector<char>();
-      read_size = read_size_min;
+      read_size = min_read_size;
       should_shrink = false;
     }
     input.resize(std::max(input.size(), filled + read_size));
@@ -81,7 +81,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   void write() {
     std::string& bytes = frames.output();
     if (bytes.empty() || !in_flight.empty() || closed) return;
-    if (bytes.size() > read_size_max) has_sent_large = true;
+    if (bytes.size() > max_read_size) has_sent_large = true;
     const std::size_t taken = stream->try_write(as_bytes(bytes));
     if (taken == bytes.size()) return recycle(bytes);
     std::swap(bytes, in_flight);
@@ -96,7 +96,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   /// Empties a buffer for reuse, and frees its memory if it has grown very large.
   static void recycle(std::string& buffer) {
     buffer.clear();
-    if (buffer.capacity() > idle_buffer_max) buffer.shrink_to_fit();
+    if (buffer.capacity() > max_idle_buffer) buffer.shrink_to_fit();
   }
 
   network& owner;
@@ -112,7 +112,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   bool owes_receipt = false;  ///< We have read a message that we have yet to confirm to the peer.
   std::vector<char> input;
   std::size_t filled = 0;  ///< The number of bytes in `input` that are yet to be decoded.
-  std::size_t read_size = read_size_min;
+  std::size_t read_size = min_read_size;
   bool should_shrink = false;  ///< `input` is replaced by a small buffer when it is next empty.
   std::string in_flight;       ///< The bytes of the asynchronous write in progress.
   /// We have sent a large message in the current `shrink_interval`, so we keep our buffers.
@@ -124,7 +124,7 @@ network::network(asio::io_context& io, const lifering::options& member, const en
                  const credentials& identity, listener& events)
     : identity_(identity),
       events_(events),
-      silence_max_(std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
+      max_silence_(std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
       port_(io, member, bind, "cache_node_options::bind or --peers (default: gossip port + 1000)",
             {std::bind_front(&network::on_accepted, this),
              [this](const std::string& warning) {
@@ -138,9 +138,9 @@ network::network(asio::io_context& io, const lifering::options& member, const en
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
   if (has_left_) return;
   const auto is_unproven = [](auto& at) { return !at->dialed && !at->frames.is_authenticated(); };
-  if (std::ranges::count_if(links_, is_unproven) == net::stream_port::unauthenticated_max)
+  if (std::ranges::count_if(links_, is_unproven) == net::stream_port::max_unauthenticated)
     close(*std::ranges::find_if(links_, is_unproven));
-  if (links_.size() >= connections_max) return;
+  if (links_.size() >= max_connections) return;
   links_.push_back(std::make_shared<link>(*this, std::move(accepted), from.to_string(), false));
   links_.back()->read();
 }
@@ -166,7 +166,7 @@ void network::check_link(const link_ptr& each, instant previous_check) {
   };
   if ((each->dialed && !wanted_.contains(each->address)) || !each->frames.encryption_is_current())
     return close(each);
-  if (each->frames.is_authenticated() ? each->answers.is_silent(maintained_at_, silence_max_)
+  if (each->frames.is_authenticated() ? each->answers.is_silent(maintained_at_, max_silence_)
                                       : previous_check > each->deadline) {
     if (each->dialed) {
       events_.on_error(
@@ -202,7 +202,7 @@ void network::dial_missing_peers() {
 void network::on_read(const link_ptr& from, std::size_t size) {
   const bool in_handshake = from->frames.peer() == 0;
   if (size >= from->read_size && from->frames.is_authenticated())
-    from->read_size = std::min(4 * from->read_size, read_size_max);
+    from->read_size = std::min(4 * from->read_size, max_read_size);
   from->filled += size;
   decode_input(from);
   if (from->closed) return;

@@ -107,7 +107,7 @@ class network {
   const credentials& identity_;
   listener& events_;  ///< Is told of connections, received messages and errors.
   /// How long a peer may take to answer a handshake or a message.
-  const duration silence_max_;
+  const duration max_silence_;
   net::stream_port port_;         ///< Listens on our port, and makes outgoing connections.
   std::set<std::string> wanted_;  ///< The addresses to which we keep a connection.
   /// The hash of each group member's secret, by which we authenticate that member.

@@ -85,7 +85,7 @@ void deliver(auto& completions) {
 class clear_job {
  public:
   /// The limit for the requests that run at once.
-  static constexpr std::size_t parallel_max = 32;
+  static constexpr std::size_t max_parallel = 32;
 
   clear_job(node_shell& shell, std::string prefix, std::function<void(result<>)> done)
       : shell_(shell), prefix_(std::move(prefix)), done_(std::move(done)) {}
@@ -258,7 +258,7 @@ void node_shell::submit_many(read_list reads, multi_reply done) {
 
 void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
   const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
-  for (std::size_t i = 0; i < std::min(clear_job::parallel_max, settings().max_requests); ++i)
+  for (std::size_t i = 0; i < std::min(clear_job::max_parallel, settings().max_requests); ++i)
     clear_job::proceed(job, {});
 }
 
@@ -273,7 +273,7 @@ std::optional<result<std::string>> node_shell::refusal_for(operation kind) const
 }
 
 std::optional<std::string> node_shell::try_read(std::string_view key, std::string_view body) {
-  if (key.empty() || key.size() > key_size_max || body.size() > value_size_max) return std::nullopt;
+  if (key.empty() || key.size() > max_key_size || body.size() > max_value_size) return std::nullopt;
   const shard_id shard = shard_of(key, settings());
   const base::unique_lock lock(mutex_);
   if (!machine_ || !machine_->owns(shard)) return std::nullopt;

@@ -48,7 +48,7 @@ class node_shell final : effects, part, network::listener {
 
   /// Executes the request at the owner of its key or shard, and calls `done` with the response. The
   /// request's id and its key's shard are filled in here. A `timeout_ms` of 0 stands for
-  /// `request_timeout`. The key and the body must not exceed `key_size_max` and `value_size_max`.
+  /// `request_timeout`. The key and the body must not exceed `max_key_size` and `max_value_size`.
   void submit(shard_request request, reply done);
   void submit_many(read_list reads, multi_reply done);
   /// Erases the entries whose keys begin with `prefix`, on all nodes. After an error, some shards

@@ -18,7 +18,7 @@ std::optional<problem> cache_node_options::validate() const {
                    "invalid advertise address '" + advertise +
                        "': expected a non-wildcard IP address and a nonzero port"};
   }
-  constexpr std::uint64_t rate_max = 1'000'000'000'000;
+  constexpr std::uint64_t max_rate = 1'000'000'000'000;
   base::option_checks check;
   check.range("memory", memory, 64 << 10, SIZE_MAX);
   check.range("the length of the name", name.size(), 1, 64);
@@ -29,7 +29,7 @@ std::optional<problem> cache_node_options::validate() const {
   check.range("lease", lease, 100ms, 1min);
   if (check.result()) return check.result();
   check.range("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
-  check.range("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
+  check.range("move_bytes_per_second", move_bytes_per_second, 0, max_rate);
   check.range("max_requests", max_requests, 1, 10'000'000);
   return check.result();
 }

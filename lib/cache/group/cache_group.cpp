@@ -163,8 +163,8 @@ void cache_group::note_write() {
   if (!std::exchange(has_entries_, true)) schedule_reports();
 }
 
-void cache_group::view_changed(std::uint32_t round_min) {
-  view_.next_round(round_min);
+void cache_group::view_changed(std::uint32_t min_round) {
+  view_.next_round(min_round);
   schedule_reports();
   lease_.count_votes();
 }
@@ -361,7 +361,7 @@ std::vector<std::string> cache_group::unresponsive_names() const {
 
 bool cache_group::congested(node_id id) const {
   const channel* link = channel_to(id);
-  return link != nullptr && link->backlog() >= channel::backlog_max;
+  return link != nullptr && link->backlog() >= channel::max_backlog;
 }
 
 bool cache_group::all_acknowledged() const {

@@ -147,9 +147,9 @@ class cache_group {
   bool hold_back_joiner(node_id from, const report& peer_report);
   /// Handles a report from the other side of a split brain, and decides whether we must rejoin.
   void meet_other_group(node_id from, const report& peer_report);
-  /// Gives our changed view a new version number of at least `round_min`, schedules the reports
+  /// Gives our changed view a new version number of at least `min_round`, schedules the reports
   /// that announce it, and recounts the votes for our lease.
-  void view_changed(std::uint32_t round_min = 0);
+  void view_changed(std::uint32_t min_round = 0);
   /// Arranges for our view to be sent to the peers.
   void schedule_reports();
   /// When a node of a large group sends its changed view to all peers itself.

@@ -13,7 +13,7 @@ namespace lifering::cache_detail {
 class channel {
  public:
   /// Requests and writes that need a peer wait while this many bytes sent to it are unacknowledged.
-  static constexpr std::size_t backlog_max = std::size_t{8} << 20;
+  static constexpr std::size_t max_backlog = std::size_t{8} << 20;
 
   explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 

@@ -14,7 +14,7 @@ bool group_view::admit(const node_record& newcomer) {
     *position = newcomer;
     if (newcomer.id != self_) peers_.at(newcomer.id).address = newcomer.address;
   } else {
-    if (view_.members.size() == nodes_max) return false;
+    if (view_.members.size() == max_nodes) return false;
     view_.members.insert(position, newcomer);
     // The more nodes there are, the longer a new node needs to open its connections.
     const duration connect_time = context_.settings.lease * (2 + std::ssize(peers_) / 10);
@@ -52,7 +52,7 @@ bool group_view::remove(tombstone removed) {
     if (removed.fenced()) --unfenced_count_;
     has_tombstone_change_ = true;
   }
-  if (tombstones_.size() > tombstones_max) {
+  if (tombstones_.size() > max_tombstones) {
     const auto oldest =
         std::ranges::min_element(tombstones_, {}, [](auto& each) { return each.second.round; });
     if (!oldest->second.fenced()) --unfenced_count_;
@@ -101,8 +101,8 @@ void group_view::branch_off() {
   view_.branch = (view_.branch_count() + 1) << 32 | (self_ & 0xffff'ffff);
 }
 
-void group_view::next_round(std::uint32_t round_min) {
-  view_.round = std::max(view_.round + 1, round_min);
+void group_view::next_round(std::uint32_t min_round) {
+  view_.round = std::max(view_.round + 1, min_round);
   digest_ = digest_of(view_);
   oldest_ = std::ranges::min_element(view_.members, {}, &node_record::seniority)->id;
   if (has_quorum_sets()) quorum_sets_.insert(voters());

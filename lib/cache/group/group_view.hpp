@@ -64,9 +64,9 @@ class group_view {
   /// Marks the view as that of a minority which goes on serving without the majority (a *branch*).
   /// The caller must already have removed the unreachable nodes as `fenced`.
   void branch_off();
-  /// Raises the view's version number, the *round*, to at least `round_min`. All peers must then
+  /// Raises the view's version number, the *round*, to at least `min_round`. All peers must then
   /// confirm the view again.
-  void next_round(std::uint32_t round_min);
+  void next_round(std::uint32_t min_round);
 
   /// Returns the message that describes our view to a peer. It has only the members and tombstones
   /// that changed after `common_round`, or all of them if that is 0.

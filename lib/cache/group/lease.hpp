@@ -69,7 +69,7 @@ class lease {
   /// wait has lasted `peer_timeout`.
   bool poll_timeout();
   /// Whether the group is small enough for every node to ping all others all the time.
-  bool group_is_small() const { return peers_.size() < context_.small_group_max; }
+  bool group_is_small() const { return peers_.size() < context_.max_small_group; }
   /// The node that collects the votes in a large group, and shares its lease with the others.
   node_id delegate() const { return view_.oldest(); }
   instant next_ping() const { return next_ping_; }

@@ -26,7 +26,7 @@ std::string write_request(verb kind, load_id known_version, load_id lock_id, con
 /// Encodes a record as a response. A large value is left out if the requester already has it, as
 /// `known_version` shows.
 std::string response_of(record found, load_id known_version, instant now) {
-  found.omits_value = found.version == known_version && found.value.size() >= revalidated_size_min;
+  found.omits_value = found.version == known_version && found.value.size() >= min_revalidated_size;
   if (found.omits_value) found.value = {};
   return found.encode(now);
 }

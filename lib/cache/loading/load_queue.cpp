@@ -21,7 +21,7 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
     if (!waiting_calls_.front().empty()) break;
   }
   if (!allowed || waiting_calls_.empty() || running_calls_.size() >= settings_.loaders ||
-      running_calls_.size() + hung_calls_ >= settings_.loaders + hung_calls_max) {
+      running_calls_.size() + hung_calls_ >= settings_.loaders + max_hung_calls) {
     return std::nullopt;
   }
   // If the oldest load has already waited for half of its timeout, we are overloaded, and begin the

@@ -42,7 +42,7 @@ class load_queue {
  public:
   /// A call of the loader that exceeds `load_timeout` counts as hung. Up to this many hung calls
   /// don't count towards the limit `cache_options::loaders`, so that they don't block new loads.
-  static constexpr std::size_t hung_calls_max = 1024;
+  static constexpr std::size_t max_hung_calls = 1024;
 
   explicit load_queue(const cache_options& settings) : settings_(settings) {}
 

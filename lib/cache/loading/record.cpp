@@ -15,7 +15,7 @@ constexpr unsigned has_times = 4;
 constexpr unsigned has_lock = 8;       ///< Set if the encoding includes record::lock.
 constexpr unsigned has_failure = 16;   ///< Set if the encoding includes record::failure.
 constexpr unsigned has_no_value = 32;  ///< Set if the value is left out; see record::omits_value.
-constexpr std::size_t failure_text_max = 4096;
+constexpr std::size_t max_failure_text = 4096;
 
 /// The categories of error codes that mean the same in every process.
 std::array<const std::error_category*, 3> known_categories() {
@@ -26,7 +26,7 @@ void append_failure(std::string& bytes, const load_failure& failure) {
   const auto categories = known_categories();
   const auto category = std::ranges::find(categories, &failure.error.category());
   const bool known = category != categories.end();
-  const std::string_view text = failure.message.substr(0, failure_text_max);
+  const std::string_view text = failure.message.substr(0, max_failure_text);
   append_number(bytes, failure.id);
   append_number(bytes, known ? static_cast<std::uint64_t>(category - categories.begin()) : 0);
   append_number(bytes, static_cast<std::uint64_t>(known ? failure.error.value() : EIO));

@@ -21,10 +21,10 @@ using load_id = std::uint64_t;
 inline constexpr instant forever = std::chrono::years{200};
 /// A key's owner leaves a value of at least this size out of its response if the requesting member
 /// already has the same version of it.
-inline constexpr std::size_t revalidated_size_min = 1024;
+inline constexpr std::size_t min_revalidated_size = 1024;
 /// The largest value that can be cached. It leaves room for the other fields of a record and of a
 /// request.
-inline constexpr std::size_t cached_size_max = value_size_max - 8192;
+inline constexpr std::size_t max_cached_size = max_value_size - 8192;
 
 /// The right of one cache node to load a key, until the deadline.
 struct load_lock {

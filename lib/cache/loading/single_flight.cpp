@@ -9,7 +9,7 @@ namespace {
 
 /// While another member loads a key, we poll the key's owner for the outcome. The interval between
 /// the polls doubles up to this limit.
-constexpr duration poll_interval_max = milliseconds{64};
+constexpr duration max_poll_interval = milliseconds{64};
 /// After our load of a key has failed, we wait before we take its load lock again, so that another
 /// member can try. This is added to that wait, for the round trips that the other member needs.
 constexpr duration backoff_margin = milliseconds{10};
@@ -19,10 +19,10 @@ constexpr duration backoff_margin = milliseconds{10};
 constexpr duration refresh_delay = milliseconds{250};
 /// A load that runs at least this long and then fails counts as a slow failure, because it has held
 /// up the members that were waiting for it.
-constexpr duration slow_failure_min = milliseconds{500};
+constexpr duration min_slow_failure = milliseconds{500};
 /// After this many slow failures of our loader without a success, we load keys without taking their
 /// load locks, so that other members no longer wait for us.
-constexpr unsigned slow_failures_max = 3;
+constexpr unsigned max_slow_failures = 3;
 /// The deadlines of the callers that wait for one key are checked at most this often, because each
 /// check visits all of those callers.
 constexpr duration deadline_resolution = milliseconds{5};
@@ -30,13 +30,13 @@ constexpr duration deadline_resolution = milliseconds{5};
 constexpr duration release_retry_pause = milliseconds{100};
 /// The limit for the bytes of loaded values that are being sent to their owners at once. It bounds
 /// our memory, since a value is copied several times on the way.
-constexpr std::size_t in_flight_max = std::size_t{4} << 20;
+constexpr std::size_t max_in_flight = std::size_t{4} << 20;
 /// Only values of at least this size are queued before they are sent to their owners. Smaller ones
 /// are sent at once, so that they never wait behind large values for a slow owner.
-constexpr std::size_t queued_value_size_min = 16 << 10;
+constexpr std::size_t min_queued_value_size = 16 << 10;
 /// While this many bytes of loaded values are queued for sending to their owners, we pause the
 /// loader, unless a caller has already waited for half of its timeout.
-constexpr std::size_t unsent_bytes_max = std::size_t{32} << 20;
+constexpr std::size_t max_unsent_bytes = std::size_t{32} << 20;
 
 /// Makes a request that takes or releases a key's load lock. Both have the kind operation::fill.
 shard_request lock_request(const std::string& key, std::string body) {
@@ -51,7 +51,7 @@ result<std::string> error_of(std::error_code code, std::string_view message) {
 
 void single_flight::get(const std::string& key, instant began, instant deadline, caller_id caller,
                         batch_id batch) {
-  if (stopped_ || (fetches_.size() >= fetches_max_ && !fetches_.contains(key))) {
+  if (stopped_ || (fetches_.size() >= max_fetches_ && !fetches_.contains(key))) {
     const auto refusal = stopped_ ? error_of(errc::stopped, "the cache is shutting down")
                                   : error_of(errc::busy,
                                              "too many keys are being loaded concurrently; retry "
@@ -228,20 +228,20 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
     // If many callers are waiting, we also load the key ourselves. Otherwise one hung load on
     // another member could pile up callers until `max_requests` is reached and new calls are
     // refused.
-    const bool has_many_callers = output_.waiting_callers() > fetches_.size() + fetches_max_ / 2;
+    const bool has_many_callers = output_.waiting_callers() > fetches_.size() + max_fetches_ / 2;
     if (has_many_callers && fetch.fallback_load == 0) begin_fallback_load(fetch);
     // The time of the next poll is rounded up to a multiple of the interval, so that the polls of
     // many keys coincide and can be sent in one request.
     fetch.has_waited = true;
     fetch.next_poll_at = (now_ / fetch.poll_interval + 1) * fetch.poll_interval;
-    fetch.poll_interval = std::min(2 * fetch.poll_interval, poll_interval_max);
+    fetch.poll_interval = std::min(2 * fetch.poll_interval, max_poll_interval);
     return set_alarm(fetch);
   }
   // If our recent loads have failed slowly, we load without the lock, so that other members don't
   // wait for yet another slow failure. The exception is a key with an expired answer. There we take
   // the lock, because only the lock's holder can report the failure that makes the owner serve the
   // expired answer again.
-  if (slow_failures_ >= slow_failures_max && !fetch.stale) return fall_back(fetch);
+  if (slow_failures_ >= max_slow_failures && !fetch.stale) return fall_back(fetch);
   acquire_lock(key, fetch.known_version, seen.lock ? seen.lock->id : 0, false, fetch.batch);
 }
 
@@ -261,7 +261,7 @@ bool single_flight::must_wait(const key_fetch& fetch, const record& seen, instan
 // longest possible poll interval, plus a margin.
 void single_flight::back_off_after(const load& failed) {
   backoff_until_[failed.id] =
-      now_ + 2 * std::min(now_ - failed.began, poll_interval_max) + backoff_margin;
+      now_ + 2 * std::min(now_ - failed.began, max_poll_interval) + backoff_margin;
 }
 
 // Returns the record's value or errc::not_found. If the owner has left the value out because we had
@@ -275,7 +275,7 @@ std::optional<result<std::string>> single_flight::answer_from(const record& seen
 }
 
 void single_flight::refresh(const std::string& key, batch_id batch) {
-  if (stopped_ || refreshes_.size() >= fetches_max_ || !refreshes_.insert(key).second) return;
+  if (stopped_ || refreshes_.size() >= max_fetches_ || !refreshes_.insert(key).second) return;
   const auto begin = [=, this] {
     if (!stopped_) acquire_lock(key, output_.near_version(key), 0, true, batch);
   };
@@ -367,7 +367,7 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
     return;
   }
   if (!failed) slow_failures_ = 0;
-  if (failed && now_ >= ended.began + slow_failure_min) ++slow_failures_;
+  if (failed && now_ >= ended.began + min_slow_failure) ++slow_failures_;
   latest_load_failed_ = failed;
   if (failed && stopped_) return abandon(std::move(ended));
   if (failed) output_.count_failed_load();
@@ -423,8 +423,8 @@ void single_flight::begin_fill(finished_load finished) {
     set_alarm(fetch);
   }
   const std::size_t size = next->outcome.value.size();
-  if (size < queued_value_size_min) return send_fill(next);
-  if (unsent_bytes_ >= unsent_bytes_max && now_ < urgent_until_) {
+  if (size < min_queued_value_size) return send_fill(next);
+  if (unsent_bytes_ >= max_unsent_bytes && now_ < urgent_until_) {
     // Too many loaded values are already queued for sending to their owners. To bound our memory,
     // we give this value only to our own callers, and release the lock without storing the value.
     release_lock(ended);
@@ -451,7 +451,7 @@ void single_flight::on_filled(finished_load& finished, instant asked_at,
                               const result<std::string>& response) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
-  if (!response) release_lock(ended, retrying_bytes_ < in_flight_max ? fill_request(finished) : "");
+  if (!response) release_lock(ended, retrying_bytes_ < max_in_flight ? fill_request(finished) : "");
   if (is_failure(finished.outcome)) back_off_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
@@ -537,7 +537,7 @@ void single_flight::answer_callers(key_fetch& fetch, instant current_at,
 
 void single_flight::store_near_entry(const std::string& key, const result<std::string>& outcome,
                                      load_id version, instant until) {
-  if (until <= now_ && outcome.value.size() < revalidated_size_min) return;
+  if (until <= now_ && outcome.value.size() < min_revalidated_size) return;
   record copy = record::of(outcome, version, milliseconds{0}, settings_);
   copy.refresh_at = copy.served_until = copy.stale_until = until;
   output_.store_near_entry(key, copy);
@@ -571,7 +571,7 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
       // are already loading the key with the lock, if a local load is running whose outcome this
       // caller may use, or if too many loads are queued.
       if (fetch.awaited != step::locked_load && !has_fallback_load(fetch, each) &&
-          loads_.size() < fetches_max_)
+          loads_.size() < max_fetches_)
         begin_fallback_load(fetch);
     }
     next = std::min({next, each.fallback_at, each.deadline});
@@ -612,11 +612,11 @@ void single_flight::advance() {
     delayed_tasks_.extract(delayed_tasks_.begin()).mapped()();
   send_lookups();
   call_loader_for_due_batches();
-  for (; !unsent_fills_.empty() && in_flight_bytes_ < in_flight_max; unsent_fills_.pop_front()) {
+  for (; !unsent_fills_.empty() && in_flight_bytes_ < max_in_flight; unsent_fills_.pop_front()) {
     unsent_bytes_ -= unsent_fills_.front()->outcome.value.size();
     send_fill(unsent_fills_.front());
   }
-  const bool may_call = !stopped_ && (unsent_bytes_ < unsent_bytes_max || now_ < urgent_until_);
+  const bool may_call = !stopped_ && (unsent_bytes_ < max_unsent_bytes || now_ < urgent_until_);
   while (std::optional<loader_call> next = loads_.begin_call(now_, may_call)) {
     std::erase_if(next->loads, [this](const load& each) { return drop_if_unwanted(each); });
     next->loads.empty() ? loads_.end_call(next->id) : output_.call_loader(*std::move(next));

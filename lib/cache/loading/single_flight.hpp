@@ -80,12 +80,12 @@ class single_flight {
     ~effects() = default;
   };
 
-  /// At most `fetches_max` keys are fetched at once. The ids of loads count up from `first_id`,
+  /// At most `max_fetches` keys are fetched at once. The ids of loads count up from `first_id`,
   /// which must be random so that members use different ids, and below 2^63 so that they don't
   /// wrap.
-  single_flight(const cache_options& settings, std::size_t fetches_max, load_id first_id,
+  single_flight(const cache_options& settings, std::size_t max_fetches, load_id first_id,
                 effects& output)
-      : settings_(settings), fetches_max_(fetches_max), last_id_(first_id), output_(output) {}
+      : settings_(settings), max_fetches_(max_fetches), last_id_(first_id), output_(output) {}
 
   // The driver calls set_time(), then any of the input functions below, and then advance(). It must
   // also call set_time() and advance() at next_deadline().
@@ -289,7 +289,7 @@ class single_flight {
   void set_alarm(key_fetch& fetch);
 
   const cache_options settings_;
-  const std::size_t fetches_max_;  ///< The most missing keys that we work on at once.
+  const std::size_t max_fetches_;  ///< The most missing keys that we work on at once.
   load_id last_id_;                ///< The latest id that we have given to a load or a batch.
   effects& output_;
   instant now_{};

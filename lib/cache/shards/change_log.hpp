@@ -23,7 +23,7 @@ class change_log {
   /// stands for the whole shard.
   void add(std::uint32_t round, shard_id shard, std::string_view key) {
     changes_.push_back({round, shard, std::string(key)});
-    for (bytes_ += sizeof(change) + key.size(); bytes_ > bytes_max; changes_.pop_front()) {
+    for (bytes_ += sizeof(change) + key.size(); bytes_ > max_bytes; changes_.pop_front()) {
       bytes_ -= sizeof(change) + changes_.front().key.size();
       forgotten_[changes_.front().shard] = changes_.front().round;
     }
@@ -44,7 +44,7 @@ class change_log {
 
  private:
   /// Beyond this size, the log drops its oldest changes.
-  static constexpr std::size_t bytes_max = std::size_t{2} << 20;
+  static constexpr std::size_t max_bytes = std::size_t{2} << 20;
 
   struct change {
     std::uint32_t round;  ///< The version of the group's view when the key was changed.

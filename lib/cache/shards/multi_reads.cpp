@@ -9,7 +9,7 @@ namespace lifering::cache_detail {
 namespace {
 
 /// The limit for the total size of the keys and bodies that are batched into one request.
-constexpr std::size_t shared_request_bytes_max = 64 << 10;
+constexpr std::size_t max_shared_request_bytes = 64 << 10;
 
 }  // namespace
 
@@ -25,8 +25,8 @@ void multi_reads::add(call_id id, read_list reads, const node_list& owners) {
     const auto& [key, body] = created->second.reads[position];
     sub_request& open = by_owner[owners[shard_of(key, context_.settings)]];
     const std::size_t size = key.size() + body.size();
-    const bool is_full = open.positions.size() > shard_request::batched_reads_max ||
-                         open.bytes + size > shared_request_bytes_max;
+    const bool is_full = open.positions.size() > shard_request::max_batched_reads ||
+                         open.bytes + size > max_shared_request_bytes;
     if (is_full && !open.positions.empty()) make_request(std::exchange(open, {}));
     open.parent = id;
     open.positions.push_back(position);

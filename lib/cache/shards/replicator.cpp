@@ -9,7 +9,7 @@ namespace lifering::cache_detail {
 namespace {
 
 /// The limit for the shards that this node copies to other nodes at the same time.
-constexpr std::size_t copies_max = 32;
+constexpr std::size_t max_copies = 32;
 /// A shard is copied in messages of about this size.
 constexpr std::size_t batch_bytes = 32 << 10;
 
@@ -226,7 +226,7 @@ void replicator::refresh_backups() {
     change.entries.add({key, context_.entries.save(id, key)});
     for (const node_id replica : current.replicas) {
       const channel* link = group_.channel_to(replica);
-      if (link != nullptr && link->backlog() < channel::backlog_max / 2)
+      if (link != nullptr && link->backlog() < channel::max_backlog / 2)
         group_.send(replica, change);
     }
   }
@@ -297,7 +297,7 @@ bool replicator::copy_to(shard_id id, node_id to) {
   };
   auto& copy = shards_[id].outgoing;
   if (!copy) {
-    if (copy_count_ == copies_max || group_.unresponsive(to) || !may_send()) return false;
+    if (copy_count_ == max_copies || group_.unresponsive(to) || !may_send()) return false;
     copy = shard_copy{to, context_.entries.keys(id), group_.send(to, begin_copy{assignments_[id]})};
     ++copy_count_;
   }

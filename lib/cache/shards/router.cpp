@@ -5,7 +5,7 @@
 namespace lifering::cache_detail {
 
 void router::submit(shard_request request) {
-  if (calls_.size() >= context_.settings.max_requests || bytes_ > context_.request_bytes_max()) {
+  if (calls_.size() >= context_.settings.max_requests || bytes_ > context_.max_request_bytes()) {
     return complete(request, {.result = outcome::busy});
   }
   add(std::move(request));
@@ -18,7 +18,7 @@ void router::submit_forwarded(node_id sender, shard_request request) {
 }
 
 void router::start_erasures() {
-  while (!erasures_.empty() && running_erasures_ < running_erasures_max) {
+  while (!erasures_.empty() && running_erasures_ < max_running_erasures) {
     auto [shard, key] = std::move(erasures_.extract(erasures_.begin()).value());
     ++running_erasures_;
     add({.id = next_own_id_++,
@@ -90,7 +90,7 @@ void router::dispatch(call& next) {
   const bool gives_up = to == 0 && !next.request.waits_for_deadline &&
                         (group_.unresponsive(current.owner()) || group_.poll_lease_timeout() ||
                          replicator_.is_unplaced(next.request.shard));
-  if (next.hops == hops_max || context_.now >= next.deadline || gives_up) return give_up(next);
+  if (next.hops == max_hops || context_.now >= next.deadline || gives_up) return give_up(next);
   if (to == 0 || group_.congested(to)) {
     group_.ping_if_quiet(current.owner());
     return unsent_.push_back(next.request.id);

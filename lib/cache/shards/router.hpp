@@ -18,7 +18,7 @@ class router {
  public:
   /// A request is sent at most this many times, for example because its shard keeps moving. Then it
   /// fails.
-  static constexpr unsigned hops_max = 3;
+  static constexpr unsigned max_hops = 3;
 
   router(machine_context& context, cache_group& group, const replicator& shards, server& local)
       : context_(context), group_(group), replicator_(shards), server_(local) {}
@@ -69,11 +69,11 @@ class router {
   /// The router's own ids begin here. It uses them for erasures and for the requests of forwarders.
   static constexpr call_id first_own_id = call_id{1} << 63;
   /// The limit for the requests from erasures() that are in progress at the same time.
-  static constexpr std::size_t running_erasures_max = 256;
+  static constexpr std::size_t max_running_erasures = 256;
 
   /// Records a new request in `calls_`, and starts it.
   void add(shard_request request);
-  /// Sends requests for the keys in `erasures_`, up to `running_erasures_max` at a time.
+  /// Sends requests for the keys in `erasures_`, up to `max_running_erasures` at a time.
   void start_erasures();
   /// Delivers the response to whoever submitted the request.
   void complete(const shard_request& request, response answer);

@@ -9,16 +9,16 @@ namespace {
 
 /// Once this many bytes of one node's writes are on their way to the backups, that node's further
 /// writes wait. That leaves room in the channels to the backups for the writes of other nodes.
-constexpr std::size_t replication_window = channel::backlog_max / 4;
+constexpr std::size_t replication_window = channel::max_backlog / 4;
 /// A read request can carry reads of further keys. This limits the total size of their answers, so
 /// that the response fits into one frame even if the main key has the largest possible value.
-constexpr std::size_t batched_responses_size_max = 512 << 10;
+constexpr std::size_t max_batched_responses_size = 512 << 10;
 
 }  // namespace
 
 void server::on_request(node_id from, shard_request request) {
   if (queue_.size() + held_responses_.size() >= context_.settings.max_requests ||
-      queued_bytes_ > context_.request_bytes_max()) {
+      queued_bytes_ > context_.max_request_bytes()) {
     return respond(from, {request.id, outcome::busy});
   }
   const instant deadline = context_.now + std::chrono::milliseconds{request.timeout_ms};
@@ -102,12 +102,12 @@ entry_batch server::answer_batched_reads(const entry_batch& batched_reads) {
   entry_batch answers;
   std::size_t count = 0;
   for (const auto& [key, body] : batched_reads.unpack()) {
-    if (key.empty() || !body || ++count > shard_request::batched_reads_max) break;
+    if (key.empty() || !body || ++count > shard_request::max_batched_reads) break;
     ++executed_count_;
     const auto answer = try_read(shard_of(key, context_.settings), key, *body);
     entry_batch::entry next{};
     if (answer && answer->result == outcome::done) next.value = answer->body;
-    if (next.value && answers.bytes.size() + next.value->size() > batched_responses_size_max) break;
+    if (next.value && answers.bytes.size() + next.value->size() > max_batched_responses_size) break;
     answers.add(next);
   }
   return answers;
@@ -149,7 +149,7 @@ response server::execute(operation kind, shard_id shard, std::string_view key,
   try {
     std::string answer = kind == operation::read ? context_.entries.read(shard, key, body)
                                                  : context_.entries.write(shard, key, body);
-    if (answer.size() > value_size_max) return {.result = outcome::too_large};
+    if (answer.size() > max_value_size) return {.result = outcome::too_large};
     return {.body = std::move(answer)};
   } catch (...) {
     return {.result = outcome::threw};

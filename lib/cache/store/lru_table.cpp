@@ -13,7 +13,7 @@ namespace {
 
 /// A bucket with more items than this is taken as a hash-flooding attack. With random keys, that
 /// happens in fewer than one of 10^13 insertions.
-constexpr std::size_t chain_max = 16;
+constexpr std::size_t max_chain = 16;
 
 }  // namespace
 
@@ -65,7 +65,7 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   std::size_t chain = 0;
   for (const item* current = added; current != nullptr; current = current->next_in_bucket)
     ++chain;
-  if (chain > chain_max && !std::exchange(index.uses_secret_hash, true))
+  if (chain > max_chain && !std::exchange(index.uses_secret_hash, true))
     rebuild(shard, index.buckets.size());
   return *added;
 }

@@ -35,11 +35,11 @@ struct memory_store::table {
   /// The size of the header that save() puts in front of the value.
   static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
   /// The most keys that may wait to be sent to the backups again; see keys_to_refresh().
-  static constexpr std::size_t refreshes_max = 16384;
+  static constexpr std::size_t max_refreshes = 16384;
   /// Before the least recently used entry is evicted, it gets a second chance if it has been read
   /// without the lock, since such reads don't update the LRU order. This limits how many entries
   /// one eviction spares, so that it can't take long.
-  static constexpr int second_chances_max = 1024;
+  static constexpr int max_second_chances = 1024;
 
   /// The key's item, or null. Drops the item if it has expired.
   item* find(shard_id shard, std::string_view key) {
@@ -70,7 +70,7 @@ struct memory_store::table {
   }
 
   item* least_recently_used() {
-    for (int i = 0; i < second_chances_max; ++i) {
+    for (int i = 0; i < max_second_chances; ++i) {
       if (!apply_noted_read(*items.least_recently_used())) break;
     }
     return items.least_recently_used();
@@ -90,7 +90,7 @@ struct memory_store::table {
   /// estimates how close the backups, which fill as fast as we do, are to evicting an item. An item
   /// that is read two or more generations after it was last sent to them is sent again.
   void count_written(std::size_t size) {
-    const std::size_t generation_size = bytes_max / 8 + 1;
+    const std::size_t generation_size = max_bytes / 8 + 1;
     written_in_generation += size;
     if (written_in_generation < generation_size) return;
     current_generation += static_cast<std::uint16_t>(written_in_generation / generation_size);
@@ -102,7 +102,7 @@ struct memory_store::table {
     gate->close(shard);
     item* replaced = items.find(shard, key);
     const std::size_t size = key.size() + value.size() + overhead;
-    const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
+    const bool fits = size <= max_bytes && value.size() <= max_saved_size - saved_header_size;
     if (fits) {
       // A write often calls find() first, which may have queued this key for resending to the
       // backups. Take the key off that queue, since the write itself goes to the backups.
@@ -120,7 +120,7 @@ struct memory_store::table {
   }
 
   void evict_to_limit() {
-    while (bytes > bytes_max) {
+    while (bytes > max_bytes) {
       item* victim = items.next_to_expire();
       if (victim == nullptr || !has_expired(*victim)) {
         victim = least_recently_used();
@@ -138,7 +138,7 @@ struct memory_store::table {
     items.erase(erased);
   }
 
-  std::size_t bytes_max = 0;
+  std::size_t max_bytes = 0;
   lru_table items;
   clock::time_point latest_use{};
   std::uint64_t written_in_generation = 0;
@@ -155,17 +155,17 @@ struct memory_store::table {
   std::atomic<std::uint64_t> evictions = 0;
 };
 
-memory_store::memory_store(std::size_t bytes_max, std::size_t gated_shards)
+memory_store::memory_store(std::size_t max_bytes, std::size_t gated_shards)
     : gate_(std::make_unique<read_gate>(gated_shards)), table_(std::make_unique<table>()) {
   table_->gate = gate_.get();
   table_->items.reserve_shards(gated_shards);
-  table_->bytes_max = bytes_max;
+  table_->max_bytes = max_bytes;
 }
 
 memory_store::~memory_store() = default;
 
-void memory_store::set_limit(std::size_t bytes_max) {
-  table_->bytes_max = bytes_max;
+void memory_store::set_limit(std::size_t max_bytes) {
+  table_->max_bytes = max_bytes;
   table_->evict_to_limit();
 }
 
@@ -175,7 +175,7 @@ std::optional<memory_store::entry> memory_store::find(shard_id shard, std::strin
   const entry found = table_->to_entry(*stored);
   stored->was_found = true;
   table_->items.set_last_use(*stored, table_->next_use_time());
-  if (table_->needs_refresh(*stored) && table_->refreshes.size() < table::refreshes_max) {
+  if (table_->needs_refresh(*stored) && table_->refreshes.size() < table::max_refreshes) {
     stored->generation = table_->current_generation.load();
     table_->refreshes.emplace_back(shard, key);
   }

@@ -29,12 +29,12 @@ instant clock_now() noexcept;
 using shard_id = std::uint32_t;
 
 /// The largest key, in bytes.
-inline constexpr std::size_t key_size_max = 65535;
+inline constexpr std::size_t max_key_size = 65535;
 /// The limit for a request and for a response, in bytes.
-inline constexpr std::size_t value_size_max = std::size_t{16} << 20;
+inline constexpr std::size_t max_value_size = std::size_t{16} << 20;
 /// The limit for what memory_store::save() returns, in bytes: the largest request, plus room for
 /// the store's own data.
-inline constexpr std::size_t saved_size_max = value_size_max + 4096;
+inline constexpr std::size_t max_saved_size = max_value_size + 4096;
 
 /// Appends a number as 8 bytes, little-endian.
 inline void append_number(std::string& out, std::uint64_t value) {
@@ -101,9 +101,9 @@ class memory_store {
     std::size_t key_bytes = 0;
   };
 
-  /// `bytes_max` is the limit for `usage::bytes`. The shards with a number below `gated_shards` can
+  /// `max_bytes` is the limit for `usage::bytes`. The shards with a number below `gated_shards` can
   /// also be read without the node's lock; see read_gate.hpp.
-  explicit memory_store(std::size_t bytes_max = SIZE_MAX, std::size_t gated_shards = 0);
+  explicit memory_store(std::size_t max_bytes = SIZE_MAX, std::size_t gated_shards = 0);
   virtual ~memory_store();
 
   /// Answers a request without changing the key's entry. It may be called on a backup instead of
@@ -116,7 +116,7 @@ class memory_store {
   virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
 
   /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.
-  void set_limit(std::size_t bytes_max);
+  void set_limit(std::size_t max_bytes);
 
   /// Returns the key's entry, unless there is none or it has expired. Marks the entry as recently
   /// used.

@@ -15,9 +15,9 @@ namespace lifering::cache_detail {
 namespace {
 
 /// The most elements that a list in a received message may have.
-constexpr std::size_t list_size_max = 1 << 16;
+constexpr std::size_t max_list_size = 1 << 16;
 /// A received age of a group is kept below this, so that arithmetic with it can't overflow.
-constexpr std::uint64_t group_age_max = std::uint64_t{1} << 60;
+constexpr std::uint64_t max_group_age = std::uint64_t{1} << 60;
 /// When the output buffer grows for a large value, it reserves this many extra bytes for the
 /// message's remaining fields.
 constexpr std::size_t room_after_value = 1024;
@@ -80,8 +80,8 @@ struct reader {
     is_valid = false;
     return 0;
   }
-  std::string_view get_bytes(std::size_t size_max) {
-    const auto size = static_cast<std::size_t>(get_varint(size_max));
+  std::string_view get_bytes(std::size_t max_size) {
+    const auto size = static_cast<std::size_t>(get_varint(max_size));
     const std::string_view text = in.substr(0, size);
     in.remove_prefix(text.size());
     is_valid = is_valid && text.size() == size;
@@ -89,15 +89,15 @@ struct reader {
   }
   void get(std::string& text) { text = get_bytes(in.size()); }
   entry_batch::entry get_entry() {
-    entry_batch::entry next{get_bytes(key_size_max), {}};
-    if (get_varint(1) == 1) next.value = get_bytes(saved_size_max);
+    entry_batch::entry next{get_bytes(max_key_size), {}};
+    if (get_varint(1) == 1) next.value = get_bytes(max_saved_size);
     return next;
   }
   void get(entry_batch& batch) {
     std::string_view rest = get_bytes(in.size());
     batch.bytes = rest;
     reader entries{rest};
-    for (std::size_t left = list_size_max; left > 0 && entries.is_valid && !rest.empty(); --left)
+    for (std::size_t left = max_list_size; left > 0 && entries.is_valid && !rest.empty(); --left)
       entries.get_entry();
     is_valid = is_valid && entries.is_valid && rest.empty();
   }
@@ -107,12 +107,12 @@ struct reader {
     ((index-- == 0 ? get(body.template emplace<Types>()) : void()), ...);
   }
   void get(decltype(ring_claims::pins)& pins) {
-    for (auto left = get_varint(list_size_max); left > 0 && is_valid; --left)
+    for (auto left = get_varint(max_list_size); left > 0 && is_valid; --left)
       get(pins[std::string(get_bytes(max_pinned_key_size))]);
   }
   template <class T>
   void get(std::vector<T>& list) {
-    for (auto left = get_varint(list_size_max); left > 0 && is_valid; --left)
+    for (auto left = get_varint(max_list_size); left > 0 && is_valid; --left)
       get(list.emplace_back());
   }
   template <class T>
@@ -143,22 +143,22 @@ struct reader {
   }
   static bool valid(const view& decoded) {
     const auto unordered = [](auto& left, auto& right) { return left.id >= right.id; };
-    return decoded.members.size() <= nodes_max && decoded.round < INT32_MAX &&
+    return decoded.members.size() <= max_nodes && decoded.round < INT32_MAX &&
            std::ranges::adjacent_find(decoded.members, unordered) == decoded.members.end();
   }
   static bool valid(const report& decoded) {
     return (decoded.is_partial() || !decoded.current.members.empty()) &&
-           decoded.tombstones.size() <= tombstones_max;
+           decoded.tombstones.size() <= max_tombstones;
   }
   static bool valid(const assignment& decoded) {
-    return decoded.replicas.size() <= nodes_max && decoded.term < INT64_MAX;
+    return decoded.replicas.size() <= max_nodes && decoded.term < INT64_MAX;
   }
   static bool valid(const pong& decoded) { return decoded.sent_at < INT64_MAX; }
   static bool valid(const shard_request& decoded) {
-    return decoded.key.size() <= key_size_max && decoded.body.size() <= value_size_max &&
+    return decoded.key.size() <= max_key_size && decoded.body.size() <= max_value_size &&
            (!decoded.key.empty() || decoded.kind == operation::clear);
   }
-  static bool valid(const response& decoded) { return decoded.body.size() <= value_size_max; }
+  static bool valid(const response& decoded) { return decoded.body.size() <= max_value_size; }
 };
 
 }  // namespace
@@ -178,7 +178,7 @@ std::optional<message> decode(std::string_view& bytes, const cache_node_options&
   source.get(result);
   std::string_view later_fields = source.get_bytes(bytes.size());
   if (auto* received = std::get_if<report>(&result.body))
-    received->group_age = duration(take_number(later_fields) % group_age_max);
+    received->group_age = duration(take_number(later_fields) % max_group_age);
   if (!source.is_valid) return std::nullopt;
   return result;
 }

@@ -18,11 +18,11 @@ constexpr std::size_t nonce_size = 16;
 constexpr std::size_t greeting_size = protocol_name.size() + versions_size + nonce_size;
 constexpr std::size_t length_size = 8;  ///< The size of the length field in front of each frame.
 constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;
-constexpr std::size_t handshake_frame_max = 512;
+constexpr std::size_t max_handshake_frame = 512;
 /// A sender adds no further message to a frame that has reached this size.
 constexpr std::size_t frame_target_size = 64 << 10;
 /// The largest frame, in bytes: the largest value, plus room for whatever is sent with it.
-constexpr std::size_t frame_max = value_size_max + (1 << 20);
+constexpr std::size_t max_frame = max_value_size + (1 << 20);
 
 }  // namespace
 
@@ -178,7 +178,7 @@ std::size_t framing::consume(std::span<char> input, std::vector<message>& messag
          input.size() - used >= length_size) {
     std::string_view rest(input.data() + used, input.size() - used);
     const std::uint64_t length = take_number(rest);
-    if (length > (peer_ == 0 ? handshake_frame_max : frame_max))
+    if (length > (peer_ == 0 ? max_handshake_frame : max_frame))
       fail("the peer is not using the lifering cache protocol");
     if (!error_.empty() || length > rest.size()) break;
     const auto frame = input.subspan(used + length_size, static_cast<std::size_t>(length));

@@ -23,7 +23,7 @@ class liveness {
   /// An idle connection is tested with a message after this long without an answer. That only
   /// serves to close connections to hosts that have vanished. The interval is long because there
   /// are many connections: two for each pair of nodes.
-  static constexpr duration idle_max = std::chrono::seconds{200};
+  static constexpr duration max_idle = std::chrono::seconds{200};
 
   /// Whether the receiver must confirm that it has read this message. It must for all but pongs,
   /// which are answers themselves.
@@ -53,7 +53,7 @@ class liveness {
   }
   /// Whether some message should be sent to test the connection.
   bool is_idle() const {
-    return !awaits_answer_ && answered_at_ && checked_at_ >= *answered_at_ + idle_max;
+    return !awaits_answer_ && answered_at_ && checked_at_ >= *answered_at_ + max_idle;
   }
 
  private:

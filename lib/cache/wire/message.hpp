@@ -38,9 +38,9 @@ using read_results = std::vector<result<std::string>>;
 using multi_reply = std::function<void(read_results)>;
 
 /// The most members that a cache group can have.
-inline constexpr std::size_t nodes_max = 1024;
+inline constexpr std::size_t max_nodes = 1024;
 /// The most removed nodes that a node remembers.
-inline constexpr std::size_t tombstones_max = 1024;
+inline constexpr std::size_t max_tombstones = 1024;
 
 inline bool contains(const node_list& ids, node_id id) {
   return std::ranges::find(ids, id) != ids.end();
@@ -320,7 +320,7 @@ struct shard_request {
   entry_batch batched_reads{};
 
   /// The most further keys that one read request may carry.
-  static constexpr std::size_t batched_reads_max = 255;
+  static constexpr std::size_t max_batched_reads = 255;
 
   std::size_t size() const { return key.size() + body.size() + batched_reads.bytes.size(); }
   static auto fields(auto& self) {
@@ -338,7 +338,7 @@ enum class outcome : std::uint8_t {
   busy,         ///< Not executed, since too many requests are waiting.
   unknown,      ///< May have been executed, or may still be.
   threw,        ///< The store threw an exception.
-  too_large,    ///< The store's response exceeded `value_size_max`.
+  too_large,    ///< The store's response exceeded `max_value_size`.
   last = too_large
 };
 
@@ -447,14 +447,14 @@ struct machine_context {
   entry_source source = entry_source::clients;
   /// In a group of up to this many nodes, all nodes ping each other all the time. Only the
   /// simulator changes it.
-  std::size_t small_group_max = 5;
+  std::size_t max_small_group = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
   /// The limit for the total size of the requests that this node has submitted and that are
   /// unanswered. It separately limits the requests that are queued here for execution. Without a
   /// loader it grows with `memory`, since the lifering-cache server promises to use at most twice
   /// that.
-  std::size_t request_bytes_max() const {
+  std::size_t max_request_bytes() const {
     if (source == entry_source::loader) return std::size_t{256} << 20;
     return std::max<std::size_t>(settings.memory, 64 << 20) / 4;
   }

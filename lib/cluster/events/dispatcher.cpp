@@ -14,8 +14,8 @@ dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limi
                        std::function<void(const std::string&)> on_exception)
     : strand_(asio::make_strand(std::move(executor))),
       on_exception_(std::move(on_exception)),
-      message_bytes_max_(limits.message_queue),
-      events_(event_queue::default_events_max, event_queue::ring_bytes_max) {}
+      max_message_bytes_(limits.message_queue),
+      events_(event_queue::max_default_events, event_queue::max_ring_bytes) {}
 
 void dispatcher::remove_listener(listener_id id) {
   base::unique_lock lock(mutex_);
@@ -51,9 +51,9 @@ void dispatcher::push(own_event change) {
   schedule();
 }
 
-void dispatcher::set_events_max(std::size_t count) {
+void dispatcher::max_set_events(std::size_t count) {
   const base::unique_lock lock(mutex_);
-  events_.set_events_max(count);
+  events_.max_set_events(count);
 }
 
 void dispatcher::push(message value) {
@@ -83,7 +83,7 @@ bool dispatcher::admit_message(std::size_t payload) {
 
 bool dispatcher::fits(std::size_t payload) {
   return !closed_ && !listeners_for<message>().empty() &&
-         counts_.message_bytes + payload + message_overhead <= message_bytes_max_;
+         counts_.message_bytes + payload + message_overhead <= max_message_bytes_;
 }
 
 /// Whether a listener was added after the end_event had been delivered, and has yet to get it.
@@ -106,9 +106,9 @@ void dispatcher::schedule() {
 void dispatcher::deliver_some() {
   // After this many deliveries the function yields the strand and posts itself again. Queries from
   // peers are delivered on the same strand, and would otherwise starve.
-  constexpr int deliveries_max = 64;
+  constexpr int max_deliveries = 64;
   base::unique_lock lock(mutex_);
-  for (int i = 0; i < deliveries_max && !closed_; ++i) {
+  for (int i = 0; i < max_deliveries && !closed_; ++i) {
     const bool prefers_message = std::exchange(message_is_next_, !message_is_next_);
     if (is_end_event_undelivered()) {
       const listener_id after =

@@ -67,7 +67,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
   void push(own_event change);
-  void set_events_max(std::size_t count);  ///< For tests.
+  void max_set_events(std::size_t count);  ///< For tests.
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
@@ -143,7 +143,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
 
   const asio::strand<asio::any_io_executor> strand_;
   const std::function<void(const std::string&)> on_exception_;
-  const std::size_t message_bytes_max_;  ///< The size limit of all queued messages together.
+  const std::size_t max_message_bytes_;  ///< The size limit of all queued messages together.
 
   mutable base::mutex mutex_;
   /// Notified when a listener returns, when a round of deliveries ends, and by close().

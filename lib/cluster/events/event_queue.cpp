@@ -58,7 +58,7 @@ std::optional<Event> event_queue::take_last_mergeable(const Event& newer) {
 }
 
 void event_queue::push(member_change change) {
-  if (const auto older = size() >= events_max_ ? take_last_mergeable(change) : std::nullopt) {
+  if (const auto older = size() >= max_events_ ? take_last_mergeable(change) : std::nullopt) {
     const auto kind =
         is_notice(change.kind) ? change.kind : kind_between(older->before, *change.after);
     if (!kind) {
@@ -74,7 +74,7 @@ void event_queue::push(member_change change) {
 }
 
 void event_queue::push(ring_event change) {
-  const bool is_full = ring_bytes_ + change.after.bytes() > ring_bytes_max_;
+  const bool is_full = ring_bytes_ + change.after.bytes() > max_ring_bytes_;
   if (const auto older = is_full ? take_last_mergeable(change) : std::nullopt) {
     change.before = older->before;
     change.moved = std::min(1.0, change.moved + older->moved);
@@ -84,7 +84,7 @@ void event_queue::push(ring_event change) {
 }
 
 void event_queue::push(own_event change) {
-  if (size() >= events_max_) take_last_mergeable(change);
+  if (size() >= max_events_) take_last_mergeable(change);
   insert(entries_.end(), std::move(change));
 }
 

@@ -44,13 +44,13 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 class event_queue {
  public:
   /// How many events the queue holds before it begins to merge them.
-  static constexpr std::size_t default_events_max = 4096;
+  static constexpr std::size_t max_default_events = 4096;
   /// Each ring event holds a whole ring. Once the queued ones take this much memory, new ring
   /// events are merged with them. It is enough for about 120 rings of the default size.
-  static constexpr std::size_t ring_bytes_max = std::size_t{64} << 20;
+  static constexpr std::size_t max_ring_bytes = std::size_t{64} << 20;
 
-  event_queue(std::size_t events_max, std::size_t ring_bytes)
-      : events_max_(events_max), ring_bytes_max_(ring_bytes) {}
+  event_queue(std::size_t max_events, std::size_t ring_bytes)
+      : max_events_(max_events), max_ring_bytes_(ring_bytes) {}
 
   /// Queues an event at the back. The exception is `declared_failed` (the peers have declared this
   /// member failed), which goes to the front, because the application must learn at once that the
@@ -61,7 +61,7 @@ class event_queue {
 
   std::optional<event> pop();
 
-  void set_events_max(std::size_t count) noexcept { events_max_ = count; }  ///< For tests.
+  void max_set_events(std::size_t count) noexcept { max_events_ = count; }  ///< For tests.
 
   std::size_t size() const noexcept { return entries_.size(); }
 
@@ -85,8 +85,8 @@ class event_queue {
   /// Removes the event at that position from the queue, and returns it.
   entry take(position at);
 
-  std::size_t events_max_;
-  const std::size_t ring_bytes_max_;
+  std::size_t max_events_;
+  const std::size_t max_ring_bytes_;
   std::list<entry> entries_;
   /// For each merge_key, the newest queued event with that key. The key's string_view points into
   /// that event.

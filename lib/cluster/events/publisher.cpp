@@ -15,7 +15,7 @@ namespace lifering::cluster_detail {
 namespace {
 
 /// A build that is estimated to take longer than this runs on the thread of ring_builder.
-constexpr std::chrono::milliseconds inline_build_max{1};
+constexpr std::chrono::milliseconds max_inline_build{1};
 
 void append(auto& to, auto& from) {
   std::move(from.begin(), from.end(), std::back_inserter(to));
@@ -118,7 +118,7 @@ void publisher::advance() {
         current.placement(), current.points(), pending_->members->size(), pending_->ring_changes));
     // A long build goes to the builder's thread, so that it doesn't block the protocol. We have no
     // estimate for the rings of named services, so we assume a long build whenever one is in use.
-    const bool is_long = estimate > inline_build_max || service_rings_.in_use();
+    const bool is_long = estimate > max_inline_build || service_rings_.in_use();
     if (is_long && hand_to_builder()) return;
   }
   publish_now(*std::exchange(pending_, std::nullopt));

@@ -21,7 +21,7 @@ std::shared_ptr<const published_ring> service_rings::build(std::string_view serv
     cache_.splice(cache_.begin(), cache_, found);
   } else {
     cache_.push_front({std::make_shared<published_ring>(service, placement_)});
-    if (cache_.size() > rings_max) cache_.pop_back();
+    if (cache_.size() > max_rings) cache_.pop_back();
   }
   cached_ring& cached = cache_.front();
   if (cached.members != members) cached.ring->rebuild(members);
@@ -52,10 +52,10 @@ const published_ring& service_rings::add(std::string_view service) {
   // Another thread may have added the same ring in the meantime.
   if (const published_ring* const found = find(service)) return *found;
   const std::size_t count = count_.load(std::memory_order_relaxed);
-  if (count == rings_max) {
+  if (count == max_rings) {
     throw_if(problem{errc::too_many_rings, "cannot create service ring " + base::quoted(service) +
                                                ": a member can use at most " +
-                                               std::to_string(rings_max) + " service rings"});
+                                               std::to_string(max_rings) + " service rings"});
   }
   if (members != members_) ring->rebuild(members_);
   rings_[count] = std::move(ring);

@@ -23,13 +23,13 @@ namespace lifering::cluster_detail {
 class service_rings {
  public:
   /// The most service rings that are kept up to date.
-  static constexpr std::size_t rings_max = 64;
+  static constexpr std::size_t max_rings = 64;
 
   /// `placement` is used for every ring whose members don't ask for a number of segments.
   explicit service_rings(placement_options placement) : placement_(std::move(placement)) {}
 
   /// Returns a view of the service's ring, and from now on rebuilds that ring with every change.
-  /// Takes no lock unless the ring has to be built. Throws if `rings_max` rings are maintained in
+  /// Takes no lock unless the ring has to be built. Throws if `max_rings` rings are maintained in
   /// this way already. Thread-safe.
   ring_view view(std::string_view service);
 
@@ -37,7 +37,7 @@ class service_rings {
   const published_ring* find(std::string_view service) const noexcept;
 
   /// Builds the service's ring for these members, without keeping it up to date afterwards. The
-  /// latest `rings_max` results are cached, so that a call is quick unless the members have
+  /// latest `max_rings` results are cached, so that a call is quick unless the members have
   /// changed. Thread-safe.
   std::shared_ptr<const published_ring> build(std::string_view service,
                                               const present_members::list& members);
@@ -66,7 +66,7 @@ class service_rings {
   /// How many entries of `rings_` are filled. Those never change again, so they may be read without
   /// the mutex.
   std::atomic<std::size_t> count_{0};
-  std::array<std::unique_ptr<published_ring>, rings_max> rings_;
+  std::array<std::unique_ptr<published_ring>, max_rings> rings_;
 
   base::mutex mutex_;  ///< Guards `members_`, and all changes of `rings_`.
   present_members::list members_ LIFERING_GUARDED_BY(mutex_) =

@@ -16,7 +16,7 @@ namespace {
 constexpr std::string_view last_line = "end";
 
 /// At most this many bytes of the file are read. The longest file that we write is shorter.
-constexpr std::size_t bytes_max = 8192;
+constexpr std::size_t max_bytes = 8192;
 
 }  // namespace
 
@@ -27,7 +27,7 @@ peers_file::peers_file(std::string path, std::string_view cluster, base::logger 
 
 std::vector<endpoint> peers_file::read() const {
   std::string text;
-  const auto error = base::read_file(path_, text, bytes_max);
+  const auto error = base::read_file(path_, text, max_bytes);
   std::istringstream lines(text);
   std::string line;
   const bool is_for_this_cluster = std::getline(lines, line) && line == first_line_;
@@ -36,7 +36,7 @@ std::vector<endpoint> peers_file::read() const {
   while (is_for_this_cluster && std::getline(lines, line).good() && line != last_line) {
     const auto address = endpoint::parse(line);
     const bool is_usable = address && address->port != 0 && !address->is_unspecified();
-    if (is_usable && found.size() < peers_max) found.push_back(*address);
+    if (is_usable && found.size() < max_peers) found.push_back(*address);
   }
   std::string what =
       "loaded " + std::to_string(found.size()) + " peer addresses to try in addition to the seeds";
@@ -80,12 +80,12 @@ std::vector<endpoint> peers_file::choose(const record_list& present, std::string
   std::vector<endpoint> chosen;
   const auto own = std::ranges::lower_bound(present, self, {}, &swim::record::name);
   const auto first = static_cast<std::size_t>(own - present.begin());
-  for (std::size_t i = 0; i < present.size() && chosen.size() < peers_max; ++i) {
+  for (std::size_t i = 0; i < present.size() && chosen.size() < max_peers; ++i) {
     const auto& each = present[(first + i) % present.size()];
     if (each->name() != self) chosen.push_back(each->address);
   }
   for (const auto& each : gone) {
-    if (chosen.size() < peers_max) chosen.push_back(each.subject->address);
+    if (chosen.size() < max_peers) chosen.push_back(each.subject->address);
   }
   return chosen;
 }

@@ -20,7 +20,7 @@ namespace lifering::cluster_detail {
 /// disk delays no probe; the destructor waits for that thread. Not thread-safe.
 class peers_file {
  public:
-  static constexpr std::size_t peers_max = 64;
+  static constexpr std::size_t max_peers = 64;
 
   peers_file(std::string path, std::string_view cluster, base::logger log);
 
@@ -31,7 +31,7 @@ class peers_file {
   /// writes. An empty list is never written, because the old peers may be back by the next restart.
   void save(std::vector<endpoint> peers);
 
-  /// Chooses up to `peers_max` addresses to save. It starts with the present members whose names
+  /// Chooses up to `max_peers` addresses to save. It starts with the present members whose names
   /// sort after ours, so that the members of a large cluster save different peers. Any room that is
   /// left goes to members that have failed or left.
   static std::vector<endpoint> choose(const record_list& present, std::string_view self,

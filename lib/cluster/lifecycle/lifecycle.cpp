@@ -31,7 +31,7 @@ end_event stopped_without_leaving() {
 swim::record_ptr life_cycle::prepare(swim::record_ptr configured, bool expects_join,
                                      base::time_point now) {
   stage_ = expects_join ? life_stage::joining : life_stage::running;
-  seed_wait_end_ = now + seed_wait_max;
+  seed_wait_end_ = now + max_seed_wait;
   role_.advance(now);  // Applies the warm-up, so that even the first gossiped weight is reduced.
   return role_.applied_to(std::move(configured));
 }

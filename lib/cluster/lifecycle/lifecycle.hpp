@@ -115,7 +115,7 @@ class life_cycle {
   using component_reports = std::map<std::string, component_report>;
 
   /// How long after its start a member waits for its seeds before it counts as ready without them.
-  static constexpr base::duration seed_wait_max = swim::bootstrapper::max_wait;
+  static constexpr base::duration max_seed_wait = swim::bootstrapper::max_wait;
 
   /// `config` must outlive this object.
   explicit life_cycle(const options& config) : options_(config), role_(config) {}

@@ -15,7 +15,7 @@
 namespace lifering::cluster_detail {
 
 /// A protocol that is further behind its schedule than this counts as stuck.
-inline constexpr std::chrono::seconds protocol_lag_max{3};
+inline constexpr std::chrono::seconds max_protocol_lag{3};
 
 /// Whether a member that has failed or left used to own keys. A failed member did if it had a
 /// weight and was serving. For a member that has left, only the weight counts, because every member
@@ -49,7 +49,7 @@ struct life_status {
 
 /// The published state of a member, from which its readiness is computed.
 struct readiness_inputs {
-  /// Whether the protocol's thread is more than `protocol_lag_max` behind its schedule.
+  /// Whether the protocol's thread is more than `max_protocol_lag` behind its schedule.
   bool is_stuck = false;
   bool is_running = false;
   std::optional<member_phase> phase{};  ///< Empty if this member is out of the cluster.

@@ -43,7 +43,7 @@ member_condition condition_of(engine& impl) {
   condition.flap_damping_left = impl.observed().flap_damping_left(steady_now());
   condition.is_stalled =
       std::max(impl.dispatcher().time_in_call(), impl.callbacks()->time_in_call()) >
-      member_condition::call_time_max;
+      member_condition::max_call_time;
   return condition;
 }
 

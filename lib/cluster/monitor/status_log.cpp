@@ -134,12 +134,12 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
                                base::time_point now, const std::string& transport) {
   // At most this many blocked peers are logged per minute. Without a limit, a firewall on our own
   // host would cause a line for every peer.
-  constexpr std::size_t lines_max = 8;
+  constexpr std::size_t max_lines = 8;
   constexpr std::chrono::seconds recent{5};
   std::erase_if(paths_logged_,
                 [now](const auto& entry) { return now - entry.second >= repeat_interval; });
   for (const auto& [peer, protocol, seen, is_certain] : paths) {
-    if (!is_certain || now - seen > recent || paths_logged_.size() == lines_max) continue;
+    if (!is_certain || now - seen > recent || paths_logged_.size() == max_lines) continue;
     if (!paths_logged_.try_emplace({std::string(peer->name()), protocol}, now).second) continue;
     const bool is_udp = protocol == swim::transport_protocol::udp;
     std::string blocked = is_udp ? "UDP" : "TCP";

@@ -21,9 +21,9 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
                                  base::quoted_path(options_.pins_file) + ": " + reason + '.');
     return self;
   };
-  constexpr std::size_t size_max = 4096;  // The longest file that we write is shorter.
+  constexpr std::size_t max_size = 4096;  // The longest file that we write is shorter.
   std::string text;
-  const auto error = base::read_file(options_.pins_file, text, size_max);
+  const auto error = base::read_file(options_.pins_file, text, max_size);
   if (error && error != std::errc::no_such_file_or_directory) return ignore(error.message());
 
   const std::string encoded = text.substr(text.find('\n') + 1);

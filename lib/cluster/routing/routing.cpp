@@ -126,7 +126,7 @@ class pin_change {
                      "timed out waiting for a response from member " + base::quoted(name)});
       await_change(asked, replies.value.responses.begin()->second, then);
     };
-    if (change.size() + pin_topic.size() > engine_.state().query_payload_max)
+    if (change.size() + pin_topic.size() > engine_.state().max_query_payload)
       return then(
           {errc::invalid_claim, "the key is too long to fit in a datagram (limits.datagram)"});
     const auto time_left = std::chrono::ceil<milliseconds>(deadline_ - steady_now());

@@ -113,14 +113,14 @@ access_control::decision access_control::authenticate(const request& asked, cons
   });
   penalized_until = now + penalty_time;
   last_refusal_at_ =
-      std::clamp(last_refusal_at_ + refusal_interval, now + penalty_delay, now + refusal_delay_max);
+      std::clamp(last_refusal_at_ + refusal_interval, now + penalty_delay, now + max_refusal_delay);
   return {error_reply(401, "invalid control token"), last_refusal_at_};
 }
 
 result<std::string> read_token_file(const std::string& path) {
-  constexpr std::size_t bytes_max = 4096;
+  constexpr std::size_t max_bytes = 4096;
   base::secret_text content;
-  if (auto found = base::read_secret_file(path, bytes_max, content))
+  if (auto found = base::read_secret_file(path, max_bytes, content))
     return {{found->code, found->text}};
   std::istringstream words{std::string(content.view())};
   if (std::string token, more; words >> token && !(words >> more)) return {{}, token};

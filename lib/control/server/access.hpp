@@ -53,7 +53,7 @@ class access_control {
   /// Responses to wrong bearer tokens are sent this far apart, over all clients together.
   static constexpr base::duration refusal_interval = std::chrono::milliseconds(100);
   /// No response to a wrong bearer token is held back for longer than this.
-  static constexpr base::duration refusal_delay_max = std::chrono::seconds(10);
+  static constexpr base::duration max_refusal_delay = std::chrono::seconds(10);
 
   /// `settings` must be valid, and must outlive this object.
   access_control(const options& settings, base::logger log);

@@ -34,18 +34,18 @@ namespace {
 /// The limit of open connections is this number plus the connections that are reserved for clients
 /// of /ring/table (see table_clients_allowed()). At the limit, each new connection closes the one
 /// that has been idle for longest.
-constexpr std::size_t ordinary_connections_max = 384;
+constexpr std::size_t max_ordinary_connections = 384;
 /// By this many, the number of connections may exceed its limit. A connection that we have closed
 /// still counts until libmicrohttpd releases it, in the next iteration of the event loop.
-constexpr std::size_t closing_max = 64;
+constexpr std::size_t max_closing = 64;
 /// The most requests that run on worker threads, and the most open streams of /events. Requests
 /// beyond these limits get status 503.
-constexpr std::size_t workers_max = 160;
-constexpr std::size_t streams_max = 128;
+constexpr std::size_t max_workers = 160;
+constexpr std::size_t max_streams = 128;
 /// The most workers for requests that only read. The others are kept for the operator's changes,
 /// and so are some of the 128 queries that a member may have under way.
-constexpr std::size_t readers_max = 96;
-static_assert(workers_max + streams_max + closing_max < ordinary_connections_max,
+constexpr std::size_t max_readers = 96;
+static_assert(max_workers + max_streams + max_closing < max_ordinary_connections,
               "the connection limits must leave room for a readiness probe");
 
 /// Returns how many clients may wait for or download /ring/table at the same time. Each needs a
@@ -57,7 +57,7 @@ std::size_t table_clients_allowed() {
   rlimit files{};
   ::getrlimit(RLIMIT_NOFILE, &files);
   const auto share =
-      std::max<rlim_t>(files.rlim_cur / 2, ordinary_connections_max) - ordinary_connections_max;
+      std::max<rlim_t>(files.rlim_cur / 2, max_ordinary_connections) - max_ordinary_connections;
   return static_cast<std::size_t>(std::clamp(share, lower_limit, upper_limit));
 }
 
@@ -66,12 +66,12 @@ std::size_t table_clients_allowed() {
 constexpr std::size_t tables_per_iteration = 16;
 /// A client that takes longer than this to download a ring table is disconnected, since it keeps
 /// that table in memory.
-constexpr std::chrono::seconds download_time_max{10};
+constexpr std::chrono::seconds max_download_time{10};
 
-constexpr std::size_t header_bytes_max = 32 << 10;
-constexpr std::size_t body_bytes_max = 16 << 10;
+constexpr std::size_t max_header_bytes = 32 << 10;
+constexpr std::size_t max_body_bytes = 16 << 10;
 /// An HTTP connection is closed after it has been idle for this long.
-constexpr unsigned idle_seconds_max = 30;
+constexpr unsigned max_idle_seconds = 30;
 
 /// An idle stream of /events is sent an empty comment this often. That keeps proxies from closing
 /// it, and the failed write reveals a client that is gone.
@@ -152,7 +152,7 @@ class server {
   MHD_Daemon* start_daemon();
   void run();
   bool accept_connections();
-  void wait_for_work(bool accepting, std::chrono::milliseconds sleep_max);
+  void wait_for_work(bool accepting, std::chrono::milliseconds max_sleep);
   void resume_ready_connections();
   std::chrono::milliseconds resume_long_polls();
   void finish_requests();
@@ -174,8 +174,8 @@ class server {
     return static_cast<std::size_t>(std::ranges::count(connections_, counted, &connection::state));
   }
 
-  const std::size_t table_clients_max_ = table_clients_allowed();
-  const std::size_t connections_max_ = ordinary_connections_max + table_clients_max_;
+  const std::size_t max_table_clients_ = table_clients_allowed();
+  const std::size_t max_connections_ = max_ordinary_connections + max_table_clients_;
   access_control access_;
   const listening_socket socket_;
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
@@ -270,9 +270,9 @@ MHD_Daemon* server::start_daemon() {
   return MHD_start_daemon(
       MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME,
       0, nullptr, nullptr, on_access, this,
-      MHD_OPTION_CONNECTION_LIMIT, static_cast<unsigned>(connections_max_ + closing_max),
-      MHD_OPTION_CONNECTION_MEMORY_LIMIT, header_bytes_max,
-      MHD_OPTION_CONNECTION_TIMEOUT, idle_seconds_max,
+      MHD_OPTION_CONNECTION_LIMIT, static_cast<unsigned>(max_connections_ + max_closing),
+      MHD_OPTION_CONNECTION_MEMORY_LIMIT, max_header_bytes,
+      MHD_OPTION_CONNECTION_TIMEOUT, max_idle_seconds,
       MHD_OPTION_NOTIFY_COMPLETED, completed, this,
       MHD_OPTION_NOTIFY_CONNECTION, changed, this,
       MHD_OPTION_END);
@@ -298,26 +298,26 @@ bool server::accept_connections() {
   // `live` and `room` are computed once, and the loop counts its own additions in `added`. Newer
   // versions of libmicrohttpd don't add a connection to `connections_` until the next MHD_run().
   const auto live = connections_.size() - count_in(stage::closing);
-  const auto room = std::min(closing_max, connections_max_ + closing_max - connections_.size());
+  const auto room = std::min(max_closing, max_connections_ + max_closing - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
     sockaddr_storage storage{};
     auto* peer = reinterpret_cast<sockaddr*>(&storage);
     socklen_t size = sizeof storage;
     const int socket = base::accept_socket(socket_.socket(), peer, &size, SOCK_NONBLOCK);
     if (socket < 0) return errno == EAGAIN;
-    if (live + added >= connections_max_) close_longest_idle();
+    if (live + added >= max_connections_) close_longest_idle();
     if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
   }
   return true;
 }
 
-void server::wait_for_work(bool accepting, std::chrono::milliseconds sleep_max) {
+void server::wait_for_work(bool accepting, std::chrono::milliseconds max_sleep) {
   constexpr std::chrono::milliseconds short_wait{50};
   // Nothing wakes the event loop when a delayed request is due, so the loop sleeps only briefly
   // while there is one.
   const bool may_sleep = accepting && count_in(stage::delayed) == 0;
   auto timeout = static_cast<MHD_UNSIGNED_LONG_LONG>(
-      std::min(sleep_max, may_sleep ? heartbeat_interval : short_wait).count());
+      std::min(max_sleep, may_sleep ? heartbeat_interval : short_wait).count());
   if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
     timeout = std::min(timeout, due);
   const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
@@ -339,7 +339,7 @@ void server::resume_ready_connections() {
     if (awaits_job && client.worker_job->is_done) client.resume();
     if (client.state == stage::delayed && to_base_time(now) >= client.access.not_before)
       client.resume();
-    if (client.state == stage::downloading && now - client.last_active > download_time_max)
+    if (client.state == stage::downloading && now - client.last_active > max_download_time)
       client.close();
     if (client.state != stage::streaming || !client.suspended) continue;
     auto& pending = client.answer.body;
@@ -439,31 +439,31 @@ MHD_Result server::continue_request(connection& client, std::string_view body) {
   if (client.state == stage::awaiting_table) return send_table(client);
   if (client.state != stage::receiving) return MHD_NO;
   if (body.empty()) return on_request(client);
-  if (client.asked.body.size() <= body_bytes_max) client.asked.body += body;
+  if (client.asked.body.size() <= max_body_bytes) client.asked.body += body;
   return MHD_YES;
 }
 
 MHD_Result server::on_request(connection& client) {
   client.state = stage::sending;
 
-  if (client.asked.body.size() > body_bytes_max)
+  if (client.asked.body.size() > max_body_bytes)
     return client.refuse(
-        413, "request body exceeds the limit of " + std::to_string(body_bytes_max) + " bytes");
+        413, "request body exceeds the limit of " + std::to_string(max_body_bytes) + " bytes");
   if (is_probe(client.asked) && client.asked.path != "/metrics")
     return send_response(client.handle, handler_(client.asked));
   if (stopping_) return client.refuse(503, "this member is stopping");
   if (is_probe(client.asked)) return await_metrics(client);
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return begin_long_poll(client);
-  if (count_in(stage::awaiting_worker) >= workers_max)
-    return client.refuse(503, "too many concurrent requests (limit " + std::to_string(workers_max) +
+  if (count_in(stage::awaiting_worker) >= max_workers)
+    return client.refuse(503, "too many concurrent requests (limit " + std::to_string(max_workers) +
                                   "); try again later");
   const auto is_reader = [](const connection& each) {
     return each.state == stage::awaiting_worker && is_read(each.asked);
   };
   if (is_read(client.asked) &&
-      std::cmp_greater_equal(std::ranges::count_if(connections_, is_reader), readers_max))
+      std::cmp_greater_equal(std::ranges::count_if(connections_, is_reader), max_readers))
     return client.refuse(503, "too many concurrent read requests (limit " +
-                                  std::to_string(readers_max) + "); try again later");
+                                  std::to_string(max_readers) + "); try again later");
   client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
   return client.wait_in(stage::awaiting_worker);
 }
@@ -511,9 +511,9 @@ MHD_Result server::send_worker_answer(connection& client) {
   LIFERING_CHECK(client.worker_job->is_done);
   client.answer = std::move(std::exchange(client.worker_job, nullptr)->answer);
   client.last_active = std::chrono::steady_clock::now();
-  if (client.answer.more && count_in(stage::streaming) >= streams_max)
+  if (client.answer.more && count_in(stage::streaming) >= max_streams)
     client.answer = error_reply(503, "too many open event streams (limit " +
-                                         std::to_string(streams_max) + "); try again later");
+                                         std::to_string(max_streams) + "); try again later");
   if (!client.answer.more || client.asked.method == "HEAD") {
     client.state = stage::sending;
     return send_response(client.handle, std::exchange(client.answer, {}));
@@ -527,10 +527,10 @@ MHD_Result server::send_worker_answer(connection& client) {
 
 MHD_Result server::begin_long_poll(connection& client) try {
   client.table_query = tables_.parse_request(client.asked);
-  if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= table_clients_max_) {
+  if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= max_table_clients_) {
     expire_abandoned_long_polls();
     throw http_error(503, "too many clients are watching the ring table (limit " +
-                              std::to_string(table_clients_max_) + "); try another member");
+                              std::to_string(max_table_clients_) + "); try another member");
   }
   waiting_long_polls_.push_back(&client);
   return client.wait_in(stage::awaiting_table);

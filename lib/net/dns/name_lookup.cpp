@@ -15,15 +15,15 @@
 namespace lifering::net {
 namespace {
 
-/// If the list has more than `size_max` elements, keeps that many, starting at position `next`, and
+/// If the list has more than `max_size` elements, keeps that many, starting at position `next`, and
 /// advances `next`. So repeated lookups eventually return every element, even if the name server
 /// always lists dead hosts first.
 template <class Element>
-void select_round_robin(std::vector<Element>& all, std::size_t size_max, std::size_t& next) {
-  if (all.size() <= size_max) return;
+void select_round_robin(std::vector<Element>& all, std::size_t max_size, std::size_t& next) {
+  if (all.size() <= max_size) return;
   std::rotate(all.begin(), all.begin() + static_cast<std::ptrdiff_t>(next % all.size()), all.end());
-  all.resize(size_max);
-  next += size_max;
+  all.resize(max_size);
+  next += max_size;
 }
 
 }  // namespace
@@ -69,7 +69,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     std::set<endpoint> seen;
     std::erase_if(found.addresses, [&](const endpoint& each) { return !seen.insert(each).second; });
     const base::unique_lock lock(mutex_);
-    select_round_robin(found.addresses, addresses_max, round_robin_address_);
+    select_round_robin(found.addresses, max_addresses, round_robin_address_);
     finish(std::move(found));
   }
 
@@ -84,7 +84,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     srv_result service = query_service(name_.host, settings_, canceled_);
     if (service.error) return {.error = service.error};
     base::unique_lock lock(mutex_);
-    select_round_robin(service.targets, hosts_max, round_robin_host_);
+    select_round_robin(service.targets, max_hosts, round_robin_host_);
     for (const srv_target& target : service.targets)
       start_host_lookup(target);
     await_hosts(lock, service.targets);
@@ -102,7 +102,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   void start_host_lookup(const srv_target& target) LIFERING_REQUIRES(mutex_) {
     // Limit the number of lookup threads. Queries that hang keep their threads, and every SRV
     // lookup may add new hosts.
-    constexpr std::size_t max_threads = 4 * hosts_max;
+    constexpr std::size_t max_threads = 4 * max_hosts;
     if (hosts_.size() >= max_threads || !hosts_.try_emplace(target).second) return;
     if (const auto error = run_detached([target](state& self) { self.look_up_host(target); }))
       hosts_[target] = lookup_result{.error = error};

@@ -22,8 +22,8 @@ class name_lookup {
  public:
   /// The most SRV records that one lookup uses, and the most addresses that it returns. If DNS
   /// lists more, successive lookups rotate through the list.
-  static constexpr std::size_t hosts_max = 32;
-  static constexpr std::size_t addresses_max = 256;
+  static constexpr std::size_t max_hosts = 32;
+  static constexpr std::size_t max_addresses = 256;
 
   /// An SRV name lists several hosts, which we resolve in parallel. Once the first has an address,
   /// we wait only this long for the others, so that a slow one doesn't delay the join. Late answers

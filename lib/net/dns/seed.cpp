@@ -12,9 +12,9 @@ namespace {
 /// Whether the text is a valid host name. A text of only digits and dots is refused as a mistyped
 /// IP address, because some resolvers would read `1.2.3` as 1.2.0.3.
 bool is_host_name(std::string_view text) {
-  constexpr std::size_t name_max = 253;  // The limit of RFC 1035.
+  constexpr std::size_t max_name = 253;  // The limit of RFC 1035.
   const auto is_allowed = [](char c) { return base::is_unreserved(c) && c != '~'; };
-  return text.size() <= name_max && std::ranges::all_of(text, is_allowed) &&
+  return text.size() <= max_name && std::ranges::all_of(text, is_allowed) &&
          text.find_first_not_of("0123456789.") != text.npos && text.find("..") == text.npos &&
          !text.starts_with('-') && !text.starts_with('.');
 }

@@ -46,7 +46,7 @@ struct tcp_connection::connect_attempts {
   const endpoint from;
   const asio::ip::tcp::endpoint to;
   io::timer timer;  ///< Expires when the next attempt is due.
-  std::array<std::optional<io::tcp_socket>, attempts_max - 1> extra_sockets{};
+  std::array<std::optional<io::tcp_socket>, max_attempts - 1> extra_sockets{};
   std::size_t extra_started = 0;  ///< How many entries of `extra_sockets` have been used.
 };
 

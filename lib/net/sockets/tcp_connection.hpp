@@ -18,7 +18,7 @@ class tcp_connection final : public connection {
   /// joins slow on a lossy network. So we start another attempt on a new socket at this interval
   /// (as in RFC 8305, section 5), and use the first socket that connects.
   static constexpr std::chrono::milliseconds attempt_delay{250};
-  static constexpr std::size_t attempts_max = 4;  ///< The most parallel attempts to connect.
+  static constexpr std::size_t max_attempts = 4;  ///< The most parallel attempts to connect.
 
   /// Returns a connection that connect() will connect to `to`, or null and an error. `from` is its
   /// source address; if that is 0.0.0.0 or [::], the system chooses.

@@ -29,17 +29,17 @@ constexpr std::size_t largest_datagram = std::size_t{1} << 16;
 // How many batches of datagrams, and how many ICMP errors, we read in one iteration of the event
 // loop. The limits keep a flood from starving timers and streams. They must not be too low, or a
 // seed with a busy event loop couldn't answer all joining members in time.
-constexpr int receive_batches_max = 32;
+constexpr int max_receive_batches = 32;
 constexpr int error_batch_size = 64;
 
 /// Linux reports an ICMP error for an earlier datagram by failing the next send, even if that goes
 /// to another peer. So we try each datagram up to this many times.
-constexpr int send_tries_max = 3;
+constexpr int max_send_tries = 3;
 
 /// The number of tries for one datagram while the socket's error queue has ICMP errors. Sends fail
 /// until that queue is empty, and an attacker can fill it with forged errors. Each try drains some
 /// of them, and this many tries empty even a full queue.
-constexpr int send_tries_with_icmp_max = 256;
+constexpr int max_send_tries_with_icmp = 256;
 
 /// The arguments of one recvmmsg() or sendmmsg().
 template <std::size_t Size>
@@ -138,9 +138,9 @@ void udp_socket::receive_pending() {
   const base::scratch<receive_buffers> buffers;
   const auto data_of = [&](std::size_t i) { return &buffers->bytes[i * largest_datagram]; };
   message_batch<receive_batch_size> batch;
-  for (int round = 0; round < receive_batches_max && socket_.is_open(); ++round) {
+  for (int round = 0; round < max_receive_batches && socket_.is_open(); ++round) {
     for (std::size_t i = 0; i < receive_batch_size; ++i)
-      batch.prepare(i, data_of(i), std::min(settings_.datagram_max, largest_datagram));
+      batch.prepare(i, data_of(i), std::min(settings_.max_datagram, largest_datagram));
     const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), receive_batch_size,
                                  MSG_DONTWAIT, nullptr);
     if (count < 0) {
@@ -205,7 +205,7 @@ bool udp_socket::is_congested() {
 }
 
 void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
-  if (queued() + bytes.size() > backlog_max) {
+  if (queued() + bytes.size() > max_backlog) {
     return settings_.report_send_error(to, std::make_error_code(std::errc::no_buffer_space));
   }
   if (!outbox_) outbox_.emplace();
@@ -226,8 +226,8 @@ void udp_socket::flush() {
       is_waiting_for_writable_ = true;
       wait(io::udp_socket::wait_write);
     } else if (error != std::errc::interrupted) {
-      const int tries_max = read_error_queue() ? send_tries_with_icmp_max : send_tries_max;
-      if (++tries < tries_max) continue;
+      const int max_tries = read_error_queue() ? max_send_tries_with_icmp : max_send_tries;
+      if (++tries < max_tries) continue;
       tries = 0;
       settings_.report_send_error(endpoint(waiting.datagrams[waiting.finished++].to), error);
     }

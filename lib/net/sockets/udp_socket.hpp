@@ -20,7 +20,7 @@ class udp_socket final : public datagram_port {
  public:
   /// The most bytes that we queue while the system's send buffer is full. Further datagrams are
   /// dropped.
-  static constexpr std::size_t backlog_max = std::size_t{4} << 20;
+  static constexpr std::size_t max_backlog = std::size_t{4} << 20;
 
   /// Takes a bound socket. `settings` must outlive this object.
   udp_socket(io::udp_socket bound, const carrier::settings& settings);

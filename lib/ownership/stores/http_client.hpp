@@ -213,7 +213,7 @@ class http_connection {
    private:
     /// The size limit of a response, so that a broken server can't fill our memory. It is enough
     /// for a listing of about 30,000 members.
-    static constexpr std::size_t response_max = std::size_t{64} << 20;
+    static constexpr std::size_t max_response = std::size_t{64} << 20;
 
     template <class Value>
     void set(CURLoption option, Value value) {
@@ -231,7 +231,7 @@ class http_connection {
     static std::size_t append_response_body(char* bytes, std::size_t, std::size_t size,
                                             void* owner) {
       std::string& body = static_cast<transfer*>(owner)->response_.body;
-      return body.append(bytes, size).size() <= response_max ? size : 0;
+      return body.append(bytes, size).size() <= max_response ? size : 0;
     }
 
     static curl_socket_t open_socket(void*, curlsocktype, curl_sockaddr* to) {

@@ -28,8 +28,8 @@ constexpr std::size_t key_id_size = 16;
 
 /// Quotes input for an error message, unless it is so long that it might be an encryption key.
 std::string quote_unless_long(std::string_view input) {
-  constexpr std::size_t quoted_max = 24;
-  if (input.size() > quoted_max) return "a string of " + std::to_string(input.size()) + " bytes";
+  constexpr std::size_t max_quoted = 24;
+  if (input.size() > max_quoted) return "a string of " + std::to_string(input.size()) + " bytes";
   return '"' + std::string(input) + '"';
 }
 
@@ -94,7 +94,7 @@ json agreement_json(const auto& agreement) {
 /// All metrics as whole numbers. Durations are therefore given in microseconds, not in seconds.
 json stats_json(const lifering::cluster& cluster) {
   constexpr std::string_view time_suffix = "_seconds";
-  constexpr double integer_max = 0x1.fffffffffffffp63;  // The greatest double below 2^64.
+  constexpr double max_integer = 0x1.fffffffffffffp63;  // The greatest double below 2^64.
   json stats;
   for (lifering::metric row : lifering::monitor(cluster).stats()) {
     if (row.name == "build_info") continue;  // This metric has only labels, and no useful value.
@@ -104,7 +104,7 @@ json stats_json(const lifering::cluster& cluster) {
     }
     for (const auto& label : row.labels)
       row.name += '_' + label.second;
-    stats[row.name] = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
+    stats[row.name] = static_cast<std::uint64_t>(std::min(row.value + 0.5, max_integer));
   }
   stats["ring_fingerprint"] = lifering::fingerprint_text(cluster.ring().fingerprint());
   return stats;

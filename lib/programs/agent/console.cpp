@@ -12,10 +12,10 @@
 
 namespace {
 
-constexpr std::size_t line_size_max = std::size_t{1} << 20;
+constexpr std::size_t max_line_size = std::size_t{1} << 20;
 
 /// Answers are buffered up to this many bytes, to save system calls.
-constexpr std::size_t buffered_answers_max = std::size_t{1} << 16;
+constexpr std::size_t max_buffered_answers = std::size_t{1} << 16;
 
 /// Removes a leading `@ID ` from the line, and returns the ID.
 std::string_view take_id(std::string_view& line) {
@@ -56,7 +56,7 @@ next_step console::read_input() {
   std::array<char, 65536> buffer;
   // A line may contain an encryption key. If the string had to grow, a copy of that key would stay
   // in the freed memory.
-  input_.reserve(line_size_max + buffer.size());
+  input_.reserve(max_line_size + buffer.size());
   const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
   if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::go_on;
   if (length <= 0) {
@@ -85,11 +85,11 @@ next_step console::run_lines() {
     json answer;
     step = run_command(cluster_, line, answer);
     if (step != next_step::leave) answers += answer_line(last_id_, answer);
-    if (answers.size() > buffered_answers_max) out_.write(std::exchange(answers, {}));
+    if (answers.size() > max_buffered_answers) out_.write(std::exchange(answers, {}));
   }
   lifering::wipe(std::span(input_).first(begin));
   input_.erase(0, begin);
-  if (input_.size() > line_size_max) {
+  if (input_.size() > max_line_size) {
     if (!skipping_line_) answers += answer_line("", {{"error", "the command line is too long"}});
     skipping_line_ = true;
     lifering::wipe(input_);

@@ -44,10 +44,10 @@ bool output::write(std::string_view lines) {
 }
 
 bool output::write_all(std::string_view text) {
-  constexpr std::size_t write_size_max = 4096;  // PIPE_BUF on Linux
+  constexpr std::size_t max_write_size = 4096;  // PIPE_BUF on Linux
   while (!text.empty()) {
     if (!wait_until_writable()) return false;
-    const auto written = ::write(STDOUT_FILENO, text.data(), std::min(text.size(), write_size_max));
+    const auto written = ::write(STDOUT_FILENO, text.data(), std::min(text.size(), max_write_size));
     if (written > 0) {
       is_mid_line_ = text[static_cast<std::size_t>(written) - 1] != '\n';
       text.remove_prefix(static_cast<std::size_t>(written));

@@ -119,7 +119,7 @@ class binary_protocol final : public protocol {
     const bool has_right_key = request.name == verb::stats || request.has_key() == (key_size != 0);
     const bool has_right_size =
         request.stores() ? request.data_size >= parsed_size : request.data_size == parsed_size;
-    if (!has_right_extras || !has_right_key || !has_right_size || key_size > key_size_max) {
+    if (!has_right_extras || !has_right_key || !has_right_size || key_size > max_key_size) {
       // The lengths in the header can't be trusted, so we close the connection, as memcached does.
       request.name = verb::quit;
       request.refusal = outcome::bad_format;

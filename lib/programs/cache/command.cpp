@@ -118,8 +118,8 @@ answer decode_answer(std::string_view bytes) {
 }
 
 std::int64_t seconds_until(std::int64_t expiry) {
-  constexpr std::int64_t relative_max = 30 * 24 * 60 * 60;
-  return expiry <= relative_max ? expiry : expiry - std::time(nullptr);
+  constexpr std::int64_t max_relative = 30 * 24 * 60 * 60;
+  return expiry <= max_relative ? expiry : expiry - std::time(nullptr);
 }
 
 std::string_view take_word(std::string_view& text) {

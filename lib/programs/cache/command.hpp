@@ -12,8 +12,8 @@
 
 namespace memcache {
 
-inline constexpr std::size_t key_size_max = 250;
-inline constexpr std::size_t value_size_max = 1 << 20;
+inline constexpr std::size_t max_key_size = 250;
+inline constexpr std::size_t max_value_size = 1 << 20;
 
 // clang-format off
 /// The kinds of command. `gat` is "get and touch". The order matters: `command` tests for ranges of

@@ -10,12 +10,12 @@ namespace memcache {
 namespace {
 
 /// The limit for the pipelined commands that one connection has in progress.
-constexpr std::size_t operations_max = 128;
+constexpr std::size_t max_operations = 128;
 /// A connection that holds this many bytes borrows no more for pipelined commands.
-constexpr std::size_t pipelining_memory_max = 512 << 10;
+constexpr std::size_t max_pipelining_memory = 512 << 10;
 /// How long a command may wait for memory. It needs a limit, because any number of slow clients may
 /// be ahead of it.
-constexpr std::chrono::seconds borrowing_time_max{10};
+constexpr std::chrono::seconds max_borrowing_time{10};
 /// After this much work, counted in bytes, a connection yields its thread to other connections and
 /// to the cache node. A command counts as the size of its reply plus `operation_overhead`. The
 /// expensive command `stats` always uses up the whole amount.
@@ -29,17 +29,17 @@ constexpr std::size_t small_operation_size = small_value_size + operation_overhe
 
 /// A client that transfers fewer bytes per second counts as stalling. At this rate the largest
 /// value takes 8 s.
-constexpr std::uint64_t transfer_rate_min = 128 << 10;
+constexpr std::uint64_t min_transfer_rate = 128 << 10;
 /// The kernel buffers at least this many bytes for a socket that we don't read. If a client has
 /// announced a large value, and less than this has arrived, the client has stopped sending.
-constexpr std::uint64_t unread_data_min = 32 << 10;
+constexpr std::uint64_t min_unread_data = 32 << 10;
 
 /// Moves `since`, the time from which the client counts as stalled, forward after the client has
-/// transferred `bytes`. It moves by the time that those bytes take at `transfer_rate_min`, so it
+/// transferred `bytes`. It moves by the time that those bytes take at `min_transfer_rate`, so it
 /// keeps up with the clock only for a client that is at least that fast.
 void count_progress(connection::time_point& since, std::size_t bytes) {
   if (since == connection::time_point::max()) return;
-  const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / transfer_rate_min);
+  const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / min_transfer_rate);
   since = std::min(since + earned, std::chrono::steady_clock::now());
 }
 
@@ -87,7 +87,7 @@ bool connection::probe_for_stall(time_point limit) {
     // the memory one after another, and each would block it until its own timeout.
     std::error_code ignored;
     const std::uint64_t expected = operations_.front().request.data_size;
-    return input_.size() + socket_.available(ignored) < std::min(expected, unread_data_min);
+    return input_.size() + socket_.available(ignored) < std::min(expected, min_unread_data);
   }
   if (borrowed_ == 0) return false;
   // The kernel reports the socket as writable only when much of its buffer is free. So we try a
@@ -151,7 +151,7 @@ connection::step connection::next_command() {
 
 bool connection::may_start(const command& request) const {
   if (operations_.empty()) return true;
-  if (operations_.size() >= operations_max) return false;
+  if (operations_.size() >= max_operations) return false;
   if (request.has_key() && !keys_in_use_[key_bit(request.key)]) return true;
   const auto conflicts = [&](const operation& earlier) {
     return earlier.state != stage::done &&
@@ -169,7 +169,7 @@ void connection::start(operation& current) {
   command& request = current.request;
   request.value_budget = small_value_size;
   if (request.name == verb::quit) closing_ = true;
-  if (request.data_size > value_size_max + protocol_->data_end().size() && request.stores()) {
+  if (request.data_size > max_value_size + protocol_->data_end().size() && request.stores()) {
     request.refusal = outcome::too_large;
   }
   if (request.refusal != outcome::done) return refuse(current);
@@ -278,7 +278,7 @@ void connection::complete(operation& current, std::string bytes) {
       response.result == outcome::over_budget && parse_number(response.data, size)) {
     // The value was too large for the reserved memory, so reserve more and repeat the get. Rounding
     // up to a power of two limits the repetitions if the value keeps growing.
-    return reserve_and_execute(current, std::bit_ceil(std::min(size, value_size_max)));
+    return reserve_and_execute(current, std::bit_ceil(std::min(size, max_value_size)));
   }
   if (response.result == outcome::needs_write && current.request.name == verb::get) {
     current.request.name = verb::gat;
@@ -321,7 +321,7 @@ bool connection::try_reserve(std::size_t bytes) {
   const std::size_t available = small_operation_size + borrowed_;
   if (reserved_ + bytes > available) {
     const std::size_t missing = reserved_ + bytes - available;
-    if (reserved_ >= pipelining_memory_max || !worker_.try_borrow(missing)) return false;
+    if (reserved_ >= max_pipelining_memory || !worker_.try_borrow(missing)) return false;
     borrowed_ += missing;
   }
   reserved_ += bytes;
@@ -354,7 +354,7 @@ void connection::wait_for_memory() {
   const std::size_t missing = first.request.value_budget + operation_overhead - first.reserved;
   const time_point now = std::chrono::steady_clock::now();
   if (first.request.stores()) receiving_since_ = now;
-  borrowing_deadline_ = std::min(borrowing_deadline_, now + borrowing_time_max);
+  borrowing_deadline_ = std::min(borrowing_deadline_, now + max_borrowing_time);
   worker_.borrow(missing, borrowing_deadline_,
                  [this, self = shared_from_this(), &first, missing](bool granted) {
                    borrowing_ = false;

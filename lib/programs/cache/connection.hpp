@@ -109,7 +109,7 @@ class connection : public std::enable_shared_from_this<connection> {
   worker& worker_;
   std::unique_ptr<protocol> protocol_;
 
-  std::array<char, command_size_max> buffer_;  ///< Receives the bytes from the socket.
+  std::array<char, max_command_size> buffer_;  ///< Receives the bytes from the socket.
   std::string_view input_;                     ///< The part of `buffer_` that is not yet consumed.
   /// The bytes of a refused command's value that are yet to be discarded.
   std::uint64_t to_skip_ = 0;

@@ -48,9 +48,9 @@ std::size_t resident_bytes() {
 
 }  // namespace
 
-item_store::item_store(std::size_t bytes_max)
-    : memory_store(bytes_max),
-      bytes_max_(bytes_max),
+item_store::item_store(std::size_t max_bytes)
+    : memory_store(max_bytes),
+      max_bytes_(max_bytes),
       last_cas_id_(std::uint64_t{std::random_device()()} << 30) {}
 
 std::string item_store::read(shard_id shard, std::string_view key, std::string_view body) {
@@ -184,7 +184,7 @@ std::string item_store::change(shard_id shard, const command& request, std::stri
       return encode(answer{.flags = item.flags, .cas_id = item.cas_id});
     case verb::append:
     case verb::prepend:
-      if (item.data.size() + data.size() > value_size_max) return failure(outcome::not_stored);
+      if (item.data.size() + data.size() > max_value_size) return failure(outcome::not_stored);
       value = item.data;
       item.data = value.insert(request.name == verb::append ? value.size() : 0, data);
       return put_item(shard, request, item, old.expires);
@@ -218,24 +218,24 @@ std::string item_store::put_item(shard_id shard, const command& request, answer 
 // malloc_trim() returns only whole free pages to the system, so it is not always enough.
 void item_store::limit_fragmentation(std::size_t bytes_written) {
   bytes_written += 128;  // The approximate overhead of one entry.
-  const std::size_t headroom = std::max<std::size_t>(bytes_max_, 64 << 20);
+  const std::size_t headroom = std::max<std::size_t>(max_bytes_, 64 << 20);
   const usage in_use = used();
   written_since_check_ += bytes_written;
   if (written_since_check_ >= headroom / 16) {
     written_since_check_ = 0;
 #if defined(__GLIBC__)
-    if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
+    if (resident_bytes() > max_bytes_ + headroom / 2) ::malloc_trim(0);
 #endif
     // Add a reserve to the process's size, because it can also grow without a write. Clients may
     // connect, and moving a shard makes a list of its keys, which at worst are all our keys.
     const std::size_t key_list = in_use.key_bytes + in_use.entries * sizeof(std::string);
     const std::size_t needed = resident_bytes() + std::max(key_list, headroom / 4);
-    const std::size_t allowed = bytes_max_ + headroom / 8 * 7;
+    const std::size_t allowed = max_bytes_ + headroom / 8 * 7;
     if (needed > allowed) {
       limit_ =
-          std::max(in_use.bytes - std::min(in_use.bytes, (needed - allowed) / 2), bytes_max_ / 16);
+          std::max(in_use.bytes - std::min(in_use.bytes, (needed - allowed) / 2), max_bytes_ / 16);
     } else {
-      limit_ = std::min(limit_ + (allowed - needed) / 2, bytes_max_);
+      limit_ = std::min(limit_ + (allowed - needed) / 2, max_bytes_);
     }
   }
   // If the store is above its new limit, it shrinks only by the size of each write, so that no

@@ -13,7 +13,7 @@ class item_store final : public lifering::cache_detail::memory_store {
  public:
   using shard_id = lifering::cache_detail::shard_id;
 
-  explicit item_store(std::size_t bytes_max);
+  explicit item_store(std::size_t max_bytes);
   std::string read(shard_id shard, std::string_view key, std::string_view body) override;
   std::string write(shard_id shard, std::string_view key, std::string_view body) override;
   void restore(shard_id shard, std::string_view key,
@@ -36,9 +36,9 @@ class item_store final : public lifering::cache_detail::memory_store {
   /// process.
   void limit_fragmentation(std::size_t bytes_written);
 
-  const std::size_t bytes_max_;
-  /// The current limit for the entries. It is below `bytes_max_` while the process is too large.
-  std::size_t limit_ = bytes_max_;
+  const std::size_t max_bytes_;
+  /// The current limit for the entries. It is below `max_bytes_` while the process is too large.
+  std::size_t limit_ = max_bytes_;
   /// The bytes written since limit_fragmentation() last measured the size of the process.
   std::size_t written_since_check_ = 0;
   /// Starts at a random number, so that different members don't issue the same CAS ids.

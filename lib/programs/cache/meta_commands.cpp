@@ -9,7 +9,7 @@ namespace memcache {
 namespace {
 
 /// The size limit for the flag O, whose text the client chooses and the reply repeats.
-constexpr std::size_t opaque_size_max = 32;
+constexpr std::size_t max_opaque_size = 32;
 constexpr std::string_view base64_digits =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
@@ -106,7 +106,7 @@ outcome read_flag(char letter, std::string_view argument, command& parsed) {
     case 'N':
       return read_number<std::int32_t>(argument, meta.created_expiry);
     case 'O':
-      return argument.size() < opaque_size_max ? outcome::done : outcome::opaque_too_long;
+      return argument.size() < max_opaque_size ? outcome::done : outcome::opaque_too_long;
     case 'R':
       return read_number<std::int32_t>(argument, meta.recache_expiry);
     case 'T':
@@ -191,7 +191,7 @@ std::optional<command> parse_meta_command(std::string_view name, std::string_vie
       return command{.name = verb::quit, .refusal = outcome::bad_format};
     request.data_size = std::uint64_t{size} + 2;
   }
-  const bool has_key = !request.key.empty() && request.key.size() <= key_size_max;
+  const bool has_key = !request.key.empty() && request.key.size() <= max_key_size;
   const outcome result = has_key ? read_flags(rest, syntax->flags, request) : outcome::bad_format;
   if (result != outcome::done) return command{.data_size = request.data_size, .refusal = result};
   return request;

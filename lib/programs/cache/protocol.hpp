@@ -12,7 +12,7 @@ namespace memcache {
 
 /// A parser never needs more buffered input than this many bytes. The line of a retrieval may be
 /// longer, because its keys are parsed one by one.
-inline constexpr std::size_t command_size_max = 2048;
+inline constexpr std::size_t max_command_size = 2048;
 
 /// Parses commands and formats replies, in either the text or the binary protocol of memcached.
 class protocol {

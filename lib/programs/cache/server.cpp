@@ -17,10 +17,10 @@ namespace {
 
 /// The limits for the number of clients and for their buffers are fractions of --memory. If
 /// --memory is less than this, they are fractions of this value instead.
-constexpr std::size_t memory_floor = 16 * worker::memory_min;
+constexpr std::size_t memory_floor = 16 * worker::min_memory;
 /// The cache node's thread serves at most this many clients, so that it answers other members in
 /// time however busy those clients are.
-constexpr std::size_t node_thread_clients_max = 128;
+constexpr std::size_t max_node_thread_clients = 128;
 
 /// Raises the process's limit of descriptors, and returns how many of them clients may use. The
 /// rest is for other members, gossip and the control address.
@@ -40,10 +40,10 @@ server::server(const lifering::endpoint& address, unsigned threads,
     : node_(node),
       memory_(node.settings().memory),
       port_(address.port),
-      clients_max_(std::min(descriptors_for_clients(),
+      max_clients_(std::min(descriptors_for_clients(),
                             std::max(memory_, memory_floor) / 4 / connection::own_memory)),
       thread_count_(
-          std::min<std::size_t>(threads, std::max(memory_, memory_floor) / 8 / worker::memory_min)),
+          std::min<std::size_t>(threads, std::max(memory_, memory_floor) / 8 / worker::min_memory)),
       io_threads_(std::max<std::size_t>(thread_count_ - 1, 1)),
       acceptor_(io_threads_[0].io),
       accept_timer_(io_threads_[0].io),
@@ -131,7 +131,7 @@ std::size_t server::client_count() const {
 }
 
 void server::accept() {
-  const bool node_has_room = workers_[0].clients < node_thread_clients_max;
+  const bool node_has_room = workers_[0].clients < max_node_thread_clients;
   worker& chosen = workers_[node_has_room ? accepted_clients_ % thread_count_
                                           : 1 + accepted_clients_ % io_threads_.size()];
   acceptor_.async_accept(chosen.io, [this, &chosen](std::error_code error, client_socket socket) {
@@ -140,7 +140,7 @@ void server::accept() {
       accept_timer_.expires_after(std::chrono::milliseconds{50});
       return accept_timer_.async_wait([this](std::error_code) { accept(); });
     }
-    if (client_count() >= clients_max_) {
+    if (client_count() >= max_clients_) {
       ++rejected_clients_;
       // The send buffer of a new socket is empty, so this short write doesn't block.
       socket.write_some(asio::buffer(std::string_view("ERROR Too many open connections\r\n")),
@@ -179,11 +179,11 @@ std::optional<std::string> server::stats(std::string_view group) const {
   if (group != "settings") return std::nullopt;
   std::string text = "evictions on\ncas_enabled yes\nbinding_protocol auto-negotiate\n";
   add_stat(text, "maxbytes", memory_);
-  add_stat(text, "maxconns", clients_max_);
+  add_stat(text, "maxconns", max_clients_);
   add_stat(text, "tcpport", port_);
   add_stat(text, "udpport", 0);
   add_stat(text, "num_threads", thread_count_);
-  add_stat(text, "item_size_max", value_size_max);
+  add_stat(text, "item_size_max", max_value_size);
   return text;
 }
 
@@ -194,7 +194,7 @@ std::string server::general_stats() const {
   add("uptime", (std::chrono::steady_clock::now() - started_) / std::chrono::seconds{1});
   add("time", std::time(nullptr));
   add("threads", thread_count_);
-  add("max_connections", clients_max_);
+  add("max_connections", max_clients_);
   add("curr_connections", client_count());
   add("total_connections", accepted_clients_.load());
   add("rejected_connections", rejected_clients_.load());

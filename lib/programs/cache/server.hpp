@@ -30,7 +30,7 @@ class server : lifering::part {
   ///
   /// The cache node's `memory` is the limit for entries. The limits for clients are derived from
   /// it: their connections may take a quarter as much, and values in transit an eighth. The number
-  /// of threads is reduced if that eighth doesn't give each of them `worker::memory_min`.
+  /// of threads is reduced if that eighth doesn't give each of them `worker::min_memory`.
   server(const lifering::endpoint& address, unsigned threads, const lifering::cluster& cluster,
          lifering::cache_detail::node_shell& node);
   /// Stops the cache node, unless leave() has done so.
@@ -70,10 +70,10 @@ class server : lifering::part {
   lifering::cache_detail::node_shell& node_;
   const std::size_t memory_;  ///< The limit for the cache's entries, in bytes.
   const std::uint16_t port_;
-  const std::size_t clients_max_;
+  const std::size_t max_clients_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
   std::atomic<std::uint64_t> accepted_clients_ = 0;
-  /// How many clients were turned away because of `clients_max_`.
+  /// How many clients were turned away because of `max_clients_`.
   std::atomic<std::uint64_t> rejected_clients_ = 0;
   const std::size_t thread_count_;  ///< The threads that serve clients, including the cache node's.
   std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.

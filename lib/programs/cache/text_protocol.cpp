@@ -57,7 +57,7 @@ void parse_arguments(std::string_view rest, command& parsed) {
     // memcached ignores the arguments of `version`, and the obsolete hold time in "delete KEY 0".
     rest = {};
   }
-  if (parsed.key.size() > key_size_max) parsed.refusal = outcome::bad_format;
+  if (parsed.key.size() > max_key_size) parsed.refusal = outcome::bad_format;
   if (!take_word(rest).empty() || (parsed.has_key() && parsed.key.empty())) {
     parsed.refusal = outcome::unknown_command;
   }
@@ -128,7 +128,7 @@ class text_protocol final : public protocol {
     if (retrieval_) return next_key(input);
     const std::size_t line_end = input.find('\n');
     const bool is_whole_line = line_end != input.npos;
-    if (!is_whole_line && input.size() < command_size_max) return std::nullopt;
+    if (!is_whole_line && input.size() < max_command_size) return std::nullopt;
     std::string_view rest = input.substr(0, line_end);
     while (rest.ends_with('\r') || rest.ends_with(' '))
       rest.remove_suffix(1);
@@ -213,7 +213,7 @@ class text_protocol final : public protocol {
     const auto key_end =
         std::ranges::find_if(input, [](char c) { return c == ' ' || c == '\r' || c == '\n'; });
     const std::string_view key(input.begin(), key_end);
-    if (key.size() > key_size_max) {
+    if (key.size() > max_key_size) {
       retrieval_->refusal = outcome::bad_format;
       return next_key(input);
     }

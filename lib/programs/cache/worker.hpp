@@ -42,7 +42,7 @@ auto posted_to(executor target, auto handler) {
 class alignas(64) worker {
  public:
   /// The least memory of a worker. Half of it is enough for the largest value.
-  static constexpr std::size_t memory_min = 4 * value_size_max;
+  static constexpr std::size_t min_memory = 4 * max_value_size;
 
   worker(asio::io_context& context, std::size_t memory) : io(context), memory_(memory) {}
 

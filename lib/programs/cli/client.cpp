@@ -13,8 +13,8 @@
 namespace cli {
 namespace {
 
-constexpr std::size_t answer_bytes_max = 64 << 20;
-constexpr int answer_depth_max = 16;  ///< How deeply the JSON in a member's answer may be nested.
+constexpr std::size_t max_answer_bytes = 64 << 20;
+constexpr int max_answer_depth = 16;  ///< How deeply the JSON in a member's answer may be nested.
 
 httplib::Client connect_to(std::string address) {
   if (constexpr std::string_view scheme = "http://"; address.starts_with(scheme)) {
@@ -55,7 +55,7 @@ bool is_stale_socket(const std::string& path) {
 json parse_answer(const std::string& body, const std::string& address) {
   // Copying or printing a JSON value is recursive, so a deep one would overflow the stack.
   const auto limit_depth = [&](int depth, json::parse_event_t, json&) {
-    if (depth <= answer_depth_max) return true;
+    if (depth <= max_answer_depth) return true;
     throw failure(exit_failed, "the response from " + address + " is nested too deeply");
   };
   auto answer = json::parse(body, limit_depth, false);
@@ -111,10 +111,10 @@ std::string client::send(const char* method, const std::string& target,
   request.path = target;
   request.content_receiver = [&](const char* data, std::size_t size, auto, auto) {
     consume(body.append(data, size));
-    return body.size() <= answer_bytes_max;
+    return body.size() <= max_answer_bytes;
   };
   const auto result = http.send(request);
-  if (body.size() > answer_bytes_max)
+  if (body.size() > max_answer_bytes)
     throw failure(exit_failed, "the response from " + address_ + " is too large");
   if (!result && result.error() == httplib::Error::Read)
     throw failure(exit_try_again, "no response from " + address_ +

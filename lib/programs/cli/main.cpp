@@ -23,8 +23,8 @@ struct command {
   /// The arguments as --help shows them. The command accepts each switch that appears here as
   /// `[--switch]`. If `-- ` appears here, the arguments after `--` go to invocation::after_dashes.
   std::string_view synopsis;
-  std::size_t arguments_min;
-  std::size_t arguments_max;
+  std::size_t min_arguments;
+  std::size_t max_arguments;
   int (*run)(const invocation&);
   int default_timeout = 10;  ///< In seconds.
 };
@@ -172,11 +172,11 @@ const command& take_command(invocation& call, const std::vector<std::string>& ty
     if (!accepts('[' + each + ']'))
       throw failure(exit_usage, "unknown option \"" + each + '"' + usage);
   }
-  if (call.words.size() < found->arguments_min)
+  if (call.words.size() < found->min_arguments)
     throw failure(exit_usage, "missing argument" + usage);
-  if (call.words.size() > found->arguments_max)
+  if (call.words.size() > found->max_arguments)
     throw failure(exit_usage,
-                  "unexpected argument \"" + call.words[found->arguments_max] + '"' + usage);
+                  "unexpected argument \"" + call.words[found->max_arguments] + '"' + usage);
   return *found;
 }
 

@@ -22,8 +22,8 @@ local REQUEST_INTERVAL = 0.02
 local ROUND_INTERVAL = 0.5  -- The least time between two rounds through all members.
 local WARNING_INTERVAL = 60
 -- After this many answers from members in a minority, we conclude that no majority can be reached.
-local MINORITY_ANSWERS_MAX = 16
-local HEADER_BYTES_MAX, BODY_BYTES_MAX = 4096, 16 * 1024 * 1024
+local MAX_MINORITY_ANSWERS = 16
+local MAX_HEADER_BYTES, MAX_BODY_BYTES = 4096, 16 * 1024 * 1024
 local SMALL_BODY_BYTES = 8192
 
 local Follower = {}
@@ -83,14 +83,14 @@ local function read_response(host, socket, deadline)
   while #header < 12 do header = header .. read(1) end
   local status = tonumber(header:match("^HTTP/1%.%d (%d%d%d)$") or error("the response is not HTTP", 0))
   while header:sub(-4) ~= "\r\n\r\n" do
-    if #header == HEADER_BYTES_MAX then error("the response header is too long", 0) end
+    if #header == MAX_HEADER_BYTES then error("the response header is too long", 0) end
     header = header .. read(1)
   end
   local cluster = (header:match("application/octet%-stream; cluster=([%w._~%%-]+)") or ""):sub(1, 192)
   local length = header:lower():match("\ncontent%-length: *(%d+)")
   if status == 200 and not length then error("the response has no Content-Length header", 0) end
   local remaining, parts = tonumber(length or 0), {}
-  if remaining > BODY_BYTES_MAX then error("the response is larger than 16 MiB", 0) end
+  if remaining > MAX_BODY_BYTES then error("the response is larger than 16 MiB", 0) end
   if remaining > SMALL_BODY_BYTES and host.download then return status, cluster end
   while remaining > 0 do
     parts[#parts + 1] = read(math.min(remaining, 4096))
@@ -204,7 +204,7 @@ function Follower:step()
   -- address is asked again.
   local should_retry = found or (has_answered and round.attempts > 0)
   round.attempts = round.attempts + 1
-  if not should_retry or round.attempts * #round.addresses >= MINORITY_ANSWERS_MAX then
+  if not should_retry or round.attempts * #round.addresses >= MAX_MINORITY_ANSWERS then
     round.index, round.attempts = round.index + 1, 0
   end
   return REQUEST_INTERVAL

@@ -7,7 +7,7 @@ local byte, char, floor = string.byte, string.char, math.floor
 
 local FLAG_MINORITY, FLAG_CHANGES = 1, 2
 local FLAGS_OFFSET = 20
-local CLAIMANTS_MAX = 262144
+local MAX_CLAIMANTS = 262144
 
 local Table = {}
 Table.__index = Table
@@ -79,7 +79,7 @@ local function read_shared(source, new)
     local segment, count, claimants = source:number(4), source:number(2), {}
     total = total + count
     expect(segment < new.segments, "reference to a segment that does not exist")
-    expect(count >= 2 and total <= CLAIMANTS_MAX, "a shared segment has too few or too many members")
+    expect(count >= 2 and total <= MAX_CLAIMANTS, "a shared segment has too few or too many members")
     for i = 1, count do
       claimants[i] = source:number(2)
       expect(new.members[claimants[i]], "a segment is shared by a member that does not exist")

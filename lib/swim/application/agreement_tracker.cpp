@@ -20,7 +20,7 @@ void agreement_tracker::on_new_epoch(row_id id) noexcept {
 }
 
 void agreement_tracker::restart_idle_rounds() noexcept {
-  pings_left_ = shared_.peer_count() <= idle_peers_max ? 3 * shared_.peer_count() : 0;
+  pings_left_ = shared_.peer_count() <= max_idle_peers ? 3 * shared_.peer_count() : 0;
 }
 
 peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {

@@ -102,7 +102,7 @@ class agreement_tracker {
 
   /// With more peers than this, we ping for ring checksums only while a command waits. Doing so
   /// after every ring change costs one ping for each pair of members.
-  static constexpr std::size_t idle_peers_max = 256;
+  static constexpr std::size_t max_idle_peers = 256;
   static constexpr std::size_t pings_per_idle_round = 8;      ///< While no command waits.
   static constexpr std::size_t pings_per_urgent_round = 128;  ///< While a command waits.
 };

@@ -6,17 +6,17 @@
 
 namespace lifering::swim {
 
-std::size_t broadcaster::payload_max() const {
+std::size_t broadcaster::max_payload() const {
   const std::size_t budget = shared_.settings.datagram_budget;
   const broadcast largest{std::string(shared_.self()->name()), shared_.self()->epoch,
                           ~std::uint64_t{0}, std::string(budget, ' '), ~std::uint64_t{0}};
   // The member that relays it may have the longest possible name.
-  const std::size_t sizes = size_bound(largest) + size_bound(sender{std::string(name_max, ' ')});
+  const std::size_t sizes = size_bound(largest) + size_bound(sender{std::string(max_name, ' ')});
   return budget - std::min(budget, sizes - budget);
 }
 
 completed broadcaster::send(const send_command& command) {
-  if (command.payload.size() > payload_max()) return {command.id, errc::message_too_large};
+  if (command.payload.size() > max_payload()) return {command.id, errc::message_too_large};
   const base::duration retention = retention_intervals * shared_.probe_interval();
   const broadcast_queue::entry* displaced = shared_.broadcasts.displaced_by_own();
   if (displaced != nullptr && shared_.now() - displaced->queued < retention) {
@@ -142,7 +142,7 @@ void broadcaster::advance() {
 void broadcaster::pull(row_id id, delivery_state& delivery) {
   const row& stored = shared_.table.at(id);
   const bool stale = !stored.subject || stored.subject->epoch != delivery.epoch;
-  if (stale || delivery.pulls >= pulls_max) {
+  if (stale || delivery.pulls >= max_pulls) {
     give_up_to(delivery, delivery.latest);
     return schedule_pull(delivery);
   }
@@ -173,7 +173,7 @@ void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_pr
   for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
     if (!is_requested(kept) || kept.content.sequence < first) continue;
     if (!answer || size_bound(*answer) + kept.bytes > shared_.settings.datagram_budget) {
-      if (datagrams++ == answer_datagrams_max) return;
+      if (datagrams++ == max_answer_datagrams) return;
       answer = &shared_.datagram(peer);
     }
     answer->broadcasts.push_back(kept.as_of(shared_.now()));

@@ -21,7 +21,7 @@ class broadcaster {
   broadcaster(shared_state& shared, local_member& local) : shared_(shared), local_(local) {}
 
   /// The longest payload that every member can relay in a datagram.
-  std::size_t payload_max() const;
+  std::size_t max_payload() const;
 
   /// Sends the command's payload to all members. Errors: message_too_large; busy if that would
   /// displace a broadcast that peers may still have to pull.
@@ -42,7 +42,7 @@ class broadcaster {
 
  private:
   /// We track as many broadcasts of a member as it keeps, starting at the first missing one.
-  static constexpr std::size_t window = broadcast_queue::kept_max;
+  static constexpr std::size_t window = broadcast_queue::max_kept;
 
   /// Which broadcasts of one member and epoch (their origin) we have delivered to the application.
   struct delivery_state {
@@ -84,9 +84,9 @@ class broadcaster {
   /// The most origins that we pull from at a time. A newcomer pulls once from every origin.
   static constexpr std::size_t pulls_per_round = 32;
   /// We give up on a missing broadcast after asking peers for it this many times.
-  static constexpr unsigned pulls_max = 16;
+  static constexpr unsigned max_pulls = 16;
   /// The most datagrams that we send in answer to one request for missed broadcasts.
-  static constexpr std::size_t answer_datagrams_max = 8;
+  static constexpr std::size_t max_answer_datagrams = 8;
 };
 
 }  // namespace lifering::swim

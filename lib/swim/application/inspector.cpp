@@ -7,7 +7,7 @@
 namespace lifering::swim {
 
 void inspector::inspect(const inspect_command& command) {
-  if (!shared_.active() || attempts_.size() == inspections_max) {
+  if (!shared_.active() || attempts_.size() == max_inspections) {
     const errc why = shared_.active() ? errc::busy : errc::stopped;
     return shared_.emit(inspection_ended{command.id, {why, why}});
   }
@@ -26,7 +26,7 @@ void inspector::send_datagram(std::uint64_t sequence, attempt& pending) {
   // The receiver may not know us, and then sends no more bytes than it got. So we pad the request
   // to make room for a reply with the longest possible name.
   const std::size_t budget = shared_.settings.datagram_budget;
-  request.padding = std::min(2 * name_max, budget - std::min(budget, size_bound(sent)));
+  request.padding = std::min(2 * max_name, budget - std::min(budget, size_bound(sent)));
 }
 
 void inspector::open_stream(std::uint64_t sequence, attempt& pending) {
@@ -60,7 +60,7 @@ void inspector::open_stream(std::uint64_t sequence, attempt& pending) {
     report_finished_inspections();
   };
   pending.stream_is_open = streams_.request(pending.address, inspect_request{sequence},
-                                            shared_.probe_timeout() * tries_max / 2, done);
+                                            shared_.probe_timeout() * max_tries / 2, done);
   if (!pending.stream_is_open) pending.found.tcp = errc::busy;
 }
 
@@ -98,9 +98,9 @@ bool inspector::on_frame(stream_id stream, const packet& content) {
   inspect_reply reply{request->sequence, shared_.self()->address};
   reply.heard_datagram =
       std::ranges::find(recent_requests_, request->sequence) != recent_requests_.end();
-  reply.placement = shared_.settings.placement_name.substr(0, name_max);
+  reply.placement = shared_.settings.placement_name.substr(0, max_name);
   if (const auto& reports = seeds_.reports(); !reports.empty())
-    reply.join_problem = (reports.back().seed + ": " + reports.back().why).substr(0, name_max);
+    reply.join_problem = (reports.back().seed + ": " + reports.back().why).substr(0, max_name);
   streams_.reply(stream, std::move(reply));
   return true;
 }
@@ -132,7 +132,7 @@ void inspector::advance() {
   for (auto& [sequence, pending] : attempts_) {
     if (pending.next_try > shared_.now()) continue;
     pending.next_try = base::never;
-    if (pending.tries < tries_max) send_datagram(sequence, pending);
+    if (pending.tries < max_tries) send_datagram(sequence, pending);
   }
   report_finished_inspections();
 }

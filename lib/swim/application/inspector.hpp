@@ -35,7 +35,7 @@ class inspector {
   void stop();
 
   /// The most inspections that may be under way at once.
-  static constexpr std::size_t inspections_max = 16;
+  static constexpr std::size_t max_inspections = 16;
 
  private:
   /// One inspection of an address that is under way.
@@ -67,7 +67,7 @@ class inspector {
   /// How many datagrams one inspection sends at most, half a probe timeout apart. Together they
   /// must span more than a second, because Linux reports a closed port to the same host only once a
   /// second.
-  static constexpr unsigned tries_max = 14;
+  static constexpr unsigned max_tries = 14;
 };
 
 }  // namespace lifering::swim

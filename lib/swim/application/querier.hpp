@@ -26,7 +26,7 @@ class querier {
   querier(shared_state& shared, stream_handler& streams) : shared_(shared), streams_(streams) {}
 
   /// The most bytes of an answer, and of a question's topic and payload together.
-  std::size_t payload_max() const;
+  std::size_t max_payload() const;
 
   // Asking.
   void ask(const query_command& command);
@@ -46,14 +46,14 @@ class querier {
   void stop();
 
   /// The most queries of ours that may be pending.
-  static constexpr std::size_t queries_max = 128;
+  static constexpr std::size_t max_queries = 128;
   /// The most questions of peers that may wait for our application's answer.
-  static constexpr std::size_t unanswered_max = 128;
+  static constexpr std::size_t max_unanswered = 128;
   /// The same for the questions of config::is_operator_topic, which are counted apart.
-  static constexpr std::size_t unanswered_of_operator_max = 96;
+  static constexpr std::size_t max_unanswered_of_operator = 96;
   /// How many questions we remember, so that a repeated one gets the same answer without the
   /// application being asked again.
-  static constexpr std::size_t remembered_max = 256;
+  static constexpr std::size_t max_remembered = 256;
 
  private:
   /// The retry state for one member that has not answered a query yet.
@@ -113,7 +113,7 @@ class querier {
   /// probe interval.
   static constexpr unsigned quick_tries = 20;
   /// The most TCP connections that all our queries together keep open.
-  static constexpr std::size_t streams_max = 16;
+  static constexpr std::size_t max_streams = 16;
 };
 
 }  // namespace lifering::swim

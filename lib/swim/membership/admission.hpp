@@ -235,16 +235,16 @@ class admission {
 
   /// How often a candidate is pinged before it is refused. At 40 % packet loss a ping or its ack is
   /// lost with probability 0.64, and 0.64^28 is below 10^-5.
-  static constexpr unsigned tries_max = 28;
+  static constexpr unsigned max_tries = 28;
   /// How often we ping a candidate that has not contacted us itself, but was named by another
   /// sender.
-  static constexpr unsigned third_party_tries_max = 6;
+  static constexpr unsigned max_third_party_tries = 6;
   /// After this many unanswered UDP pings, about a second, a candidate that is joining over TCP is
   /// pinged over TCP as well.
   static constexpr unsigned tries_before_stream = 12;
   /// A candidate gets only this many pings once `closed_ports_needed` of them were answered by
   /// "port unreachable". A single report may be an accident, such as a port that opens late.
-  static constexpr unsigned closed_port_tries_max = 14;
+  static constexpr unsigned max_closed_port_tries = 14;
   /// How many "port unreachable" errors convince us that a candidate's port is closed.
   static constexpr unsigned closed_ports_needed = 4;
 
@@ -325,12 +325,12 @@ class admission {
   std::array<admitter, 8> admitters_;
 
   /// The most processes that we check at once before admitting them as members.
-  static constexpr std::size_t candidates_max = 1024;
+  static constexpr std::size_t max_candidates = 1024;
   /// A member that an unknown sender tells us of becomes a candidate only while there are fewer
   /// candidates than this. Otherwise invented members could crowd out real ones.
-  static constexpr std::size_t third_party_max = 64;
+  static constexpr std::size_t max_third_party = 64;
   /// The most source addresses that `undecryptable_` remembers.
-  static constexpr std::size_t undecryptable_max = 128;
+  static constexpr std::size_t max_undecryptable = 128;
 };
 
 /// The error message for a process that wants to join under the name that `incumbent` has.

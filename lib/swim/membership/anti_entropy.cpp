@@ -16,7 +16,7 @@ constexpr std::size_t bytes_per_hash = 8;
 
 /// The largest number of buckets whose digests fit into that many bytes.
 std::size_t bucket_count(std::size_t bytes) noexcept {
-  return std::bit_floor(std::clamp<std::size_t>(bytes / bytes_per_hash, 1, view_buckets_max));
+  return std::bit_floor(std::clamp<std::size_t>(bytes / bytes_per_hash, 1, max_view_buckets));
 }
 
 }  // namespace
@@ -90,7 +90,7 @@ void anti_entropy::advance() {
   if (awaited_peer_ != no_row && shared_.now() >= retry_at_) {
     const row_id peer = std::exchange(awaited_peer_, no_row);
     const bool can_ask = shared_.is_present(peer);
-    if (can_ask && tries_ < tries_max) {
+    if (can_ask && tries_ < max_tries) {
       compare_with(peer);
     } else if (can_ask) {  // No datagram was answered, so we try TCP.
       exchange_whole_views(peer);
@@ -149,7 +149,7 @@ bool anti_entropy::take_answer_quota() {
     answers_given_ = 0;
   }
   rows_scanned_ += 1 + shared_.table.id_limit();
-  return rows_scanned_ <= rows_scanned_max && ++answers_given_ <= answers_max;
+  return rows_scanned_ <= max_rows_scanned && ++answers_given_ <= max_answers;
 }
 
 std::vector<std::vector<row_id>> anti_entropy::members_in(const std::vector<bool>& wanted) const {
@@ -167,7 +167,7 @@ std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) 
   const std::size_t peer_buckets = received.buckets.size();
   const std::size_t budget = std::max<std::size_t>(body_budget(), 1);
   const std::size_t needed = shared_.table.present() * 4 * bytes_per_hash / budget;
-  std::vector<bool> differs(std::clamp(std::bit_ceil(needed), peer_buckets, summary_buckets_max));
+  std::vector<bool> differs(std::clamp(std::bit_ceil(needed), peer_buckets, max_summary_buckets));
   for (std::size_t bucket = 0; bucket < peer_buckets; ++bucket) {
     if (shared_.table.bucket_digest(bucket, peer_buckets) == received.buckets[bucket]) continue;
     for (std::size_t finer = bucket; finer < differs.size(); finer += peer_buckets)
@@ -179,7 +179,7 @@ std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) 
 void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
                               const view_compare& received) {
   const std::size_t peer_buckets = received.buckets.size();
-  if (!std::has_single_bit(peer_buckets) || peer_buckets > view_buckets_max) return;
+  if (!std::has_single_bit(peer_buckets) || peer_buckets > max_view_buckets) return;
   const std::vector<bool> differs = differing_buckets(received);
   const std::size_t count = differs.size();
   // We send an empty summary if nothing differs or we are too busy. Without an answer, the peer
@@ -199,7 +199,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
     if (!differs[bucket]) continue;
     const std::size_t bytes = 3 + 2 * bytes_per_hash * members[bucket].size();
     if (used + bytes > body_budget() && used > 0) {
-      if (datagrams.size() == datagrams_max) {
+      if (datagrams.size() == max_datagrams) {
         if (2 * peer_members <= shared_.table.present()) return exchange_whole_views(peer);
         // The summary is full, so we leave out the remaining buckets. Gossip will repair most of
         // their differences, and a later comparison finds the rest.
@@ -230,7 +230,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
 void anti_entropy::on_summary(row_id peer, const view_summary& received) {
   if (peer == awaited_peer_) awaited_peer_ = no_row;
   const std::size_t count = received.bucket_count;
-  if (!std::has_single_bit(count) || count > summary_buckets_max || received.buckets.empty() ||
+  if (!std::has_single_bit(count) || count > max_summary_buckets || received.buckets.empty() ||
       received.names.size() != received.digests.size() || !take_answer_quota()) {
     return;
   }
@@ -298,7 +298,7 @@ void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
     make_room(size_bound(row));
     datagrams.back().rows.push_back(std::move(row));
   }
-  if (datagrams.size() > datagrams_max) return exchange_whole_views(peer);
+  if (datagrams.size() > max_datagrams) return exchange_whole_views(peer);
   for (view_delta& content : datagrams) {
     shared_.counters.delta_rows_sent += content.rows.size();
     shared_.datagram(peer).body = std::move(content);

@@ -115,13 +115,13 @@ class anti_entropy {
   unsigned answers_given_ = 0;    ///< Requests of peers that we have answered in this period.
 
   /// The most view_compare messages that a silent peer gets before we try TCP.
-  static constexpr unsigned tries_max = 3;
+  static constexpr unsigned max_tries = 3;
   /// The most datagrams that one view_summary or view_delta is split into.
-  static constexpr std::size_t datagrams_max = 8;
+  static constexpr std::size_t max_datagrams = 8;
   // Limits on the work that peers can cause in one probe interval: the number of requests that we
   // answer, and the number of table rows that we scan to do so.
-  static constexpr unsigned answers_max = 480;
-  static constexpr std::size_t rows_scanned_max = std::size_t{256} * 1024;
+  static constexpr unsigned max_answers = 480;
+  static constexpr std::size_t max_rows_scanned = std::size_t{256} * 1024;
 };
 
 }  // namespace lifering::swim

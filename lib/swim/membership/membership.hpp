@@ -97,7 +97,7 @@ class membership {
   std::array<std::vector<base::time_point>, 2> join_times_;
 
   /// The most entries in each list of `join_times_`.
-  static constexpr std::size_t join_times_max = 256;
+  static constexpr std::size_t max_join_times = 256;
 };
 
 }  // namespace lifering::swim

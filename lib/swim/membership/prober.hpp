@@ -193,9 +193,9 @@ class prober {
   row_id successor_ = no_row;           ///< The cached result of successor().
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
-  static constexpr std::size_t probes_max = 64;  ///< The most probes of ours that run at once.
+  static constexpr std::size_t max_probes = 64;  ///< The most probes of ours that run at once.
   /// The most indirect probes that we make for other members at once.
-  static constexpr std::size_t relays_max = 512;
+  static constexpr std::size_t max_relays = 512;
 };
 
 }  // namespace lifering::swim

@@ -45,7 +45,7 @@ bool stream_handler::probe(const record& target, std::uint64_t sequence, complet
 }
 
 bool stream_handler::verify(const record& target, std::uint64_t sequence) {
-  return count(purpose::verify) < verifications_max &&
+  return count(purpose::verify) < max_verifications &&
          send_ping(target, sequence, purpose::verify, nullptr);
 }
 
@@ -329,7 +329,7 @@ void stream_handler::refuse(stream_state& state, refusal answer) {
       (incumbent != no_row && admission_.candidate_on(state.stream))) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
-  if (answer.detail.size() > name_max) answer.detail.resize(name_max);
+  if (answer.detail.size() > max_name) answer.detail.resize(max_name);
   answer.cluster_age_ms = shared_.cluster_age_ms();
   sent.body = std::move(answer);
   close(state);

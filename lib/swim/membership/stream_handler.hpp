@@ -174,7 +174,7 @@ class stream_handler {
 
   /// The most streams that ping candidates at once. A candidate chooses the address that we connect
   /// to, so it must not be able to make us open many.
-  static constexpr std::size_t verifications_max = 8;
+  static constexpr std::size_t max_verifications = 8;
 };
 
 }  // namespace lifering::swim

@@ -22,7 +22,7 @@ void broadcast_queue::put(const broadcast& content, bool is_own, base::time_poin
   ++waiting_;
   ++never_sent_;
   ++generation_;
-  while (used.count > kept_max || relayed_.bytes > relayed_bytes_max) {
+  while (used.count > max_kept || relayed_.bytes > max_relayed_bytes) {
     const auto oldest = std::ranges::find(entries_, is_own, &entry::is_own);
     --used.count;
     used.bytes -= oldest->bytes;
@@ -33,7 +33,7 @@ void broadcast_queue::put(const broadcast& content, bool is_own, base::time_poin
 }
 
 const broadcast_queue::entry* broadcast_queue::displaced_by_own() const noexcept {
-  return own_.count < kept_max ? nullptr : &*std::ranges::find(entries_, true, &entry::is_own);
+  return own_.count < max_kept ? nullptr : &*std::ranges::find(entries_, true, &entry::is_own);
 }
 
 void broadcast_queue::take(std::size_t budget, unsigned limit, base::time_point now,

@@ -56,9 +56,9 @@ class broadcast_queue {
 
   /// The most broadcasts of our own, and the most relayed ones, that we keep for gossiping and
   /// resending.
-  static constexpr std::size_t kept_max = 256;
+  static constexpr std::size_t max_kept = 256;
   /// The most bytes that the relayed broadcasts may take together.
-  static constexpr std::size_t relayed_bytes_max = std::size_t{256} * 1024;
+  static constexpr std::size_t max_relayed_bytes = std::size_t{256} * 1024;
 
  private:
   struct usage {

@@ -49,7 +49,7 @@ struct config {
   /// Whether the application is going to join through seeds, so that we must not serve before.
   bool expects_join = false;
 
-  unsigned local_health_max = 8;  ///< The highest local health score (Lifeguard's S).
+  unsigned max_local_health = 8;  ///< The highest local health score (Lifeguard's S).
   /// A suspicion's timeout reaches its minimum when this many further members have confirmed the
   /// suspicion (Lifeguard's K).
   unsigned suspicion_confirmations = 3;

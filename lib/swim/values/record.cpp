@@ -148,10 +148,10 @@ std::size_t encoded_claims_size(const claim_map& claims) noexcept {
 bool within_limits(const service_map& services) noexcept {
   std::size_t sum = 0;
   for (const auto& [name, address] : services) {
-    if (name.empty() || name.size() > service_max || address.size() > service_max) return false;
+    if (name.empty() || name.size() > max_service || address.size() > max_service) return false;
     sum += 2 + name.size() + address.size();
   }
-  return sum <= services_max;
+  return sum <= max_services;
 }
 
 std::uint64_t hash_bytes(std::string_view bytes) noexcept {
@@ -171,11 +171,11 @@ record::record(const record_fields& from) noexcept
       phase(from.phase) {}
 
 record_ptr make_record(const record_fields& from) {
-  LIFERING_CHECK(from.unknown_fields.size() <= unknown_fields_max);
+  LIFERING_CHECK(from.unknown_fields.size() <= max_unknown_fields);
   std::size_t size = from.unknown_fields.size();
   for_each_text<const member>(from, [&](const text_description& description, const auto& value) {
     const std::size_t text_size = to_text(value).size();
-    LIFERING_CHECK(text_size <= description.size_max);
+    LIFERING_CHECK(text_size <= description.max_size);
     size += text_size;
   });
   auto* const result = ::new (::operator new(sizeof(record) + size)) record(from);

@@ -16,23 +16,23 @@
 namespace lifering::swim {
 
 // Limits in bytes, which every decoder enforces and every size bound relies on.
-inline constexpr std::size_t name_max = 255;
-inline constexpr std::size_t zone_max = 64;
+inline constexpr std::size_t max_name = 255;
+inline constexpr std::size_t max_zone = 64;
 /// The limit for a service address, and for each name and each address in `services`.
-inline constexpr std::size_t service_max = 255;
+inline constexpr std::size_t max_service = 255;
 /// The limit for all names and addresses in `services` together, counting 2 more bytes for each
 /// pair. That leaves room for three groups of tenants, and keeps the number of pairs below 256,
 /// which the ring table requires.
-inline constexpr std::size_t services_max = 750;
-inline constexpr std::size_t metadata_max = 512;
+inline constexpr std::size_t max_services = 750;
+inline constexpr std::size_t max_metadata = 512;
 /// The size limit in bytes for a member's claims: the ring segments and keys that the balancer or
 /// an operator has assigned to it, on all rings together. `claim_map` says how they are counted.
-inline constexpr std::size_t claims_max = 1000;
+inline constexpr std::size_t max_claims = 1000;
 /// The size limit for the text that names a member's version of lifering, such as "0.1.0".
-inline constexpr std::size_t version_max = 32;
+inline constexpr std::size_t max_version = 32;
 /// The size limit for the fields that a later protocol version adds to a record, which we pass on.
-inline constexpr std::size_t unknown_fields_max = 1024;
-static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
+inline constexpr std::size_t max_unknown_fields = 1024;
+static_assert(max_services < max_unknown_fields, "older members relay it as an unknown field");
 
 /// Whether a member in this state is present, which means alive or suspect.
 constexpr bool is_present(member_state state) noexcept {
@@ -57,19 +57,19 @@ enum class text_field : std::uint8_t { name, zone, service, services, metadata, 
 /// The size limit and the Protobuf field number of one text field of a member.
 struct text_description {
   text_field field;
-  std::size_t size_max;
+  std::size_t max_size;
   int wire_number;  ///< The field number in wire/record.proto.
 };
 
 /// One description for each text field, in the order of the enum `text_field`.
 inline constexpr std::array text_descriptions{
-    text_description{text_field::name, name_max, 1},
-    text_description{text_field::zone, zone_max, 7},
-    text_description{text_field::service, service_max, 8},
-    text_description{text_field::services, services_max, 17},
-    text_description{text_field::metadata, metadata_max, 9},
-    text_description{text_field::claims, claims_max, 18},
-    text_description{text_field::version, version_max, 19},
+    text_description{text_field::name, max_name, 1},
+    text_description{text_field::zone, max_zone, 7},
+    text_description{text_field::service, max_service, 8},
+    text_description{text_field::services, max_services, 17},
+    text_description{text_field::metadata, max_metadata, 9},
+    text_description{text_field::claims, max_claims, 18},
+    text_description{text_field::version, max_version, 19},
 };
 
 /// Calls `visit(description, value)` for each text field of a `member` or a `const member`.
@@ -93,7 +93,7 @@ bool from_text(std::string_view text, claim_map& value);
 /// The number of bytes that a member's claimed segments and keys take in its record.
 std::size_t encoded_claims_size(const claim_map& claims) noexcept;
 
-/// Whether no service name is empty, and `service_max` and `services_max` are kept.
+/// Whether no service name is empty, and `max_service` and `max_services` are kept.
 bool within_limits(const service_map& services) noexcept;
 
 /// Everything that an `alive` update says about a member. A change of any field comes with a higher
@@ -213,7 +213,7 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
 
 /// The highest incarnation that we accept. When an accusation uses more than half of this range,
 /// the accused member moves to its next epoch, in which incarnations begin at 1 again.
-inline constexpr std::uint64_t incarnation_max = std::uint64_t{1} << 48;
+inline constexpr std::uint64_t max_incarnation = std::uint64_t{1} << 48;
 
 /// The most by which one packet may raise a member's generation (the high bits of its epoch), so
 /// that a forged packet can't use up the range.

@@ -393,7 +393,7 @@ class postgres_states final : public state_store {
     base::time_point next_full_scan{};
   };
   static constexpr int pause_per_full_scan_time = 300;
-  static constexpr std::chrono::minutes full_scan_pause_max{5};
+  static constexpr std::chrono::minutes max_full_scan_pause{5};
 
   /// Returns whether more expired rows may be left.
   bool continue_sweep(sweep& state, milliseconds timeout, stores::deadline_type deadline) {
@@ -410,7 +410,7 @@ class postgres_states final : public state_store {
     if (is_full_scan) {
       state.next_full_scan =
           began + std::min<base::duration>(pause_per_full_scan_time * (base::boot_time() - began),
-                                           full_scan_pause_max);
+                                           max_full_scan_pause);
     }
     if (!ran) throw stores::store_error{ran.error, ran.message};
     return state.has_more = ran.value;

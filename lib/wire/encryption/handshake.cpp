@@ -20,7 +20,7 @@ constexpr std::chrono::seconds echo_lifetime{2};
 // retry takes over.
 constexpr std::chrono::seconds request_lifetime{1};
 /// How many received challenges, and how many sent requests, we keep in case we must resend them.
-constexpr std::size_t recent_max = 32;
+constexpr std::size_t max_recent = 32;
 
 /// The number of the time period that a challenge made at `time` belongs to.
 std::uint64_t period_of(base::time_point time) {
@@ -44,7 +44,7 @@ bool is_empty(const swim::packet& packet) noexcept {
 /// Appends the entry, and drops the oldest one if the list is full.
 template <class Entry>
 void remember(std::list<Entry>& in, Entry entry) {
-  if (in.size() == recent_max) in.pop_front();
+  if (in.size() == max_recent) in.pop_front();
   in.push_back(std::move(entry));
 }
 
@@ -95,16 +95,16 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
                                       std::vector<std::uint8_t>& out) {
   LIFERING_CHECK(!reply.empty());
   const auto updates_within = [&](std::size_t bytes) {
-    return protocol.updates_within(bytes - std::min(bytes, codec_.overhead() + handshake_size_max));
+    return protocol.updates_within(bytes - std::min(bytes, codec_.overhead() + max_handshake_size));
   };
-  size = std::min(size, datagram_max_);
+  size = std::min(size, max_datagram_);
   swim::packet outgoing;
   if (reply.echo != 0) {
     expire(now);
     remember(echoes_, {to, now + echo_lifetime, reply.echo});
     const auto dropped = std::ranges::find(requests_, to, &recent_entry<swim::body>::peer);
     if (dropped != requests_.end()) {
-      outgoing = updates_within(std::min(size, datagram_max_ - swim::size_bound(dropped->value)));
+      outgoing = updates_within(std::min(size, max_datagram_ - swim::size_bound(dropped->value)));
       // Attach our gossip updates only if the peer is a member, or if the request is our attempt to
       // join it (view_compare). Any other peer may belong to a different cluster with the same id,
       // and our updates would merge the two clusters.

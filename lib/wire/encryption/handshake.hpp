@@ -34,9 +34,9 @@ swim::packet empty_packet(const swim::record& self);
 /// each direction, both sides are verified and the ping is answered.
 class datagram_handshake {
  public:
-  /// `datagram_max`: the largest datagram that we send.
-  datagram_handshake(codec& coder, std::size_t datagram_max)
-      : codec_(coder), datagram_max_(datagram_max) {}
+  /// `max_datagram`: the largest datagram that we send.
+  datagram_handshake(codec& coder, std::size_t max_datagram)
+      : codec_(coder), max_datagram_(max_datagram) {}
 
   /// What to do with a received datagram.
   struct verdict {
@@ -79,7 +79,7 @@ class datagram_handshake {
   void expire(base::time_point now);
 
   codec& codec_;
-  const std::size_t datagram_max_;
+  const std::size_t max_datagram_;
   challenger challenger_;
   /// The challenges that we have received recently, oldest first. We echo them in our next packets
   /// too, in case our first echo was lost.

@@ -52,7 +52,7 @@ result<std::vector<key_ptr>> load_keys(const std::string& path) {
   if (secret_key::from_text(path))
     return {{errc::invalid_option, "expected the path of a key file, but got an encryption key"}};
   base::secret_text text;
-  if (auto found = base::read_secret_file(path, key_file_max, text))
+  if (auto found = base::read_secret_file(path, max_key_file, text))
     return {{found->code, found->text}};
   return parse_keys(path, text.view());
 }
@@ -65,7 +65,7 @@ result<> store_keys(const key_set& from, base::replacement mode) {
                       "cannot be updated because more than one key file is configured; configure a "
                       "single key file");
   if (from.keys.empty()) return file_error(path, "cannot be updated because the keyring is empty");
-  base::secret_text text(key_file_max);
+  base::secret_text text(max_key_file);
   char* end = text.data();
   for (const auto& key : from.keys) {
     end = std::ranges::copy(key->to_text().view(), end).out;

@@ -13,7 +13,7 @@
 namespace lifering::wire {
 
 /// The size limit of a key file, in bytes.
-inline constexpr std::size_t key_file_max = 4096;
+inline constexpr std::size_t max_key_file = 4096;
 
 /// Parses the content of a key file; keyring::add_file() describes the format. An error message
 /// names `path` and the line number, but never shows the content.

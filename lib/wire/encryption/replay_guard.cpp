@@ -9,7 +9,7 @@
 namespace lifering::wire {
 
 static_assert(replay_window::width <= UINT16_MAX, "16 bits must identify a number in the window");
-static_assert(replay_window::recent_max <= UINT8_MAX);
+static_assert(replay_window::max_recent <= UINT8_MAX);
 
 /// Restores a sequence number from its low 16 bits. That is possible because all kept numbers are
 /// within `width` of the highest.
@@ -26,7 +26,7 @@ bool replay_window::accept(std::uint64_t number) noexcept {
              recent_end) {
     return false;
   }
-  if (count_ == recent_max) forget_smallest();
+  if (count_ == max_recent) forget_smallest();
   if (number <= floor()) return false;
   recent_[count_++] = static_cast<std::uint16_t>(number);
   return true;
@@ -57,7 +57,7 @@ void replay_window::begin_after(std::uint64_t number) noexcept {
   count_ = 0;
 }
 
-replay_guard::replay_guard(std::size_t max) : senders_max_(max) {
+replay_guard::replay_guard(std::size_t max) : max_senders_(max) {
   LIFERING_CHECK(max > 0 && max < none);
 }
 
@@ -78,7 +78,7 @@ bool replay_guard::accept(std::string_view name, std::uint64_t epoch, std::uint6
 replay_guard::slot replay_guard::add(std::uint64_t id) {
   const auto id_of = [this](std::uint32_t which) { return senders_[which].id; };
   auto added = static_cast<slot>(senders_.size());
-  if (senders_.size() < senders_max_) {
+  if (senders_.size() < max_senders_) {
     senders_.emplace_back();
   } else {
     added = (unverified_.oldest != none ? unverified_ : verified_).oldest;
@@ -123,7 +123,7 @@ void replay_guard::mark_verified(std::string_view name, std::uint64_t epoch, std
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
   // Do nothing if the table is full of verified senders. Adding this sender would evict one of
   // them, which would then have to repeat the handshake.
-  const bool is_full_of_verified = senders_.size() == senders_max_ && unverified_.oldest == none;
+  const bool is_full_of_verified = senders_.size() == max_senders_ && unverified_.oldest == none;
   if (!is_full_of_verified) mark_verified(name, epoch, number);
 }
 

@@ -18,9 +18,9 @@ namespace lifering::wire {
 class replay_window {
  public:
   /// The limits for packets that arrive out of order. A late packet is accepted only if fewer than
-  /// `recent_max` newer packets have overtaken it, and its sequence number is less than `width`
+  /// `max_recent` newer packets have overtaken it, and its sequence number is less than `width`
   /// below the highest one received.
-  static constexpr std::size_t recent_max = 16;
+  static constexpr std::size_t max_recent = 16;
   static constexpr std::size_t width = 4096;
 
   /// Records a number; false if it was seen before or is older than the window.
@@ -43,7 +43,7 @@ class replay_window {
 
   std::uint64_t highest_ = 0;  ///< The highest sequence number that we have received.
   // The sequence numbers above floor() that we have received, as their low 16 bits.
-  std::array<std::uint16_t, recent_max> recent_{};
+  std::array<std::uint16_t, max_recent> recent_{};
   std::uint16_t window_size_ = 0;  ///< How far below `highest_` a number is still accepted.
   std::uint8_t count_ = 0;         // How many entries of `recent_` are in use.
 };
@@ -112,7 +112,7 @@ class replay_guard {
   void link(slot which);
   void unlink(slot which);
 
-  std::size_t senders_max_;
+  std::size_t max_senders_;
   // This is a deque, because a vector's spare capacity would waste a quarter of the memory on
   // average.
   std::deque<sender_entry> senders_;

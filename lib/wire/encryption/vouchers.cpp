@@ -35,7 +35,7 @@ constexpr std::size_t list_header_size = 2 + 3;
 
 }  // namespace
 
-void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
+void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t max_size,
                     pb::Packet& to) {
   std::size_t size = list_header_size;
   // The number of records visited since the last voucher that we wrote. The receiver matches
@@ -47,7 +47,7 @@ void write_vouchers(const swim::packet& from, const replay_guard& guard, std::si
     if (number == 0) return;
     const std::size_t added_size = static_cast<std::size_t>(records_since_voucher - 1) +
                                    google::protobuf::io::CodedOutputStream::VarintSize64(number);
-    if (size + added_size > size_max) return;
+    if (size + added_size > max_size) return;
     size += added_size;
     while (--records_since_voucher > 0)
       to.add_vouchers(0);

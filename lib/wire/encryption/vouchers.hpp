@@ -21,13 +21,13 @@ class Packet;
 /// The bytes of a datagram that are reserved for vouchers. A voucher is a varint that grows with
 /// its member's packet count, so fewer of them fit after years of uptime. If a voucher is left out,
 /// the receiver just does a handshake with that member.
-inline constexpr std::size_t vouchers_size_max = 64;
+inline constexpr std::size_t max_vouchers_size = 64;
 
-/// Adds vouchers to the outgoing message `to`, using at most `size_max` bytes. For each member
+/// Adds vouchers to the outgoing message `to`, using at most `max_size` bytes. For each member
 /// record in `from`, the voucher is the latest sequence number that we have seen from that member,
 /// if the member is verified. The receiver can then refuse replays of that member's older packets
 /// without first doing a handshake.
-void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
+void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t max_size,
                     pb::Packet& to);
 
 /// Marks as verified each member in the received packet `from` that has a voucher. `numbers` are

@@ -257,23 +257,23 @@ TEST_CASE("the waits before a bootstrap end exactly on time") {
 TEST_CASE("a view takes up to 1024 members") {
   scripted_peers peers;
   std::vector<node_record> newcomers;
-  for (node_id id = 5; id <= nodes_max + 1; ++id)
+  for (node_id id = 5; id <= max_nodes + 1; ++id)
     newcomers.push_back(peers.record(id));
   peers.tell(2, peers.change(newcomers));
-  CHECK((peers.members.contains(nodes_max) && !peers.members.contains(nodes_max + 1)));
+  CHECK((peers.members.contains(max_nodes) && !peers.members.contains(max_nodes + 1)));
 }
 
 TEST_CASE("of more than 1024 tombstones the oldest is forgotten, even if it is not fenced") {
   scripted_peers peers;
   const removal_state oldest = GENERATE(removal_state::silent, removal_state::fenced);
   std::vector<tombstone> removed{{5000, 1, oldest, 1000}};
-  for (node_id id = 100; removed.size() < tombstones_max; ++id)
+  for (node_id id = 100; removed.size() < max_tombstones; ++id)
     removed.push_back({id, 2, removal_state::fenced});
   peers.tell(2, peers.change({}, removed));
   CHECK(peers.members.was_removed(5000));
   peers.tell(2, peers.change({}, {{99, 3, removal_state::fenced}}));
   CHECK(!peers.members.was_removed(5000));
-  CHECK(peers.after_reconnecting(6000).tombstones.size() == tombstones_max);
+  CHECK(peers.after_reconnecting(6000).tombstones.size() == max_tombstones);
   for (const node_id id : {2U, 3U, 4U})
     peers.tell(id, peers.agreement());
   CHECK(peers.members.settled());

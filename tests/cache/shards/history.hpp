@@ -62,7 +62,7 @@ class history_checker {
         first = i;
         last = i + 1;
       }
-      if (visited.size() > states_max) throw std::length_error("the history is too concurrent");
+      if (visited.size() > max_states) throw std::length_error("the history is too concurrent");
       const bool erasable =
           erasures < possible_erasures_.size() && possible_erasures_[erasures] <= horizon;
       for (std::size_t i = first; i < last; ++i) {
@@ -82,7 +82,7 @@ class history_checker {
   /// Which operations have taken effect, the value, and how many possible erasures are used up.
   using state = std::tuple<std::string, std::string, std::size_t>;
 
-  static constexpr std::size_t states_max = 200'000;
+  static constexpr std::size_t max_states = 200'000;
 
   loss rule_;
   std::vector<recorded_operation> operations_;

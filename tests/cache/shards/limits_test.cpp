@@ -74,7 +74,7 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
        [](number n) -> payload {
          return report{.current = {.members = {{5, "a"}, {n, "b"}}}};
        }},
-      {"members", nodes_max, nodes_max + 1,
+      {"members", max_nodes, max_nodes + 1,
        [](number n) -> payload {
          report made;
          for (node_id id = 1; id <= n; ++id)
@@ -87,7 +87,7 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
        [](number n) -> payload {
          return report{.current = {.round = static_cast<std::uint32_t>(n)}, .digest = 1};
        }},
-      {"tombstones", tombstones_max, tombstones_max + 1,
+      {"tombstones", max_tombstones, max_tombstones + 1,
        [](number n) -> payload {
          return report{.tombstones = std::vector<tombstone>(n), .digest = 1};
        }},
@@ -101,17 +101,17 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
        [](number n) -> payload {
          return assignment{0, n};
        }},
-      {"replicas of a shard", nodes_max, nodes_max + 1,
+      {"replicas of a shard", max_nodes, max_nodes + 1,
        [](number n) -> payload {
          return assignment{0, 0, node_list(n)};
        }},
       {"time of a pong", INT64_MAX - 1, INT64_MAX, [](number n) -> payload { return pong{n}; }},
       {"short key", 1, 0, [](number n) -> payload { return shard_request{.key = text(n)}; }},
-      {"key", key_size_max, key_size_max + 1,
+      {"key", max_key_size, max_key_size + 1,
        [](number n) -> payload { return shard_request{.key = text(n)}; }},
-      {"request", value_size_max, value_size_max + 1,
+      {"request", max_value_size, max_value_size + 1,
        [](number n) -> payload { return shard_request{.key = "k", .body = text(n)}; }},
-      {"response", value_size_max, value_size_max + 1,
+      {"response", max_value_size, max_value_size + 1,
        [](number n) -> payload { return response{.body = text(n)}; }},
       {"outcome", 6, 7,
        [](number n) -> payload {
@@ -146,9 +146,9 @@ TEST_CASE("a store takes an entry that fills it, and a value that save() can jus
   CHECK(!small.put(0, "k", text(920)));
 
   register_store large;
-  CHECK(large.put(0, "k", text(saved_size_max - 16)));
-  CHECK(large.save(0, "k").value().size() == saved_size_max);
-  CHECK(!large.put(0, "k", text(saved_size_max - 15)));
+  CHECK(large.put(0, "k", text(max_saved_size - 16)));
+  CHECK(large.save(0, "k").value().size() == max_saved_size);
+  CHECK(!large.put(0, "k", text(max_saved_size - 15)));
 }
 
 TEST_CASE("an entry with less than a microsecond left is not saved, since 0 would mean for ever") {
@@ -232,10 +232,10 @@ struct single_node {
   register_store& entries = world.hosts[0].entries;
 };
 
-TEST_CASE("a response may have value_size_max bytes") {
+TEST_CASE("a response may have max_value_size bytes") {
   single_node node;
-  node.put("largest", value_size_max);
-  node.put("too large", value_size_max + 1);
+  node.put("largest", max_value_size);
+  node.put("too large", max_value_size + 1);
   CHECK(node.world.submit(0, "largest").result == outcome::done);
   CHECK(node.world.submit(0, "too large").result == outcome::too_large);
 }

@@ -111,8 +111,8 @@ TEST_CASE("an entry that arrives takes its place by the time of its last use") {
 
 TEST_CASE("a memory store agrees with a plain list through random use") {
   using entry = std::pair<std::string, std::string>;  // A key's last digit is its shard.
-  constexpr std::size_t bytes_max = 20'000;
-  register_store entries(bytes_max);
+  constexpr std::size_t max_bytes = 20'000;
+  register_store entries(max_bytes);
   std::list<entry> model;
   const auto model_bytes = [&] {
     std::size_t sum = 0;
@@ -143,7 +143,7 @@ TEST_CASE("a memory store agrees with a plain list through random use") {
       if (known != model.end()) model.erase(known);
       model.emplace_front(key, std::string(random() % 100, static_cast<char>(step)));
       entries.put(shard, key, model.front().second);
-      while (model_bytes() > bytes_max)
+      while (model_bytes() > max_bytes)
         model.pop_back();
     }
     REQUIRE(entries.used().bytes == model_bytes());

@@ -124,7 +124,7 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
   std::string key = "k";
   while (b.node.owner(key) != "b")
     key += 'k';
-  const std::string value(is_sanitized ? 1 << 20 : detail::value_size_max, 'v');
+  const std::string value(is_sanitized ? 1 << 20 : detail::max_value_size, 'v');
   write_key(a.node, key, value).or_throw();
 
   b.member.stop();
@@ -261,7 +261,7 @@ TEST_CASE("a stranger with a member's node id is neither authenticated nor buffe
 
   // A node that read this would close the connection for the malformed frame, or take all 16 MiB.
   const std::string junk =
-      framed("\xff") + number(detail::value_size_max) + std::string(detail::value_size_max, 'x');
+      framed("\xff") + number(detail::max_value_size) + std::string(detail::max_value_size, 'x');
   impostor.socket.non_blocking(true);
   std::size_t taken = 0;
   for (int turn = 0; turn < 200; ++turn) {
@@ -271,7 +271,7 @@ TEST_CASE("a stranger with a member's node id is neither authenticated nor buffe
     write_key(a.node, std::to_string(turn), "value")
         .or_throw();  // So the node's thread has had a turn.
   }
-  CHECK(taken < detail::value_size_max / 2);
+  CHECK(taken < detail::max_value_size / 2);
 }
 
 /// Connects from a loopback address, sends the request, and returns whether any byte comes back.

@@ -23,8 +23,8 @@ lifering::cache_node_options simulated(std::uint64_t replicas) {
 
 /// Half of the runs copy slowly, so that faults hit copies under way. The same faults last for many
 /// leases in one run, and for hardly one in another.
-lifering::cache_node_options varied(std::uint64_t seed, std::uint64_t replicas_min) {
-  auto settings = simulated(replicas_min + seed % (4 - replicas_min));
+lifering::cache_node_options varied(std::uint64_t seed, std::uint64_t min_replicas) {
+  auto settings = simulated(min_replicas + seed % (4 - min_replicas));
   lifering::base::rng random(~seed);
   settings.move_bytes_per_second = random.below(2) * 1200;  // About 50 entries.
   settings.lease = std::array{200ms, 300ms, 500ms, 1000ms}[random.below(4)];
@@ -48,7 +48,7 @@ void plan_a_move(shard_simulator& world) {
 /// Sometimes stops the requests for so long that the nodes of a large group become idle. They
 /// resume at some time after the next fault.
 void maybe_idle(shard_simulator& world) {
-  if (shard_simulator::small_group_max == host_count || !world.workload ||
+  if (shard_simulator::max_small_group == host_count || !world.workload ||
       world.random.chance(1, 2))
     return;
   world.idle_until = world.now + 2s + std::chrono::milliseconds(world.random.below(1500));
@@ -926,7 +926,7 @@ TEST_CASE("the hot keys of a full cache survive a rolling restart") {
   auto settings = simulated(replicas);
   settings.shard_bits = 6;
   shard_simulator world(1, settings, 4);
-  const std::string value(shard_simulator::bytes_max / 100, 'v');
+  const std::string value(shard_simulator::max_bytes / 100, 'v');
   const unsigned tenth = 4 * 100 / replicas / 10;
   const auto misses = [&] {
     for (unsigned i = 0; i < tenth; ++i)
@@ -1064,15 +1064,15 @@ TEST_CASE("a read of many keys takes one request for each owner, and more only i
   shard_simulator world(1, simulated(2), 3);
   std::size_t count = 100;
   std::size_t value_size = 10;
-  std::uint64_t requests_min = 3;
-  std::uint64_t requests_max = 100;
+  std::uint64_t min_forwarded = 3;
+  std::uint64_t max_forwarded = 100;
   std::function<void()> fault = [] {};
   SECTION("as a rule") {
-    requests_min = requests_max = 2;
+    min_forwarded = max_forwarded = 2;
   }
   SECTION("more keys than a request takes") {
     count = 2000;
-    requests_max = 8;
+    max_forwarded = 8;
   }
   SECTION("more bytes than a response takes") {
     count = 16;
@@ -1102,8 +1102,8 @@ TEST_CASE("a read of many keys takes one request for each owner, and more only i
   CHECK(std::ranges::count_if(world.calls, [&](const auto& call) {
           return !call.writes && call.seen.saw == value_of(call.key);
         }) == std::ssize(keys));
-  CHECK(world.hosts[0].counters.forwarded - before >= requests_min);
-  CHECK(world.hosts[0].counters.forwarded - before <= requests_max);
+  CHECK(world.hosts[0].counters.forwarded - before >= min_forwarded);
+  CHECK(world.hosts[0].counters.forwarded - before <= max_forwarded);
 }
 
 TEST_CASE("a read of many keys ends at its deadline or with its node, and keeps what it has got") {
@@ -1175,7 +1175,7 @@ TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   const std::size_t owner = world.owner_of("key");
   world.hosts[owner].frozen = true;
   world.gossip_works = false;
-  const std::string value(is_large ? detail::value_size_max : 1, 'v');
+  const std::string value(is_large ? detail::max_value_size : 1, 'v');
   const auto& waiting = world.submit(1 - owner, "key", value);
   CHECK(world.submit(1 - owner, "key", "2").result == outcome::busy);
   world.run_for(1990ms);

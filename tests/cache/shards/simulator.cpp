@@ -12,10 +12,10 @@ namespace {
 using namespace std::chrono_literals;
 
 /// A connection ends after this many leases without a receipt, as it does with the default lease.
-constexpr int silent_leases_max = 3;
+constexpr int max_silent_leases = 3;
 constexpr std::uint64_t workload_keys = 12;
 /// For each key. The history checker takes exponential time in this number.
-constexpr int concurrent_writes_max = 6;
+constexpr int max_concurrent_writes = 6;
 
 void ensure(bool holds, const char* broken) {
   if (!holds) throw std::logic_error(broken);
@@ -135,7 +135,7 @@ void shard_simulator::new_machine(host& at, detail::rejoin_state before) {
   at.has_joined = false;
   at.node.emplace(
       detail::machine_context{at.settings, *at.store, at, at.counters, at.clock(), source,
-                              small_group_max},
+                              max_small_group},
       detail::node_record{random.below(10) * 1000 + ++last_node_number_, name, "", name},
       std::move(before));
 }
@@ -233,7 +233,7 @@ void shard_simulator::submit_random() {
   int pending = 0;
   for (host& each : hosts)
     pending += each.pending_writes[key];
-  if (!value || pending < concurrent_writes_max) submit(at.index, key, value);
+  if (!value || pending < max_concurrent_writes) submit(at.index, key, value);
 }
 
 std::size_t shard_simulator::owner_of(std::string_view key) {
@@ -256,7 +256,7 @@ void shard_simulator::carry(connection& link) {
     link.receiver_answers.on_answer();
   }
   if (link.open && runs(from) &&
-      ((link.receiver_answers.is_silent(now, silent_leases_max * settings.lease) &&
+      ((link.receiver_answers.is_silent(now, max_silent_leases * settings.lease) &&
         heeds_receipts) ||
        random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000))) {
     link.open = false;

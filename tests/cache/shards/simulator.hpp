@@ -31,7 +31,7 @@ namespace detail = lifering::cache_detail;
 class shard_simulator {
  public:
   static constexpr std::size_t host_count = 6;
-  static constexpr std::size_t bytes_max = 2 << 20;  ///< Of each host's store.
+  static constexpr std::size_t max_bytes = 2 << 20;  ///< Of each host's store.
 
   static constexpr detail::duration seed_timeout = std::chrono::seconds{10};
 
@@ -53,7 +53,7 @@ class shard_simulator {
     shard_simulator* world = nullptr;
     std::size_t index = 0;
     int clock_rate = 1000;  ///< It must not change once the host has started.
-    register_store entries{bytes_max};
+    register_store entries{max_bytes};
     detail::memory_store* store = &entries;  ///< What the next node uses.
     lifering::cache_node_options settings;  ///< Likewise, so they may change only while it is down.
     lifering::cache_node_stats counters;
@@ -87,7 +87,7 @@ class shard_simulator {
 
   /// A sweep sets this to run its stories by the rules of large groups too, in which nodes become
   /// idle and use delegated leases.
-  static inline std::size_t small_group_max = host_count;
+  static inline std::size_t max_small_group = host_count;
   /// A sweep sets this too. Each host then has a clock rate of its own, and a lease between two
   /// thirds of the given one and all of it. Every third seed has sidecars.
   static inline bool hosts_differ = false;

@@ -12,8 +12,8 @@ namespace lifering_test {
 
 /// While this exists, groups of more than two nodes follow the rules of large groups.
 struct large_group_rules {
-  large_group_rules() { shard_simulator::small_group_max = 2; }
-  ~large_group_rules() { shard_simulator::small_group_max = shard_simulator::host_count; }
+  large_group_rules() { shard_simulator::max_small_group = 2; }
+  ~large_group_rules() { shard_simulator::max_small_group = shard_simulator::host_count; }
 };
 
 /// While this exists, hosts differ in their clock rates and leases.

@@ -50,7 +50,7 @@ TEST_CASE("a blocked sink gets the oldest lines in order, and then the number of
     log(lifering::log_level::info, std::string(100, ' ') + std::to_string(i));
   const auto kept = count - queue.dropped();
   CHECK(kept > 1000);
-  CHECK(kept * 100 < log_queue::bytes_max);
+  CHECK(kept * 100 < log_queue::max_bytes);
 
   sink.open();
   const auto notice = std::to_string(queue.dropped()) + " log lines were dropped";

@@ -111,7 +111,7 @@ TEST_CASE("in a large cluster each keeps the peers that follow its name", "[peer
     present.push_back(lifering::swim::make_record(one));
   }
   const auto chosen = peers_file::choose(present, "290", {});
-  REQUIRE(chosen.size() == peers_file::peers_max);
+  REQUIRE(chosen.size() == peers_file::max_peers);
   CHECK(chosen.front().port == 291);
   CHECK(chosen[9].port == 100);
 

@@ -14,8 +14,8 @@ cluster_options cluster_options_of(const balancing_setup& setup) {
   cluster_options made{setup.members + 2, setup.seed,
                        *find_profile(setup.spans_continents ? "wan" : "lan")};
   if (setup.spans_continents)
-    made.profile.network = {.latency_min = std::chrono::milliseconds{300},
-                            .latency_max = std::chrono::milliseconds{500}};
+    made.profile.network = {.min_latency = std::chrono::milliseconds{300},
+                            .max_latency = std::chrono::milliseconds{500}};
   made.profile.network.loss = setup.loss;
   made.seeds = member_set(setup.members + 1, setup.members + 2);
   return made;

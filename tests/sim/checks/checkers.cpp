@@ -50,7 +50,7 @@ std::string_view check_limits(const table_sizes& sizes, const swim::config& limi
   if (sizes.queued > sizes.present + sizes.tombstones + 1)
     return "more updates queued than subjects";
   if (sizes.suspicions > sizes.present) return "more suspicions than members";
-  if (sizes.health > limits.local_health_max) return "local health beyond its scale";
+  if (sizes.health > limits.max_local_health) return "local health beyond its scale";
   return {};
 }
 

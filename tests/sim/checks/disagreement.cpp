@@ -23,8 +23,8 @@ double seconds(duration time) {
 }  // namespace
 
 disagreement::disagreement(cluster& of)
-    : cluster_(of), place_of_(of.size() + std::size_t{1}, watched_max) {
-  const std::size_t count = std::min<std::size_t>(of.size(), watched_max);
+    : cluster_(of), place_of_(of.size() + std::size_t{1}, max_watched) {
+  const std::size_t count = std::min<std::size_t>(of.size(), max_watched);
   for (std::size_t i = 0; i < count; ++i) {
     const auto which = static_cast<member_id>(1 + i * of.size() / count);
     place_of_[which] = i;
@@ -40,14 +40,14 @@ double disagreement::integral() const {
 
 void disagreement::on_stopped(member_id which) {
   const std::size_t place = place_of_[which];
-  if (place == watched_max) return;
+  if (place == max_watched) return;
   rings_[place].reset();
   measure_soon();
 }
 
 void disagreement::look(member_id at) {
   const std::size_t place = place_of_[at];
-  if (place == watched_max) return;
+  if (place == max_watched) return;
   const std::uint64_t ring = cluster_.at(at).published().ring;
   if (std::exchange(seen_[place], ring) == ring && rings_[place]) return;
   rings_[place] = ring_of(at);

@@ -20,7 +20,7 @@ namespace lifering::sim {
 class disagreement final : public observer {
  public:
   /// Up to this many members, evenly spread, are watched.
-  static constexpr std::size_t watched_max = 32;
+  static constexpr std::size_t max_watched = 32;
   /// The number of hashes whose owners are compared.
   static constexpr std::size_t sample_hashes = 256;
   static constexpr duration resolution = std::chrono::milliseconds{10};
@@ -50,7 +50,7 @@ class disagreement final : public observer {
 
   cluster& cluster_;
   std::vector<member_id> watched_;
-  // The index into watched_, by member_id; watched_max for the others.
+  // The index into watched_, by member_id; max_watched for the others.
   std::vector<std::size_t> place_of_;
   // The rings of the watched members; null while a member doesn't run.
   std::vector<ring_pointer> rings_;

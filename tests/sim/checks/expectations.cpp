@@ -198,7 +198,7 @@ verdict expectations::judge_amount(item_id which) const {
   const auto& sent = run_.sent.so_far();
   const auto seconds = static_cast<double>(sent.member_seconds - from.sent.member_seconds);
   if (item.what == wanted::rows_at_most) {
-    seen = static_cast<double>(run_.history.rows_max());
+    seen = static_cast<double>(run_.history.max_rows());
   } else if (item.what == wanted::health_at_most) {
     seen = static_cast<double>(worst_health_.at(which));
   } else if (item.what == wanted::dampings_at_most) {

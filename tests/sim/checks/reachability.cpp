@@ -7,7 +7,7 @@ namespace lifering::sim {
 
 reachability::reachability(const cluster& of) : cluster_(of) {
   const std::size_t slots = of.size() + std::size_t{1};
-  if (of.size() <= members_max) lost_since_.assign(slots, std::vector(slots, base::never));
+  if (of.size() <= max_members) lost_since_.assign(slots, std::vector(slots, base::never));
 }
 
 bool reachability::has_path(member_id from, member_id to) const noexcept {
@@ -29,7 +29,7 @@ std::vector<member_id> reachability::update() {
   if (lost_since_.empty()) return {};
   const member_id size = cluster_.size();
   // Warshall's algorithm for the transitive closure.
-  std::vector<std::bitset<members_max + 1>> reaches(size + std::size_t{1});
+  std::vector<std::bitset<max_members + 1>> reaches(size + std::size_t{1});
   for (member_id from = 1; from <= size; ++from) {
     for (member_id to = 1; to <= size; ++to)
       reaches[from][to] = from == to || has_path(from, to);

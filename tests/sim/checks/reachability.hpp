@@ -8,11 +8,11 @@
 namespace lifering::sim {
 
 /// Follows the strongly connected components of the network. A member that is paused or blocked is
-/// connected to nobody. Clusters of more than `members_max` always count as connected, because an
+/// connected to nobody. Clusters of more than `max_members` always count as connected, because an
 /// update takes cubic time.
 class reachability {
  public:
-  static constexpr member_id members_max = 128;
+  static constexpr member_id max_members = 128;
 
   explicit reachability(const cluster& of);
 

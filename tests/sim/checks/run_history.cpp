@@ -99,13 +99,13 @@ void run_history::failed(member_id at, member_id subject, std::uint64_t epoch) {
 void run_history::on_step(member_id at, const swim::packet*) {
   if (cluster_.running(at)) {
     const auto& machine = cluster_.at(at).machine();
-    rows_max_ = std::max(rows_max_, machine.present_members() + machine.tombstones());
+    max_rows_ = std::max(max_rows_, machine.present_members() + machine.tombstones());
   }
   look();
 }
 
 void run_history::look() {
-  rings_max_ = std::max(rings_max_, from_events_.distinct_rings());
+  max_rings_ = std::max(max_rings_, from_events_.distinct_rings());
   const bool agreed = from_events_.agreed();
   if (agreed == agreement_changes_.back().agreed) return;
   // Several changes within one moment leave the last one.

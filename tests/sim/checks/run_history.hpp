@@ -74,8 +74,8 @@ class run_history final : public observer {
   /// The end of the last time without agreement.
   std::optional<time_point> agreed_since() const;
 
-  std::size_t distinct_rings_max() const noexcept { return rings_max_; }
-  std::size_t rows_max() const noexcept { return rows_max_; }
+  std::size_t max_distinct_rings() const noexcept { return max_rings_; }
+  std::size_t max_rows() const noexcept { return max_rows_; }
 
   /// How often each member heard a broadcast, by payload.
   const std::map<std::string, std::vector<std::uint32_t>>& deliveries() const noexcept {
@@ -106,8 +106,8 @@ class run_history final : public observer {
   std::vector<agreement_change> agreement_changes_;
   std::map<std::string, std::vector<std::uint32_t>> deliveries_;
   std::vector<std::optional<time_point>> isolated_;
-  std::size_t rings_max_ = 0;
-  std::size_t rows_max_ = 0;
+  std::size_t max_rings_ = 0;
+  std::size_t max_rows_ = 0;
 };
 
 }  // namespace lifering::sim

@@ -10,7 +10,7 @@ std::optional<member_id> parse_member(std::string_view text) {
   member_id value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
-  if (value == 0 || value > member_id_max) return std::nullopt;
+  if (value == 0 || value > max_member_id) return std::nullopt;
   return value;
 }
 
@@ -51,7 +51,7 @@ member_id member_set::greatest() const noexcept {
 }
 
 bool member_set::is_all() const noexcept {
-  return ranges_.size() == 1 && ranges_[0].first == 1 && ranges_[0].last == member_id_max;
+  return ranges_.size() == 1 && ranges_[0].first == 1 && ranges_[0].last == max_member_id;
 }
 
 std::string member_set::to_string() const {

@@ -12,7 +12,7 @@ namespace lifering::sim {
 /// The number of a simulated member, from 1.
 using member_id = std::uint32_t;
 
-inline constexpr member_id member_id_max = 65'535;  // Two bytes of a simulated address.
+inline constexpr member_id max_member_id = 65'535;  // Two bytes of a simulated address.
 
 class member_set {
  public:
@@ -20,7 +20,7 @@ class member_set {
   explicit member_set(member_id only) : ranges_{{only, only}} {}
   member_set(member_id first, member_id last) : ranges_{{first, last}} {}
 
-  static member_set all() { return {1, member_id_max}; }
+  static member_set all() { return {1, max_member_id}; }
 
   /// The inverse of to_string(). Nothing for other texts, empty ranges and numbers out of bounds.
   static std::optional<member_set> parse(std::string_view text);

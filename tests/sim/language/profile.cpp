@@ -27,8 +27,8 @@ profile wan() {
   timing.tolerated_outage = 12s;
   timing.push_pull_interval = 60s;
   timing.stream_timeout = 30s;
-  result.network.latency_min = 20ms;
-  result.network.latency_max = 120ms;
+  result.network.min_latency = 20ms;
+  result.network.max_latency = 120ms;
   return result;
 }
 
@@ -42,15 +42,15 @@ profile local() {
   timing.tolerated_outage = 1s;
   timing.push_pull_interval = 10s;
   timing.stream_timeout = 5s;
-  result.network.latency_min = 20us;
-  result.network.latency_max = 200us;
+  result.network.min_latency = 20us;
+  result.network.max_latency = 200us;
   return result;
 }
 
 /// The highest value of a parameter. It is far above any sensible one, and products of such values
 /// don't overflow.
-constexpr std::uint64_t number_max = 1'000'000;
-constexpr auto duration_max = std::chrono::hours(24 * 30);
+constexpr std::uint64_t max_number = 1'000'000;
+constexpr auto max_duration = std::chrono::hours(24 * 30);
 
 /// Whether zero has a meaning.
 enum class zero : std::uint8_t { allowed, refused };
@@ -59,7 +59,7 @@ template <class Value>
 bool assign(Value& to, std::string_view text, zero rule = zero::allowed) {
   if constexpr (std::is_same_v<Value, std::chrono::milliseconds>) {
     const auto value = parse_duration(text);
-    if (!value || *value % 1ms != 0ns || *value > duration_max) return false;
+    if (!value || *value % 1ms != 0ns || *value > max_duration) return false;
     if (rule == zero::refused && *value == 0ns) return false;
     to = std::chrono::duration_cast<std::chrono::milliseconds>(*value);
   } else if constexpr (std::is_same_v<Value, bool>) {
@@ -68,7 +68,7 @@ bool assign(Value& to, std::string_view text, zero rule = zero::allowed) {
   } else {
     std::uint64_t value = 0;
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (error != std::errc{} || end != text.data() + text.size() || value > number_max)
+    if (error != std::errc{} || end != text.data() + text.size() || value > max_number)
       return false;
     if (rule == zero::refused && value == 0) return false;
     to = static_cast<Value>(value);
@@ -105,7 +105,7 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
   if (name == "tombstone_time") return assign(timing.tombstone_time, value, zero::refused);
   if (name == "tolerated_outage") return assign(timing.tolerated_outage, value);
   if (name == "flap_damping_time") return assign(timing.flap_damping_time, value);
-  if (name == "local_health_max") return assign(machine.local_health_max, value);
+  if (name == "local_health_max") return assign(machine.max_local_health, value);
   if (name == "serve_alone") return assign(machine.serve_alone, value);
   if (name == "bootstrap_expect") return assign(machine.bootstrap_expect, value);
   if (name == "take_all_when_isolated") return assign(machine.take_all_when_isolated, value);

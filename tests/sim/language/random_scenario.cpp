@@ -33,11 +33,11 @@ class drawer {
   scenario draw() {
     // Most faults that we have met need a small cluster, and those runs are also the quickest.
     const member_id largest = random_.chance(1, 10)
-                                  ? part_.members_max
-                                  : std::clamp(7U, part_.members_min, part_.members_max);
+                                  ? part_.max_members
+                                  : std::clamp(7U, part_.min_members, part_.max_members);
     result_.member_count =
-        part_.members_min +
-        static_cast<member_id>(random_.below(largest - part_.members_min + 1ULL));
+        part_.min_members +
+        static_cast<member_id>(random_.below(largest - part_.min_members + 1ULL));
     result_.masked = part_.masked;
     result_.random.reset();
     draw_settings();
@@ -165,8 +165,8 @@ class drawer {
 
   void draw_network() {
     auto& network = result_.profile.network;
-    const ppm loss_max = one_of<ppm>({0, 0, 0, 10'000, 100'000, 300'000});
-    const auto loss = static_cast<ppm>(random_.below(loss_max + 1));
+    const ppm max_loss = one_of<ppm>({0, 0, 0, 10'000, 100'000, 300'000});
+    const auto loss = static_cast<ppm>(random_.below(max_loss + 1));
     const ppm duplicate = static_cast<ppm>(random_.below(50'000));
     const ppm reorder = static_cast<ppm>(random_.below(50'000));
     if (!masked("loss")) network.loss = std::max(network.loss, loss);
@@ -176,8 +176,8 @@ class drawer {
     if (random_.chance(1, 3)) {
       const base::duration latency = one_of<base::duration>({10ms, 30ms, 60ms, 99ms});
       const bool is_steady = random_.chance(1, 2);
-      if (!masked("latency")) network.latency_max = latency;
-      if (!masked("latency") && is_steady) network.latency_min = latency;
+      if (!masked("latency")) network.max_latency = latency;
+      if (!masked("latency") && is_steady) network.min_latency = latency;
       // Reordering exceeds that limit, so these runs are the ones that check the short deadlines.
       if (random_.chance(1, 2)) network.reorder = 0;
     }

@@ -111,8 +111,8 @@ struct expectation {
 
 /// `random 2..40 for 60s`: sizes and faults are drawn from the seed.
 struct random_part {
-  member_id members_min = 2;
-  member_id members_max = 40;
+  member_id min_members = 2;
+  member_id max_members = 40;
   base::duration length{};
   std::vector<std::string> masked;  ///< Faults that are drawn, but don't happen.
   friend bool operator==(const random_part&, const random_part&) = default;

@@ -72,7 +72,7 @@ void read_link(line_reader& line, scenario_action& to) {
   line.expect("|");
   to.other = line.take_members();
   line.expect("latency");
-  read_latency(line, to.link.latency_min, to.link.latency_max);
+  read_latency(line, to.link.min_latency, to.link.max_latency);
   if (line.accept("bandwidth")) to.link.bandwidth = read_bandwidth(line);
 }
 
@@ -93,13 +93,13 @@ void read_throttle(line_reader& line, scenario_action& to) {
 void read_metadata(line_reader& line, scenario_action& to) {
   if (!line.accept("of")) {
     to.text = line.take_quoted("metadata");
-    if (to.text.size() > swim::metadata_max) {
+    if (to.text.size() > swim::max_metadata) {
       line.fail("the metadata has " + std::to_string(to.text.size()) + " bytes; at most " +
-                std::to_string(swim::metadata_max) + " would do");
+                std::to_string(swim::max_metadata) + " would do");
     }
     return;
   }
-  const auto size = line.take_number("number of bytes", 1, swim::metadata_max);
+  const auto size = line.take_number("number of bytes", 1, swim::max_metadata);
   line.expect("bytes");
   to.text = std::to_string(size);
   to.text.resize(size, 'm');
@@ -108,7 +108,7 @@ void read_metadata(line_reader& line, scenario_action& to) {
 misconfiguration read_misconfiguration(line_reader& line) {
   using wrong = misconfiguration::kind;
   if (line.accept("as"))
-    return {wrong::name, static_cast<member_id>(line.take_number("member", 1, member_id_max))};
+    return {wrong::name, static_cast<member_id>(line.take_number("member", 1, max_member_id))};
   if (!line.accept("misconfigured")) return {};
   return {line.accept("transport") ? wrong::transport : wrong::settings};
 }
@@ -319,7 +319,7 @@ expectation read_expectation(line_reader& line) {
 }
 
 void read_members(line_reader& line, scenario& to) {
-  to.member_count = static_cast<member_id>(line.take_number("number of members", 1, member_id_max));
+  to.member_count = static_cast<member_id>(line.take_number("number of members", 1, max_member_id));
   to.formed = line.accept("formed");
 }
 
@@ -332,8 +332,8 @@ void read_random(line_reader& line, scenario& to) {
   if (!min || !max || min->greatest() < 2 || min->greatest() > max->greatest()) {
     line.fail("\"" + word + "\" is no range of sizes; 2..40 would be");
   }
-  part.members_min = min->greatest();
-  part.members_max = max->greatest();
+  part.min_members = min->greatest();
+  part.max_members = max->greatest();
   line.expect("for");
   part.length = line.take_duration("duration");
   if (part.length <= base::duration::zero()) line.fail("faults take some time");
@@ -365,7 +365,7 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
   } else if (word == "seeds") {
     to.seeds = line.take_members();
   } else if (word == "latency") {
-    read_latency(line, network.latency_min, network.latency_max);
+    read_latency(line, network.min_latency, network.max_latency);
   } else if (word == "loss") {
     network.loss = line.take_probability("probability");
   } else if (word == "duplicate") {

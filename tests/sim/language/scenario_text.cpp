@@ -30,8 +30,8 @@ std::string settings_text(const scenario& from) {
   for (const auto& line : from.adjustments)
     text.append(line).append("\n");
   text.append("seeds ").append(from.seeds.to_string()).append("\n");
-  text.append("latency ").append(to_string(network.latency_min)).append("..");
-  text.append(to_string(network.latency_max)).append("\n");
+  text.append("latency ").append(to_string(network.min_latency)).append("..");
+  text.append(to_string(network.max_latency)).append("\n");
   if (from.start_apart != base::duration::zero()) {
     text.append("start ").append(to_string(from.start_apart)).append(" apart\n");
   }
@@ -104,8 +104,8 @@ std::string to_text(const scenario_action& from) {
       break;
     case kind::link:
       text.append("link ").append(targets).append(" | ").append(from.other.to_string());
-      text.append(" latency ").append(to_string(from.link.latency_min));
-      text.append("..").append(to_string(from.link.latency_max));
+      text.append(" latency ").append(to_string(from.link.min_latency));
+      text.append("..").append(to_string(from.link.max_latency));
       if (from.link.bandwidth != 0)
         text.append(" bandwidth ").append(std::to_string(from.link.bandwidth));
       break;

@@ -79,7 +79,7 @@ TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") 
   swim::config limits;
   limits.limits.members = 10;
   limits.limits.tombstones = 16;
-  limits.local_health_max = 8;
+  limits.max_local_health = 8;
   CHECK(check_limits({10, 16, 27, 10, 8}, limits).empty());
   CHECK_FALSE(check_limits({11, 0, 0, 0, 0}, limits).empty());
   CHECK_FALSE(check_limits({10, 17, 0, 0, 0}, limits).empty());

@@ -84,7 +84,7 @@ TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked onc
 
 TEST_CASE("the largest answers of 300 members overrun no socket buffer", "[sim][query]") {
   queried_cluster all(300);
-  const std::string largest(all.net.at(300).machine().query_payload_max(), 'x');
+  const std::string largest(all.net.at(300).machine().max_query_payload(), 'x');
   CHECK(all.ask({"", largest}).responses.size() == 300);
   CHECK(all.took < 125ms);  // Five rounds, so none was repeated.
   all.ask({"too much", largest});

@@ -51,7 +51,7 @@ expect no false failures after 30s
   CHECK(read.formed);
   CHECK(read.profile.machine.timing.probe_interval == 300ms);  // Whatever the order of lines.
   CHECK(read.profile.machine.timing.gossip_peers == 4);
-  CHECK(read.profile.network.latency_max == 50ms);
+  CHECK(read.profile.network.max_latency == 50ms);
   CHECK(read.profile.network.loss == 50'000);
   CHECK(read.start_apart == 100ms);
   REQUIRE(read.actions.size() == 9);

@@ -105,7 +105,7 @@ TEST_CASE("disagreement counts the time in which rings differ", "[sim][simulatio
   // Two halves agree within themselves (20 of 45 pairs), and differ on most keys across.
   CHECK(apart.disagreement_s > 10);
   CHECK(apart.disagreement_s < 60);
-  CHECK(apart.fingerprints_max >= 2);
+  CHECK(apart.max_fingerprints >= 2);
 }
 
 TEST_CASE("the JSON result has all documented fields", "[sim][simulation]") {

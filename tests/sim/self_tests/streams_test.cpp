@@ -25,7 +25,7 @@ struct stream_pair final : stream_user {
 
   static network_options options() {
     network_options result;
-    result.latency_min = result.latency_max = 10ms;
+    result.min_latency = result.max_latency = 10ms;
     return result;
   }
 

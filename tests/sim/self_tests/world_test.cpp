@@ -66,7 +66,7 @@ struct wire_pair {
 
   static network_options fixed_latency(duration latency) {
     network_options options;
-    options.latency_min = options.latency_max = latency;
+    options.min_latency = options.max_latency = latency;
     return options;
   }
 
@@ -98,8 +98,8 @@ TEST_CASE("a datagram takes its latency and no less", "[sim][network]") {
 
 TEST_CASE("latencies spread over the whole range", "[sim][network]") {
   network_options options;
-  options.latency_min = 1ms;
-  options.latency_max = 3ms;
+  options.min_latency = 1ms;
+  options.max_latency = 3ms;
   wire_pair pair(options);
   for (int i = 0; i < 1000; ++i)
     pair.send(1, 2);

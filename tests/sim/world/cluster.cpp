@@ -48,7 +48,7 @@ cluster::cluster(const cluster_options& options)
       random_(derived(options.seed, for_cluster)),
       members_(options.member_count + std::size_t{1}),
       initial_(options.member_count + std::size_t{1}) {
-  LIFERING_CHECK(options.member_count > 0 && options.member_count <= member_id_max);
+  LIFERING_CHECK(options.member_count > 0 && options.member_count <= max_member_id);
   const swim::config& machine = options.profile.machine;
   lifering::options common{.keys = options.is_encrypted ? keyring_of(0) : nullptr,
                            .serve_alone = machine.serve_alone,

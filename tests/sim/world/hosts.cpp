@@ -18,7 +18,7 @@ hosts::hosts(world& clock, faults& record, member_id member_count, std::size_t r
       table_(member_count + std::size_t{1}) {}
 
 endpoint hosts::address_of(member_id member, std::uint8_t moves) {
-  LIFERING_CHECK(member > 0 && member <= member_id_max);
+  LIFERING_CHECK(member > 0 && member <= max_member_id);
   return endpoint::v4(
       {10, moves, static_cast<std::uint8_t>(member >> 8), static_cast<std::uint8_t>(member & 0xff)},
       member_port);

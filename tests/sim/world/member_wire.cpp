@@ -20,8 +20,8 @@ member_wire::member_wire(cluster& around, member_id id, std::shared_ptr<const ke
 void member_wire::set_budgets(swim::config& settings) const {
   const bool has_key = codec_.encrypts();
   settings.datagram_budget =
-      settings.limits.datagram - codec_.overhead() - (has_key ? wire::handshake_size_max : 0);
-  settings.vouching_room = has_key ? wire::vouchers_size_max : 0;
+      settings.limits.datagram - codec_.overhead() - (has_key ? wire::max_handshake_size : 0);
+  settings.vouching_room = has_key ? wire::max_vouchers_size : 0;
 }
 
 void member_wire::check_size(const swim::packet& content, std::size_t limit) {
@@ -112,7 +112,7 @@ void member_wire::send_frame(swim::stream_id stream, const swim::packet& content
   const bool may_be_larger =
       std::holds_alternative<swim::user_message>(content.body) || codec_.encrypts();
   check_size(content,
-             may_be_larger ? wire::packet_max : cluster_.options().profile.machine.frame_budget);
+             may_be_larger ? wire::max_packet : cluster_.options().profile.machine.frame_budget);
   cluster_.notify(&observer::on_sent, id_, content, encoded_.size(), true);
   send_encoded(stream);
 }

@@ -10,8 +10,8 @@ namespace lifering::sim {
 network::network(world& clock, faults& state, hosts& where, network_options options,
                  base::rng random)
     : clock_(clock), faults_(state), hosts_(where), options_(options), random_(random) {
-  LIFERING_CHECK(options_.latency_min <= options_.latency_max);
-  LIFERING_CHECK(options_.latency_min.count() >= 0);
+  LIFERING_CHECK(options_.min_latency <= options_.max_latency);
+  LIFERING_CHECK(options_.min_latency.count() >= 0);
 }
 
 void network::connect(receiver on_receive, refusal on_refusal) {
@@ -56,7 +56,7 @@ void network::send(member_id from, const endpoint& to, std::span<const std::uint
   line += *on_link;
   if (is_late) {
     ++counters_.held_back;
-    first += options_.latency_max * held_back;
+    first += options_.max_latency * held_back;
   }
   transmit(from, to, datagram, line + first);
   if (is_double) {
@@ -120,8 +120,8 @@ bool network::passes(member_id from, member_id to) {
 
 duration network::draw_latency() {
   const auto spread =
-      static_cast<std::uint64_t>((options_.latency_max - options_.latency_min).count());
-  return options_.latency_min + duration{static_cast<std::int64_t>(random_.below(spread + 1))};
+      static_cast<std::uint64_t>((options_.max_latency - options_.min_latency).count());
+  return options_.min_latency + duration{static_cast<std::int64_t>(random_.below(spread + 1))};
 }
 
 duration network::backlog(member_id from) const noexcept {

@@ -18,8 +18,8 @@
 namespace lifering::sim {
 
 struct network_options {
-  duration latency_min = std::chrono::microseconds{200};  ///< One way, uniform between the two.
-  duration latency_max = std::chrono::milliseconds{2};
+  duration min_latency = std::chrono::microseconds{200};  ///< One way, uniform between the two.
+  duration max_latency = std::chrono::milliseconds{2};
   ppm loss = 0;
   ppm duplicate = 0;
   ppm reorder = 0;                ///< Held back by another one to ten longest latencies.
@@ -33,8 +33,8 @@ struct network_options {
 /// The connection between two groups of members, such as two regions. All packets between the
 /// groups share it, and each direction has its own queue.
 struct link_options {
-  duration latency_min{};  ///< One way, in addition to the network's latency.
-  duration latency_max{};
+  duration min_latency{};  ///< One way, in addition to the network's latency.
+  duration max_latency{};
   std::uint64_t bandwidth = 0;  ///< Bytes a second in each direction; 0: without bound.
 
   friend bool operator==(const link_options&, const link_options&) = default;

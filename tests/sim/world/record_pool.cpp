@@ -37,7 +37,7 @@ member_id id_of_name(std::string_view name) noexcept {
   name.remove_prefix(name_prefix.size());
   member_id member = 0;
   const auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), member);
-  if (error != std::errc{} || end != name.data() + name.size() || member > member_id_max) return 0;
+  if (error != std::errc{} || end != name.data() + name.size() || member > max_member_id) return 0;
   return member;
 }
 

@@ -10,7 +10,7 @@ namespace lifering::sim {
 namespace {
 
 /// A state machine that wants to be woken this often at one moment would spin for ever.
-constexpr unsigned wakes_at_once_max = 1000;
+constexpr unsigned max_wakes_at_once = 1000;
 
 template <class... Handlers>
 struct overloaded : Handlers... {
@@ -94,7 +94,7 @@ void simulated_member::wake() {
   if (!process_ || std::min(machine().next_deadline(), next_deadline()) > clock()) return;
   wakes_at_once_ = last_wake_ == clock() ? wakes_at_once_ + 1 : 0;
   last_wake_ = clock();
-  if (wakes_at_once_ > wakes_at_once_max) {
+  if (wakes_at_once_ > max_wakes_at_once) {
     cluster_.broken.add(id_, "a machine asks to be woken again and again at one moment");
     return cluster_.stop(id_, presence::refusing);
   }

@@ -190,7 +190,7 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
   cluster.form();
   const auto peer = cluster.machine(1).self();
   const std::string name(peer->name());
-  const std::size_t largest = cluster.machine(1).broadcast_payload_max();
+  const std::size_t largest = cluster.machine(1).max_broadcast_payload();
   std::vector<std::size_t> relayed;
   cluster.filter = [&](std::size_t, std::size_t, const packet& content) {
     for (const auto& each : content.broadcasts)
@@ -241,7 +241,7 @@ TEST_CASE("broadcasts are kept within their limits, the newest of them", "[swim]
   const std::uint64_t kept = queue.kept().size();
   const std::uint64_t first = queue.kept().at(0).content.sequence;
   CHECK(kept > 100);
-  CHECK(kept * size_bound(numbered(1000, 2000)) <= broadcast_queue::relayed_bytes_max);
+  CHECK(kept * size_bound(numbered(1000, 2000)) <= broadcast_queue::max_relayed_bytes);
   CHECK(first == 1000 - kept + 1);
   CHECK(queue.waiting() == kept);
 }
@@ -250,11 +250,11 @@ TEST_CASE("the queue keeps exactly as many broadcasts and bytes as its limits al
   broadcast_queue small, large;
   // A size that divides the limit, so that the queue fills to the last byte.
   const std::size_t payload = 4096 - (broadcast_queue::size_at_any_age(numbered(1, 4000)) - 4000);
-  for (std::uint64_t i = 0; i < 2 * broadcast_queue::kept_max; ++i) {
+  for (std::uint64_t i = 0; i < 2 * broadcast_queue::max_kept; ++i) {
     small.put(numbered(1), false, {});
     large.put(numbered(1, payload), false, {});
   }
-  CHECK(small.kept().size() == broadcast_queue::kept_max);
-  CHECK(large.kept().size() == broadcast_queue::relayed_bytes_max / 4096);
+  CHECK(small.kept().size() == broadcast_queue::max_kept);
+  CHECK(large.kept().size() == broadcast_queue::max_relayed_bytes / 4096);
   CHECK(large.never_sent() == large.kept().size());
 }

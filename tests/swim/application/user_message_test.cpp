@@ -231,10 +231,10 @@ TEST_CASE("the longest message of a datagram is sent, one byte more is refused",
     largest = std::max(largest, size_bound(content));
     return true;
   };
-  const std::size_t direct = cluster.machine(0).direct_payload_max();
+  const std::size_t direct = cluster.machine(0).max_direct_payload();
   send(cluster, 0, "m2", false, std::string(direct, 'x'), 900);
   send(cluster, 0, "m2", false, std::string(direct + 1, 'x'), 901);
-  const std::size_t all = cluster.machine(0).broadcast_payload_max();
+  const std::size_t all = cluster.machine(0).max_broadcast_payload();
   send(cluster, 0, "", false, std::string(all, 'x'), 902);
   send(cluster, 0, "", false, std::string(all + 1, 'x'), 903);
   cluster.run_for(10s);

@@ -290,7 +290,7 @@ TEST_CASE("accusers of a suspicion are bounded, and none is added to other updat
   std::set<std::string> accusers;
   for (int i = 0; i < 50; ++i)
     accusers.insert(take(queue, plenty, 60).front().accuser);
-  CHECK(accusers.size() == suspicion::accusers_max);
+  CHECK(accusers.size() == suspicion::max_accusers);
   queue.put(2, gossip_class::failure, make_update(2, 1));
   queue.add_accuser(2, {"late", 1, false});
   queue.add_accuser(77, {"nobody", 1, false});

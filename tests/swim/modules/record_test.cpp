@@ -19,7 +19,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
   made.metadata.assign(metadata, 'm');
   if (metadata != 0) made.claims = {{"", {.pins = {{"key", 1}}, .segments = {7, 70000}}}};
-  if (zone != 0) made.version.assign(version_max, 'v');
+  if (zone != 0) made.version.assign(max_version, 'v');
   made.unknown_fields.assign(unknown, 'u');
   return made;
 }
@@ -30,7 +30,7 @@ TEST_CASE("a record holds every field at each of its limits", "[swim][record]") 
   // Catch2 3 prints what it generates, and this program lacks the layer that prints a member.
   const record_fields cases[] = {
       with_texts(0, 0, 0, 0, 0), with_texts(1, 0, 3, 0, 5), with_texts(1, 2, 0, 4, 0),
-      with_texts(name_max, zone_max, service_max, metadata_max, unknown_fields_max)};
+      with_texts(max_name, max_zone, max_service, max_metadata, max_unknown_fields)};
   record_fields given = cases[GENERATE(0, 1, 2, 3)];
   given.epoch = ~std::uint64_t{0};
   given.incarnation = ~std::uint64_t{0} - 1;
@@ -162,11 +162,11 @@ TEST_CASE("encoded claims are accepted up to each limit, and only in ascending o
 }
 
 TEST_CASE("services are accepted up to each limit, and each name only once", "[swim][record]") {
-  const std::string longest(service_max, 's');
+  const std::string longest(max_service, 's');
   const auto filling = [&](std::size_t extra) {
     return service_map{{"a", longest},
                        {"b", longest},
-                       {"c", std::string(services_max - 2 * service_max - 9 + extra, 's')}};
+                       {"c", std::string(max_services - 2 * max_service - 9 + extra, 's')}};
   };
   const std::pair<service_map, bool> cases[] = {{service_map{{longest, longest}}, true},
                                                 {service_map{{longest + "s", ""}}, false},

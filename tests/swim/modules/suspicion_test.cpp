@@ -90,10 +90,10 @@ TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
   CHECK_FALSE(running.add({"a", 1, false}));
   CHECK_FALSE(running.add({"a", 2, false}));  // another epoch of it isn't independent
   CHECK(running.accusers.size() == 1);
-  for (std::size_t i = 1; i < suspicion::accusers_max; ++i)
+  for (std::size_t i = 1; i < suspicion::max_accusers; ++i)
     CHECK(running.add({"b" + std::to_string(i), 1, false}));
   CHECK_FALSE(running.add({"one too many", 1, true}));
-  CHECK(running.accusers.size() == suspicion::accusers_max);
+  CHECK(running.accusers.size() == suspicion::max_accusers);
   CHECK(running.find("a") != nullptr);
   CHECK(running.find("one too many") == nullptr);
   CHECK(running.refusals() == 0);

@@ -40,7 +40,7 @@ class digest {
         now.exchanges_awaited, now.round_trip, now.round_trip_deviation, now.probe_timeout);
     add(of.connectivity(), of.out_of_ring(), of.is_established(), of.rejection(), of.local_health(),
         of.tombstones(), of.unreplaced().size(), of.updates_within(200));
-    add(of.direct_payload_max(), of.broadcast_payload_max(), of.query_payload_max());
+    add(of.max_direct_payload(), of.max_broadcast_payload(), of.max_query_payload());
     of.for_each_member([this](const auto&... fields) { add(fields...); });
     for (const peer_observation& peer : of.peers())
       add(peer.heard, peer.round_trip, peer.fingerprint, peer.agreement);

@@ -49,9 +49,9 @@ random_run::random_run(std::uint64_t seed) : random_(seed) {
 
 std::uint64_t random_run::play() {
   start_members();
-  const std::size_t pause_max = one_of<std::size_t>({1, 2, 8});
+  const std::size_t max_pause = one_of<std::size_t>({1, 2, 8});
   for (std::size_t step = 0; step < 40; ++step) {
-    if (!one_in(4)) cluster_.run_for(some_time() * (1 + step % pause_max) / 2 / tick * tick);
+    if (!one_in(4)) cluster_.run_for(some_time() * (1 + step % max_pause) / 2 / tick * tick);
     const std::size_t member = one_in(2) ? cluster_.size() - 1 : some_member();
     if (cluster_.at(member).running) {
       actions_[below(actions_.size())](member);
@@ -272,17 +272,17 @@ void random_run::add_commands() {
     return change;
   });
   add([this](std::size_t member) {
-    const std::size_t largest = cluster_.machine(member).direct_payload_max();
+    const std::size_t largest = cluster_.machine(member).max_direct_payload();
     return send_command{new_command(member), some_name(), one_in(2),
                         std::string(one_of<std::size_t>({0, 1, 5, 5, largest, largest + 1}), 'd')};
   });
   add([this](std::size_t member) {
-    const std::size_t largest = cluster_.machine(member).broadcast_payload_max();
+    const std::size_t largest = cluster_.machine(member).max_broadcast_payload();
     return send_command{new_command(member), "", false,
                         std::string(one_of<std::size_t>({5, 5, largest, largest + 1}), 'b')};
   });
   add([this](std::size_t member) {
-    const std::size_t largest = cluster_.machine(member).query_payload_max() - 6;
+    const std::size_t largest = cluster_.machine(member).max_query_payload() - 6;
     question asked{one_of({"change", "lookup"})};
     asked.payload.assign(one_of<std::size_t>({1, 1, 1, largest, largest + 1}), 'q');
     if (one_in(2)) asked.to = {some_name(), some_name()};
@@ -438,7 +438,7 @@ void random_run::on_effects(std::size_t member, const effects& out) {
     } else if constexpr (std::is_same_v<kind, open_stream>) {
       cluster_.deliver_after(output.deadline, member, stream_ended{output.stream, errc::timed_out});
     } else if constexpr (std::is_same_v<kind, query_received>) {
-      const std::size_t largest = cluster_.machine(member).query_payload_max();
+      const std::size_t largest = cluster_.machine(member).max_query_payload();
       answer_command answer{output.ticket, {}};
       if (!one_in(4))
         answer.payload.emplace(one_of<std::size_t>({1, 1, largest, largest + 1}), 'a');
@@ -463,7 +463,7 @@ view_row random_run::forged_row(std::size_t receiver) {
     row.subject = cluster_.machine(some_member()).self();
   record_fields fields = fields_of(*row.subject);
   fields.incarnation = near(fields.incarnation);
-  if (one_in(25)) fields.incarnation = near(one_of({incarnation_max / 2, incarnation_max}));
+  if (one_in(25)) fields.incarnation = near(one_of({max_incarnation / 2, max_incarnation}));
   const std::uint64_t salt = salt_of(fields.epoch) + (one_in(8) ? 1 : 0);
   std::uint64_t generation = generation_of(fields.epoch);
   if (one_in(3)) generation = near(generation + (one_in(8) ? generation_window - 1 : 0));

@@ -16,7 +16,7 @@ inline config piggyback_only() {
 /// timeout.
 inline config only_swim() {
   config made = piggyback_only();
-  made.local_health_max = 0;
+  made.max_local_health = 0;
   made.timing.suspicion_max_timeout_multiplier = 1;
   return made;
 }
