@@ -1,7 +1,7 @@
 # Writes the source file that defines build_version(): the release, and a checksum of the library's sources. Unlike a commit's
-# name, that also tells apart archives, and trees with local changes.
+# name, that also distinguishes archives, and trees with local changes.
 #
-#   cmake -D ROOT=<folder> -D VERSION=<release> -D OUTPUT=<file> -P build_version.cmake
+#   cmake -D ROOT=<directory> -D VERSION=<release> -D OUTPUT=<file> -P build_version.cmake
 #
 # When it is included, it only sets `versioned_sources`.
 if(NOT CMAKE_SCRIPT_MODE_FILE)

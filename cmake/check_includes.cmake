@@ -1,24 +1,24 @@
-# Rejects an #include that runs against the plan of the house (lib/README.md has the picture).
+# Rejects an #include that violates the layering rules (see the diagram in lib/README.md).
 #
 #   cmake -D ROOT=<source tree> -P check_includes.cmake
 #
-# Each rule names a folder or file and the kinds of header that may be included there; the first rule whose path is a
+# Each rule names a directory or file and the kinds of header that may be included there; the first rule whose path is a
 # prefix of the file's path decides. The kinds:
-#   std       the C++ standard library, but for what `impure` names
+#   std       the C++ standard library, except what `impure` covers
 #   impure    its clocks, threads, random numbers and floating-point functions, which a pure layer must not see
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
 #   base ring compat swim wire net client cluster control cache balancer ownership tenants stores    the headers of that layer of lib/
-#   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
-#   cache_store cache_wire cache_group cache_shards cache_loading    the lower folders of lib/cache; part of `cache`
-#   cluster_lifecycle    lib/cluster/lifecycle, the pure machines of the facade; part of `cluster`
+#   swim_values swim_state swim_membership    the lower directories of lib/swim; part of `swim`
+#   cache_store cache_wire cache_group cache_shards cache_loading    the lower directories of lib/cache; part of `cache`
+#   cluster_lifecycle    lib/cluster/lifecycle, the pure state machines of the facade; part of `cluster`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
-#   ares asio grpc protobuf spdlog sodium xxhash cli11    the libraries from outside
+#   ares asio grpc protobuf spdlog sodium xxhash cli11    third-party libraries
 #   programs  what the programs share, lib/programs/common
 #   support sim catch benchmark        what only tests may see
-#   local     the file's own folder, where that isn't a layer
+#   local     the file's own directory, where that isn't a layer
 cmake_minimum_required(VERSION 3.22)
 
 set(rules
@@ -137,10 +137,10 @@ set(value_headers balancer build_version callback claims config diagnostics endp
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
-# kind_of(<include as written, with its brackets or quotes> <folder of the file that has it> <out>)
-function(kind_of include own_folder out)
+# kind_of(<include as written, with its brackets or quotes> <directory of the file that has it> <out>)
+function(kind_of include own_directory out)
   string(REGEX REPLACE "^[<\"](.*)[>\"]$" "\\1" path "${include}")
-  cmake_path(GET path PARENT_PATH folder)
+  cmake_path(GET path PARENT_PATH directory)
   cmake_path(GET path STEM name)
   if(path MATCHES "\\.\\.")
     set(kind "relative")
@@ -157,7 +157,7 @@ function(kind_of include own_folder out)
     endif()
   elseif(path MATCHES "^(ares|asio|spdlog|sodium|benchmark)[./]")
     set(kind ${CMAKE_MATCH_1})
-  elseif(path MATCHES "^boost/asio/" AND own_folder STREQUAL "lifering")
+  elseif(path MATCHES "^boost/asio/" AND own_directory STREQUAL "lifering")
     set(kind "asio")
   elseif(path MATCHES "^grpcpp/")
     set(kind "grpc")
@@ -177,7 +177,7 @@ function(kind_of include own_folder out)
     set(kind swim_${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|tenants|stores|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
+  elseif(include MATCHES "^\"" AND directory MATCHES "^(${own_directory})?$")
     set(kind "local")
   elseif(include MATCHES "^\"")
     set(kind "foreign")
@@ -239,12 +239,12 @@ foreach(file IN LISTS files)
     string(APPEND complaints "  ${file}: no layering rule matches this file\n")
     continue()
   endif()
-  cmake_path(GET file PARENT_PATH own_folder)
-  cmake_path(GET own_folder FILENAME own_folder)
+  cmake_path(GET file PARENT_PATH own_directory)
+  cmake_path(GET own_directory FILENAME own_directory)
   file(STRINGS ${ROOT}/${file} lines REGEX "^[ \t]*#[ \t]*include[ \t]*[<\"]")
   foreach(line IN LISTS lines)
     string(REGEX MATCH "[<\"][^>\"]*[>\"]" include "${line}")
-    kind_of("${include}" ${own_folder} kind)
+    kind_of("${include}" ${own_directory} kind)
     if(NOT kind IN_LIST allowed)
       string(APPEND complaints "  ${file}: must not include ${include} (${kind})\n")
     endif()

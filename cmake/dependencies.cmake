@@ -1,5 +1,5 @@
 # Finds all that lifering is built from. It stops with one message if the core lacks anything, and leaves out the other
-# parts whose libraries are missing or too old.
+# components whose libraries are missing or too old.
 include(${CMAKE_CURRENT_LIST_DIR}/find.cmake)
 
 # lifering_find_headers(<name> <header> <target>...)
@@ -8,25 +8,25 @@ include(${CMAKE_CURRENT_LIST_DIR}/find.cmake)
 # project's target gives only its include path, and none of its definitions. <name>_ROOT names one more place to look.
 function(lifering_find_headers name header)
   string(TOLOWER ${name} ours)
-  string(TOUPPER LIFERING_${name}_INCLUDE_DIR folder)
+  string(TOUPPER LIFERING_${name}_INCLUDE_DIR cache_variable)
   foreach(target IN LISTS ARGN)
     if(TARGET ${target})
-      set(${folder} $<TARGET_PROPERTY:${target},INTERFACE_INCLUDE_DIRECTORIES>)
+      set(${cache_variable} $<TARGET_PROPERTY:${target},INTERFACE_INCLUDE_DIRECTORIES>)
       break()
     endif()
   endforeach()
-  if(NOT ${folder})
-    find_path(${folder} ${header} HINTS ${${name}_ROOT} ENV ${name}_ROOT PATH_SUFFIXES include)
-    mark_as_advanced(${folder})
+  if(NOT ${cache_variable})
+    find_path(${cache_variable} ${header} HINTS ${${name}_ROOT} ENV ${name}_ROOT PATH_SUFFIXES include)
+    mark_as_advanced(${cache_variable})
   endif()
-  if(${folder})
+  if(${cache_variable})
     add_library(lifering_${ours}_headers INTERFACE)
     add_library(lifering::${ours} ALIAS lifering_${ours}_headers)
-    target_include_directories(lifering_${ours}_headers SYSTEM INTERFACE ${${folder}})
+    target_include_directories(lifering_${ours}_headers SYSTEM INTERFACE ${${cache_variable}})
   endif()
 endfunction()
 
-# lifering_require(<option> <sentence> <target>...): turns the option off and says the sentence, unless all targets exist.
+# lifering_require(<option> <sentence> <target>...): turns the option off and prints the sentence, unless all targets exist.
 function(lifering_require option sentence)
   foreach(target IN LISTS ARGN)
     if(${option} AND NOT TARGET ${target})
@@ -86,7 +86,7 @@ endif()
 # came before it, and memory of one source file would be freed wrongly by another.
 target_compile_definitions(lifering_asio_headers INTERFACE ASIO_STANDALONE ASIO_DISABLE_STD_ALIGNED_ALLOC)
 
-# --- What the other parts need ---
+# --- What the other components need ---
 
 lifering_find_headers(xxhash xxhash.h xxHash::xxhash xxhash::xxhash xxhash)
 lifering_require(LIFERING_COMPAT "Skipping lifering::compat: requires xxHash" lifering::xxhash)

@@ -48,7 +48,7 @@ if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Debug, Release, RelWithDebInfo or MinSizeRel" FORCE)
 endif()
 
-# Paths below the source tree are cached as relative ones, so that a clone in another folder finds what is there.
+# Paths below the source tree are cached as relative ones, so that a clone in another directory finds what is there.
 # A unity build names its sources by absolute paths, which __FILE__ would put into every object.
 target_compile_options(lifering_development INTERFACE -fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=)
 find_program(LIFERING_CCACHE ccache)

@@ -61,7 +61,7 @@ function(lifering_find_protobuf)
     endif()
   endforeach()
 
-  # The module's targets say nothing of Abseil.
+  # The module's targets do not include Abseil.
   if(TARGET lifering::protobuf AND Protobuf_VERSION VERSION_GREATER_EQUAL 4.22)
     get_target_property(taken lifering::protobuf INTERFACE_LINK_LIBRARIES)
     get_target_property(links ${taken} INTERFACE_LINK_LIBRARIES)
@@ -97,7 +97,7 @@ endfunction()
 
 # lifering_find_links(<missing>)
 #
-# Finds what the core links, and what only some parts do. Appends the names of what the core lacks to the list <missing>.
+# Finds what the core links, and what only some components do. Appends the names of what the core lacks to the list <missing>.
 function(lifering_find_links missing_list)
   lifering_find_package(Threads::Threads Threads)
   lifering_find_c_library(cares ares.h c-ares::cares c-ares::cares_static c-ares::cares_shared c-ares)
@@ -122,7 +122,7 @@ function(lifering_find_links missing_list)
   set(${missing_list} "${names}" PARENT_SCOPE)
 endfunction()
 
-# lifering_describe_missing(<text> <name>...): the message that names what is missing, and says how to install it.
+# lifering_describe_missing(<text> <name>...): the message that lists what is missing, and explains how to install it.
 function(lifering_describe_missing text)
   #            for the reader           for apt-get        for dnf
   set(asio     "Asio 1.18 or later"     libasio-dev        asio-devel)

@@ -30,7 +30,7 @@ set(LIFERING_COMMON_HEADERS
 
 # lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
-# One folder of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
+# One directory of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
 # libraries from outside. The layers are merged into the one library that users link, see lib/CMakeLists.txt.
 function(lifering_layer name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;USES;LINKS")
@@ -39,7 +39,7 @@ function(lifering_layer name)
   list(TRANSFORM arg_USES PREPEND lifering_)
   target_link_libraries(${target} PUBLIC lifering_usage ${arg_USES} PRIVATE lifering_development)
   foreach(link IN LISTS arg_LINKS)
-    # A parent project's library is linked directly. Through an imported target, CMake would refuse include folders that
+    # A parent project's library is linked directly. Through an imported target, CMake would reject include directories that
     # only the build makes, as with ExternalProject.
     get_target_property(taken ${link} LIFERING_TAKEN)
     if(taken)
@@ -67,7 +67,7 @@ function(lifering_layer name)
     if(is_generated)
       set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS -w)
     endif()
-    # We include Protobuf's headers with their folder, and they include each other by bare names.
+    # We include Protobuf's headers with their directory, and they include each other by bare names.
     if(source MATCHES "^((.*/generated)/.*)/[^/]*[.]pb[.]h$")
       target_include_directories(${target} SYSTEM PRIVATE ${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
     endif()
@@ -76,11 +76,11 @@ function(lifering_layer name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_LAYER_LINKS ${arg_LINKS})
 endfunction()
 
-# lifering_messages(<out> <folder> <name>...)
+# lifering_messages(<out> <directory> <name>...)
 #
-# Compiles each <name>.proto of this folder into generated/<folder>, and sets <out> to the files that this makes.
-function(lifering_messages out folder)
-  set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated/${folder})
+# Compiles each <name>.proto of this directory into generated/<directory>, and sets <out> to the files that this makes.
+function(lifering_messages out directory)
+  set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated/${directory})
   list(TRANSFORM ARGN APPEND .proto OUTPUT_VARIABLE inputs)
   set(messages)
   foreach(name IN LISTS ARGN)
@@ -165,7 +165,7 @@ endfunction()
 
 # lifering_grpc_service(<target> <file.proto> [<argument of protoc>...])
 #
-# The generated code of a gRPC service as a library of its own, so that our warnings don't apply to it. Requires LIFERING_HAS_GRPC.
+# The generated code of a gRPC service as a separate library, so that our warnings don't apply to it. Requires LIFERING_HAS_GRPC.
 function(lifering_grpc_service target proto)
   cmake_path(GET proto STEM name)
   set(out ${CMAKE_CURRENT_BINARY_DIR})

@@ -38,7 +38,7 @@ build_for_dnf=(
 )
 test_for_dnf=(catch-devel ccache python3)
 
-say() { echo "lifering: $*" >&2; }
+log() { echo "lifering: $*" >&2; }
 
 wanted=()
 wanted_for_dnf=()
@@ -52,7 +52,7 @@ for group in "$@"; do
     package) wanted+=("${packaging[@]}") ;;
     release) wanted+=("${release[@]}") ;;
     *)
-      say "unknown package group '$group': expected 'build', 'test', 'all', 'package' or 'release'."
+      log "unknown package group '$group': expected 'build', 'test', 'all', 'package' or 'release'."
       exit 2
       ;;
   esac
@@ -66,10 +66,10 @@ if ! command -v apt-get >/dev/null || ! command -v dpkg-query >/dev/null; then
   if ((${#wanted_for_dnf[@]} > 0)) && rpm --query --whatprovides "${wanted_for_dnf[@]}" &>/dev/null; then
     exit 0
   fi
-  say "cannot install dependencies automatically: apt-get or dpkg-query was not found."
-  ((${#wanted_for_dnf[@]} == 0)) || say "On Fedora or RHEL, run: sudo dnf install ${wanted_for_dnf[*]}"
-  say "On other systems, install the equivalents of these Debian packages: ${wanted[*]%%|*}."
-  say "Then rerun the command with LIFERING_DEPS=present to skip this check."
+  log "cannot install dependencies automatically: apt-get or dpkg-query was not found."
+  ((${#wanted_for_dnf[@]} == 0)) || log "On Fedora or RHEL, run: sudo dnf install ${wanted_for_dnf[*]}"
+  log "On other systems, install the equivalents of these Debian packages: ${wanted[*]%%|*}."
+  log "Then rerun the command with LIFERING_DEPS=present to skip this check."
   exit 1
 fi
 
@@ -89,14 +89,14 @@ fi
 as_root=()
 if ((EUID != 0)); then
   if ! command -v sudo >/dev/null; then
-    say "cannot install missing packages: not running as root, and sudo was not found. Missing packages: ${missing[*]%%|*}."
-    say "As root, run: apt-get update && apt-get install ${missing[*]%%|*}"
+    log "cannot install missing packages: not running as root, and sudo was not found. Missing packages: ${missing[*]%%|*}."
+    log "As root, run: apt-get update && apt-get install ${missing[*]%%|*}"
     exit 1
   fi
   as_root=(sudo)
 fi
 
-say "installing missing packages with ${as_root[*]:+sudo }apt-get: ${missing[*]%%|*}"
+log "installing missing packages with ${as_root[*]:+sudo }apt-get: ${missing[*]%%|*}"
 # RUNLEVEL=1: no service is started that comes with a package, such as the proxies that tests start themselves.
 apt=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get -q -o DPkg::Lock::Timeout=300)
 "${apt[@]}" update
@@ -109,6 +109,6 @@ for package in "${missing[@]}"; do
       continue 2
     fi
   done
-  say "package ${package//|/ or } is not available in this distribution; components and tests that require it will be skipped."
+  log "package ${package//|/ or } is not available in this distribution; components and tests that require it will be skipped."
 done
 "${apt[@]}" install --yes --no-install-recommends "${available[@]}"

@@ -5,7 +5,7 @@ include(CMakePackageConfigHelpers)
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME library)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/lifering)
 
-# A pkg-config file finds its prefix from its own place. The folders in it are relative to that, unless the builder
+# A pkg-config file finds its prefix from its own place. The directories in it are relative to that, unless the builder
 # gave absolute ones, which cmake_path(APPEND) then leaves as they are.
 cmake_path(RELATIVE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig OUTPUT_VARIABLE pc_prefix)
 cmake_path(APPEND pc_libdir "\${prefix}" ${CMAKE_INSTALL_LIBDIR})

@@ -10,7 +10,7 @@ set(CPACK_PACKAGE_CONTACT "The maintainers of lifering" CACHE STRING "Maintainer
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
-# Otherwise the builder's umask would decide who may read the folders.
+# Otherwise the builder's umask would decide who may read the directories.
 set(CPACK_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
   OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ WORLD_EXECUTE)
 

@@ -1,4 +1,4 @@
-# Gives our copy of Asio names of its own, so that a program may use any other version with any settings. Otherwise both
+# Gives our copy of Asio private symbol names, so that a program may use any other version with any settings. Otherwise both
 # copies would define the same symbols, of which the linker would keep one for all.
 #
 # This reaches whatever can include our internal headers: the layers, and the tests and the program that link them.

@@ -1,8 +1,8 @@
-# Programs to read and copy. README.md says what each of them shows.
+# Programs to read and copy. README.md describes what each of them shows.
 
 add_subdirectory(basics)
 
-# The service of tutorial.md, which has a test of its own. Readers of the tutorial build it with services/greeter/CMakeLists.txt.
+# The service of tutorial.md, which has a separate test. Readers of the tutorial build it with services/greeter/CMakeLists.txt.
 if(LIFERING_CONTROL AND lifering_httplib_FOUND)
   lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()

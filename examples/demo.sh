@@ -55,8 +55,8 @@ within() {
 }
 
 is_ready() { grep -q '^{"event":"ready"' "$work/$1.out"; }
-has_ended() { ! kill -0 "$1" 2>/dev/null; }
-is_ready_or_ended() { is_ready "$1" || has_ended "${pid[$1]}"; }
+has_exited() { ! kill -0 "$1" 2>/dev/null; }
+is_ready_or_exited() { is_ready "$1" || has_exited "${pid[$1]}"; }
 
 # start NAME: runs an agent that joins through the first two, of which one may be itself. Only this script holds the
 # other end of its pipe, so that no agent outlives the script, however that ends.
@@ -72,8 +72,8 @@ start() {
   ) <"$pipe" >"$work/$name.out" 2>"$work/$name.err" &
   pid[$name]=$!
   disown
-  within 10 is_ready_or_ended "$name" || true
-  if has_ended "${pid[$name]}" || ! is_ready "$name"; then
+  within 10 is_ready_or_exited "$name" || true
+  if has_exited "${pid[$name]}" || ! is_ready "$name"; then
     echo "$name failed to start:"
     cat "$work/$name.err"
     exit 1
@@ -93,8 +93,8 @@ running_agents() { printf '%s\n' "${!pid[@]}" | sort; }
 responses_after() { tail -n +$(($2 + 1)) "$work/$1.out" | grep -v '^{"event"' || true; }
 has_responses() { (($(responses_after "$1" "$2" | wc -l) >= $3)); }
 
-# ask NAME < COMMANDS: sends the commands to the agent, and prints one response for each, in order.
-ask() {
+# query NAME < COMMANDS: sends the commands to the agent, and prints one response for each, in order.
+query() {
   local name=$1 commands=$work/commands before wanted writer
   cat >"$commands"
   before=$(wc -l <"$work/$name.out")
@@ -106,7 +106,7 @@ ask() {
   responses_after "$name" "$before"
 }
 
-fingerprint() { ask "$1" <<<fingerprint | sed -E 's/.*"fingerprint":"([0-9a-f]{16})".*/\1/'; }
+fingerprint() { query "$1" <<<fingerprint | sed -E 's/.*"fingerprint":"([0-9a-f]{16})".*/\1/'; }
 
 # event_delay NAME EVENT MEMBER: prints how many seconds after $since the agent NAME reported that event about MEMBER, if it has.
 event_delay() {
@@ -117,7 +117,7 @@ event_delay() {
 
 # --- Driving the counters: each acknowledged step is a line "COUNT HOLDER" in $work/steps ---
 
-# step NAME KEY: asks that process to increment the counter, with the idempotency key KEY.
+# step NAME KEY: sends that process a request to increment the counter, with the idempotency key KEY.
 step() (
   exec 3<>"/dev/tcp/127.0.0.1/${http_port[$1]}" || exit
   printf 'POST /steps/%s HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n' "$2" >&3
@@ -168,7 +168,7 @@ every_agent() { # COMMAND ARGUMENT...: runs `COMMAND NAME ARGUMENT...` for each 
   for name in $(running_agents); do "$command" "$name" "$@" || return 1; done
 }
 
-sees_alive() { (($(ask "$1" <<<members | grep -o '"state":"alive"' | wc -l) == $2)); }
+sees_alive() { (($(query "$1" <<<members | grep -o '"state":"alive"' | wc -l) == $2)); }
 has_reported() { [[ -n $(event_delay "$@") ]]; }
 has_not_reported() { [[ -z $(event_delay "$@") ]]; }
 
@@ -177,12 +177,12 @@ fingerprints_agree() {
   [[ $(for name in $(running_agents); do fingerprint "$name"; done | sort -u) =~ ^[0-9a-f]{16}$ ]]
 }
 
-# look_up_owners FILE: asks every running agent for the owner of each key; `key<TAB>owner` lines go to the file.
+# look_up_owners FILE: queries every running agent for the owner of each key; `key<TAB>owner` lines go to the file.
 look_up_owners() {
   local name
-  seq "$keys" | sed 's/^/owner key-/' >"$work/questions"
+  seq "$keys" | sed 's/^/owner key-/' >"$work/queries"
   for name in $(running_agents); do
-    ask "$name" <"$work/questions" | grep '^{"key":".*","owner":"' |
+    query "$name" <"$work/queries" | grep '^{"key":".*","owner":"' |
       cut -d '"' -f 4,8 --output-delimiter=$'\t' >"$work/$name.owners"
     [[ $(wc -l <"$work/$name.owners") == "$keys" ]] || return 1
   done
@@ -204,7 +204,7 @@ owns_all_it_had() { (($(count_moved "$1" "$2" "was == \"$3\"") == 0)); }
 # --- Output ---
 
 show_members() { # OWNERS
-  ask "$(running_agents | head -n 1)" <<<members | grep -o '{"name":[^}]*}' |
+  query "$(running_agents | head -n 1)" <<<members | grep -o '{"name":[^}]*}' |
     sed -E 's/.*"name":"([^"]*)".*"address":"([^"]*)".*"state":"([^"]*)".*/\1\t\2\t\3/' | sort |
     awk -F '\t' -v keys="$keys" -v owners="$1" '
       BEGIN {
@@ -274,7 +274,7 @@ one_leaves() {
   local process=${pid[cache-5]}
   since=$EPOCHREALTIME
   echo leave >&"${input[cache-5]}"
-  check "the process exited" within 10 has_ended "$process"
+  check "the process exited" within 10 has_exited "$process"
   remove_agent cache-5
   check "every survivor reported it as left" within 10 every_agent has_reported left cache-5
   show_event_delays left cache-5
@@ -367,7 +367,7 @@ cd "$root"
 log=$root/build/demo/demo.log
 mkdir -p "${log%/*}" && : >"$log"
 [[ -t 1 ]] || echo "Installing and building, which takes a few minutes the first time. The log is $log."
-# If sudo will need a password, it must ask before the progress line can overwrite its prompt.
+# If sudo will need a password, it must request it before the progress line can overwrite its prompt.
 ((EUID == 0)) || bash cmake/install-deps.sh --check build || sudo -v || true
 quietly "Installing packages" bash cmake/install-deps.sh build
 quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}

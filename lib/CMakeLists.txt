@@ -31,7 +31,7 @@ target_link_libraries(lifering
   PRIVATE ${links} $<BUILD_INTERFACE:lifering_development>)
 target_link_options(lifering PRIVATE ${LIFERING_NO_UNDEFINED})
 
-# Until 1.0 each minor version is an interface of its own.
+# Until 1.0 each minor version has a different ABI.
 set_target_properties(lifering PROPERTIES
   LINKER_LANGUAGE CXX
   VERSION ${PROJECT_VERSION}

@@ -1,7 +1,7 @@
-# The tests: one folder for each layer of lib/, and the kinds that need more than one. README.md is the map.
+# The tests: one directory for each layer of lib/, and the kinds that need more than one. README.md is the map.
 
 set(LIFERING_TESTS base ring compat swim wire net cluster programs control proxies hosts balancer ownership tenants cache adapters chaos operations sim stress model fuzz package guide
-  CACHE STRING "Folders of tests/ to build")
+  CACHE STRING "Directories of tests/ to build")
 set(LIFERING_COMPARE_WITH "" CACHE PATH "Another build of these sources, whose simulated runs must equal ours")
 
 if(LIFERING_BUILD_TESTS)
@@ -19,9 +19,9 @@ if(LIFERING_BUILD_TESTS)
   if(NOT LIFERING_SANITIZE MATCHES thread)
     lifering_check_headers()
   endif()
-  foreach(folder IN LISTS LIFERING_TESTS)
-    if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/CMakeLists.txt)
-      add_subdirectory(${folder})
+  foreach(directory IN LISTS LIFERING_TESTS)
+    if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${directory}/CMakeLists.txt)
+      add_subdirectory(${directory})
     endif()
   endforeach()
   # One seed must replay a run with every compiler and build type.

@@ -1,9 +1,9 @@
-"""Prints, for each folder of lib/, the share of its lines and branches that the tests have run.
+"""Prints, for each directory of lib/, the share of its lines and branches that the tests have run.
 
     coverage.py SHORT.json ALL.json
 
 The arguments are gcovr's summaries after the short tests and after all tests; `tests/run.sh coverage` makes them. The
-exit code is 1 if a folder has less than its minimum.
+exit code is 1 if a directory has less than its minimum.
 """
 
 import collections
@@ -17,12 +17,12 @@ ALL_MINIMUM = 95
 NOT_IN_THE_SHORT_RUN = {"lib/stores", "lib/programs"}
 
 
-def counts_by_folder(summary):
-    folders = collections.defaultdict(collections.Counter)
+def counts_by_directory(summary):
+    directories = collections.defaultdict(collections.Counter)
     for file in json.loads(pathlib.Path(summary).read_text())["files"]:
-        folder = "/".join(file["filename"].split("/")[:2])
-        folders[folder].update({name: file[name] for name in ("line_total", "line_covered", "branch_total", "branch_covered")})
-    return folders
+        directory = "/".join(file["filename"].split("/")[:2])
+        directories[directory].update({name: file[name] for name in ("line_total", "line_covered", "branch_total", "branch_covered")})
+    return directories
 
 
 def percent(counts, kind):
@@ -30,17 +30,17 @@ def percent(counts, kind):
 
 
 def main():
-    short, everything = map(counts_by_folder, sys.argv[1:])
+    short, everything = map(counts_by_directory, sys.argv[1:])
     print(f"{'':22}{'short tests':>20}{'with the long tests':>22}")
-    print(f"{'folder':15}{'lines':>7}{'lines':>10}{'branches':>10}{'lines':>12}{'branches':>10}")
+    print(f"{'directory':15}{'lines':>7}{'lines':>10}{'branches':>10}{'lines':>12}{'branches':>10}")
     too_low = []
-    for folder, counts in sorted(everything.items()):
-        print(f"{folder:15}{counts['line_total']:7}{percent(short[folder], 'line'):9.1f}%{percent(short[folder], 'branch'):9.1f}%"
+    for directory, counts in sorted(everything.items()):
+        print(f"{directory:15}{counts['line_total']:7}{percent(short[directory], 'line'):9.1f}%{percent(short[directory], 'branch'):9.1f}%"
               f"{percent(counts, 'line'):11.1f}%{percent(counts, 'branch'):9.1f}%")
-        if percent(short[folder], "line") < SHORT_MINIMUM and folder not in NOT_IN_THE_SHORT_RUN:
-            too_low.append(f"The short tests run less than {SHORT_MINIMUM}% of the lines of {folder}.")
+        if percent(short[directory], "line") < SHORT_MINIMUM and directory not in NOT_IN_THE_SHORT_RUN:
+            too_low.append(f"The short tests run less than {SHORT_MINIMUM}% of the lines of {directory}.")
         if percent(counts, "line") < ALL_MINIMUM:
-            too_low.append(f"All tests together run less than {ALL_MINIMUM}% of the lines of {folder}.")
+            too_low.append(f"All tests together run less than {ALL_MINIMUM}% of the lines of {directory}.")
     if too_low:
         sys.exit("\n".join(too_low))
 

@@ -10,7 +10,7 @@ reaches. Then each mutant is turned on for the tests that reach it, until one fa
 
 With the preset `short`, only the tests of the short run count.
 
-The copy and its build stay in build/mutants. To try a survivor by hand, set LIFERING_MUTANT to its number there.
+The copy and its build stay in build/mutants. To try a survivor manually, set LIFERING_MUTANT to its number there.
 """
 
 import argparse
@@ -31,7 +31,7 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 PROCESSORS = len(os.sched_getaffinity(0))
 
-# These tests build the library by themselves, don't run it, or need the machine alone.
+# These tests build their own copy of the library, don't run it, or need the machine alone.
 LABELS_LEFT_OUT = ["package", "cross", "model", "bench", "chaos", "hosts"]
 SLOWEST_TEST = 90  # Seconds. A test that takes longer without a mutant is left out.
 MAX_MEMORY = 6 << 30  # Bytes for one process, since a mutant may allocate in an endless loop.
@@ -162,11 +162,11 @@ def possible_mutants(path):
                 yield Mutant(path, text.count("\n", 0, start) + 1, start, end, switched, description)
 
 
-def draw(seed, count, folder, first_number):
+def draw(seed, count, directory, first_number):
     """Returns up to `count` mutants, each place with the same chance, and no two of them in one expression."""
-    paths = sorted(str(path.relative_to(ROOT)) for path in (ROOT / folder).rglob("*.cpp"))
+    paths = sorted(str(path.relative_to(ROOT)) for path in (ROOT / directory).rglob("*.cpp"))
     candidates = [mutant for path in paths for mutant in possible_mutants(path)]
-    print(f"{folder} has {len(candidates)} possible mutants.", flush=True)
+    print(f"{directory} has {len(candidates)} possible mutants.", flush=True)
     random.Random(seed).shuffle(candidates)
     drawn = []
     for mutant in candidates:
@@ -202,8 +202,8 @@ def write_copy(copy, mutants):
             content = f'#pragma GCC system_header\n#include "{copy}/build/mutant.hpp"\n#line 1\n{text}'.encode()
         write_if_changed(copy / name, content)
         shutil.copymode(ROOT / name, copy / name)
-    for folder in ("lib", "include", "examples", "tests"):
-        for path in (copy / folder).rglob("*"):
+    for directory in ("lib", "include", "examples", "tests"):
+        for path in (copy / directory).rglob("*"):
             if path.is_file() and str(path.relative_to(copy)) not in names:
                 path.unlink()
 
@@ -254,15 +254,15 @@ def list_tests(tree, labels_left_out):
 def run(tree, test, limit, **variables):
     """Runs one test, and returns its seconds, or None if it fails or takes longer than `limit`."""
     # A list of one test, in which we may set the time limit. Then ctest ends all of the test's processes for us.
-    folder = tree / "one_test" / str(threading.get_ident())
-    listing = f'subdirs("{tree}" "{folder}/limit")\n'
-    write_if_changed(folder / "CTestTestfile.cmake", listing.encode())
-    write_if_changed(folder / "limit/CTestTestfile.cmake", f"set_tests_properties({test.name} PROPERTIES TIMEOUT {limit:.0f})\n".encode())
+    directory = tree / "one_test" / str(threading.get_ident())
+    listing = f'subdirs("{tree}" "{directory}/limit")\n'
+    write_if_changed(directory / "CTestTestfile.cmake", listing.encode())
+    write_if_changed(directory / "limit/CTestTestfile.cmake", f"set_tests_properties({test.name} PROPERTIES TIMEOUT {limit:.0f})\n".encode())
     for semaphore in test.resources:
         semaphore.acquire()
     try:
         began = time.monotonic()
-        command = ["ctest", "--test-dir", folder, "--no-tests=error", "--tests-regex", f"^{re.escape(test.name)}$"]
+        command = ["ctest", "--test-dir", directory, "--no-tests=error", "--tests-regex", f"^{re.escape(test.name)}$"]
         result = subprocess.run(command, env=os.environ | variables, stdin=subprocess.DEVNULL, capture_output=True)
         return time.monotonic() - began if result.returncode == 0 else None
     finally:
@@ -281,12 +281,12 @@ def run_without_mutants(tree, test):
         test.seconds, test.reached = seconds, frozenset(map(int, log.read_text().split()))
 
 
-def judge(tree, mutant, tests, budget):
+def run_with_mutant(tree, mutant, tests, budget):
     """Returns whether a test notices the mutant, and a sentence about it."""
-    folders = set(pathlib.PurePath(mutant.path).parts)
+    directories = set(pathlib.PurePath(mutant.path).parts)
     covering = [test for test in tests if mutant.number in test.reached]
-    # The tests of the mutant's own folder are the likeliest to notice it, so they may be ten times as slow to go first.
-    covering.sort(key=lambda test: (test.seconds + 1) * (1 if folders.intersection(test.labels) else 10))
+    # The tests of the mutant's own directory are the likeliest to notice it, so they may be ten times as slow to go first.
+    covering.sort(key=lambda test: (test.seconds + 1) * (1 if directories.intersection(test.labels) else 10))
     tried = 0
     for test in covering:
         if budget <= 0:
@@ -303,23 +303,23 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("seed", type=int)
     parser.add_argument("count", type=int)
-    parser.add_argument("--under", nargs="+", default=["lib"], metavar="FOLDER", help="COUNT mutants in each (default: lib)")
+    parser.add_argument("--under", nargs="+", default=["lib"], metavar="DIRECTORY", help="COUNT mutants in each (default: lib)")
     parser.add_argument("--seconds", type=float, default=180, help="test one mutant for about this long at most (default: 180)")
     parser.add_argument("--preset", default="dev", help="build with this preset of CMake (default: dev)")
     arguments = parser.parse_args()
-    for folder in arguments.under:
-        if not (ROOT / folder).is_dir() or arguments.count < 1:
-            parser.error(f"needs a folder such as lib/swim and a count of 1 or more, not {folder} and {arguments.count}")
+    for directory in arguments.under:
+        if not (ROOT / directory).is_dir() or arguments.count < 1:
+            parser.error(f"needs a directory such as lib/swim and a count of 1 or more, not {directory} and {arguments.count}")
 
     is_short = arguments.preset == "short"
     subprocess.run(["bash", ROOT / "cmake/install-deps.sh", "build", "test", *([] if is_short else ["all"])], check=True)
     copy = ROOT / "build/mutants"
     tree = copy / "build" / arguments.preset
     with_spare = arguments.count + 2 + arguments.count // 10  # For those that the compiler rejects.
-    drawn = {folder: draw(arguments.seed, with_spare, folder, 1 + i * with_spare) for i, folder in enumerate(arguments.under)}
+    drawn = {directory: draw(arguments.seed, with_spare, directory, 1 + i * with_spare) for i, directory in enumerate(arguments.under)}
     print(f"Building in {copy}.", flush=True)
     accepted = build(copy, arguments.preset, sum(drawn.values(), []))
-    chosen = {folder: [mutant for mutant in own if mutant in accepted][:arguments.count] for folder, own in drawn.items()}
+    chosen = {directory: [mutant for mutant in own if mutant in accepted][:arguments.count] for directory, own in drawn.items()}
     mutants = sum(chosen.values(), [])
 
     tests = list_tests(tree, LABELS_LEFT_OUT + ["long"] * is_short)
@@ -330,16 +330,16 @@ def main():
     resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY, MAX_MEMORY))
     survivors = []
     with concurrent.futures.ThreadPoolExecutor(5 * PROCESSORS) as pool:
-        verdicts = {pool.submit(judge, tree, mutant, tests, arguments.seconds): mutant for mutant in mutants}
-        for verdict in concurrent.futures.as_completed(verdicts):
-            is_caught, sentence = verdict.result()
-            print(f"{verdicts[verdict]}\n        {sentence}", flush=True)
+        futures = {pool.submit(run_with_mutant, tree, mutant, tests, arguments.seconds): mutant for mutant in mutants}
+        for future in concurrent.futures.as_completed(futures):
+            is_caught, sentence = future.result()
+            print(f"{futures[future]}\n        {sentence}", flush=True)
             if not is_caught:
-                survivors.append(verdicts[verdict])
+                survivors.append(futures[future])
 
     print()
-    for folder, own in chosen.items():
-        print(f"In {folder}, the tests caught {sum(mutant not in survivors for mutant in own)} of {len(own)} mutants.")
+    for directory, own in chosen.items():
+        print(f"In {directory}, the tests caught {sum(mutant not in survivors for mutant in own)} of {len(own)} mutants.")
     print("These survived:")
     for mutant in sorted(survivors, key=lambda mutant: (mutant.path, mutant.line)):
         print(mutant)

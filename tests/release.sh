@@ -30,7 +30,7 @@ finish() {
 }
 trap finish EXIT
 
-# new_container IMAGE: sets `container` to its name, and `files` to its root folder.
+# new_container IMAGE: sets `container` to its name, and `files` to its root directory.
 new_container() {
   container=$(buildah from --pull-never "$1")
   containers+=("$container")
@@ -85,7 +85,7 @@ heading "ARM and x86 members in one cluster"
 new_container lifering
 (cd "$files" && bash "$root/tests/package/arm_and_x86.sh" "$scratch/arm" chroot . lifering-agent)
 
-# copy_sources FOLDER
+# copy_sources DIRECTORY
 copy_sources() { mkdir -p "$1" && tar --create --exclude=./build --exclude=./.git . | tar --extract --directory "$1"; }
 
 heading "The README's commands on Debian 13"
@@ -95,7 +95,7 @@ copy_sources "$scratch/debian-13/lifering"
 unshare --mount bash -ec 'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev"
   chroot "$0" env PATH=/usr/sbin:/usr/bin bash -ec "cd /lifering; bash examples/demo.sh; bash tests/run.sh"' "$scratch/debian-13"
 
-# Exit code 77 says that the step was skipped, which it has printed.
+# Exit code 77 means that the step was skipped; the step prints the reason.
 for tool in conan vcpkg bazel; do
   heading "A program through $tool"
   bash tests/package/through.sh "$tool" "$scratch/recipes" || (($? == 77))

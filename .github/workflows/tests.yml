@@ -1,6 +1,6 @@
 # Each push to a pull request or to main gets the two commands of the README on each system that examples/guide/building.md names.
 # A pull request also gets the short suite with sanitizers and -Werror, and main gets the full suite. The release checks run every week.
-# Start the workflow by hand to get all of these for a branch.
+# Start the workflow manually to get all of these for a branch.
 name: tests
 
 on:

@@ -1,6 +1,6 @@
 """Makes the documentation site from the guide and the public headers.
 
-    make_site.py SOURCE_TREE OUTPUT_FOLDER VERSION STYLESHEET
+    make_site.py SOURCE_TREE OUTPUT_DIRECTORY VERSION STYLESHEET
 
 The pages and headers are written to be read as they are, without Doxygen's commands. This script copies them with those commands
 added, runs Doxygen, and indexes the text for search.js. It fails on a public name without a comment, and on a dead link in the site
@@ -41,7 +41,7 @@ def links_of(page):
 
 
 def dead_links_in_sources(root):
-    pages = [*root.glob("*.md"), *(page for folder in (".github", "cmake", "examples", "lib", "tests") for page in (root / folder).rglob("*.md"))]
+    pages = [*root.glob("*.md"), *(page for directory in (".github", "cmake", "examples", "lib", "tests") for page in (root / directory).rglob("*.md"))]
     for page in pages:
         for target, file, anchor in links_of(page):
             if not file.exists():
@@ -56,7 +56,7 @@ def headers_of(root):
 
 
 def page_of_header(root, header):
-    """The file that Doxygen makes of a header. It names a subfolder only if two headers have one name."""
+    """The file that Doxygen makes of a header. Its name includes the subdirectory only if two headers have one name."""
     is_unique = sum(other.name == header.name for other in headers_of(root)) == 1
     name = header.stem if is_unique or header.parent.name == "lifering" else f"{header.parent.name}/{header.stem}"
     return name.replace("_", "__").replace("/", "_2") + "_8hpp.html"
@@ -65,8 +65,8 @@ def page_of_header(root, header):
 class Pages:
     """Prepares the guide, in the order in which its index names the pages, and the examples that it links to."""
 
-    def __init__(self, root, folder):
-        self.root, self.folder = root, folder
+    def __init__(self, root, directory):
+        self.root, self.directory = root, directory
         index = root / "examples/guide/README.md"
         listed = [file for _, file, _ in links_of(index) if file.suffix == ".md"]
         self.pages = list(dict.fromkeys([index, *listed, *sorted(index.parent.glob("*.md"))]))
@@ -83,7 +83,7 @@ class Pages:
         path, _, anchor = target.partition("#")
         file = (page.parent / path).resolve() if path else page
         if image:
-            shutil.copy(file, self.folder / "images")
+            shutil.copy(file, self.directory / "images")
             return f"![]({file.name})"
         if file in self.ids:
             return f'<a href="{self.ids[file]}.html{"#" + self.ids[file] + "_" + anchor if anchor else ""}">{text}</a>'
@@ -112,13 +112,13 @@ class Pages:
         for number, page in enumerate(self.pages):
             text = outside_code(page.read_text(), lambda part: self.prose(page, part))
             text = re.sub(r"^```(?!cpp$)(\S+)$", "```{.unparsed}", text, flags=re.M)
-            (self.folder / f"pages/{number:02}-{self.ids[page]}.md").write_text(text)
+            (self.directory / f"pages/{number:02}-{self.ids[page]}.md").write_text(text)
         listing = "".join(f"- @subpage {name}\n" for name in sorted(self.sources.values()))
-        (self.folder / "pages/98-sources.md").write_text("# Source files {#sources}\n\nThe guide refers to these files.\n\n" + listing)
+        (self.directory / "pages/98-sources.md").write_text("# Source files {#sources}\n\nThe guide refers to these files.\n\n" + listing)
         for file, name in self.sources.items():
             language = "cpp" if file.suffix in (".cpp", ".hpp") else "{.unparsed}"
             text = f"# {file.relative_to(self.root)} {{#{name}}}\n\n```{language}\n{file.read_text()}```\n"
-            (self.folder / f"pages/99-{name}.md").write_text(text)
+            (self.directory / f"pages/99-{name}.md").write_text(text)
 
 
 def escaped(comment):
@@ -244,11 +244,11 @@ def make_site(root, output, version, stylesheet):
     if problems := list(dead_links_in_sources(root)):
         return problems
     prepared, site = output / "prepared", output / "html"
-    for folder in (prepared, site):
-        shutil.rmtree(folder, ignore_errors=True)
+    for directory in (prepared, site):
+        shutil.rmtree(directory, ignore_errors=True)
     shutil.copytree(HERE, prepared)
-    for folder in ("pages", "images", "lifering"):
-        (prepared / folder).mkdir()
+    for directory in ("pages", "images", "lifering"):
+        (prepared / directory).mkdir()
     pages = Pages(root, prepared)
     pages.write()
     for header in headers_of(root):
@@ -266,7 +266,7 @@ def make_site(root, output, version, stylesheet):
 if __name__ == "__main__":
     if len(sys.argv) != 5:
         sys.exit(__doc__)
-    source_tree, output_folder = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
-    if found := make_site(source_tree, output_folder, *sys.argv[3:]):
+    source_tree, output_directory = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
+    if found := make_site(source_tree, output_directory, *sys.argv[3:]):
         sys.exit("\n".join(found))
-    print(f"The documentation is in {output_folder / 'html/index.html'}")
+    print(f"The documentation is in {output_directory / 'html/index.html'}")

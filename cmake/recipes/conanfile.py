@@ -9,8 +9,8 @@ from conan.tools.build import check_min_cppstd
 from conan.tools.cmake import CMake, CMakeDeps, CMakeToolchain, cmake_layout
 from conan.tools.files import copy, rmdir
 
-# Each part is an option, and a target lifering::<part>. This is what it links besides the core.
-PARTS = {
+# Each component is an option, and a target lifering::<component>. This is what it links besides the core.
+COMPONENTS = {
     "cache": ["libsodium::libsodium"],
     "compat": [],
     "control": ["libmicrohttpd::libmicrohttpd", "libsodium::libsodium", "protobuf::libprotobuf"],
@@ -28,14 +28,14 @@ class Lifering(ConanFile):
     description = "Embedded cluster membership with a lock-free consistent-hash ring"
     package_type = "static-library"
     settings = "os", "arch", "compiler", "build_type"
-    options = {part: [True, False] for part in PARTS}
-    default_options = {part: part in ("cache", "ownership", "tenants") for part in PARTS}
+    options = {component: [True, False] for component in COMPONENTS}
+    default_options = {component: component in ("cache", "ownership", "tenants") for component in COMPONENTS}
 
     def _source_tree(self):
         return pathlib.Path(self.recipe_folder).parents[1]
 
-    def _chosen_parts(self):
-        return {part: links for part, links in PARTS.items() if self.options.get_safe(part)}
+    def _chosen_components(self):
+        return {component: links for component, links in COMPONENTS.items() if self.options.get_safe(component)}
 
     def set_version(self):
         header = (self._source_tree() / "include/lifering/detail/config.hpp").read_text()
@@ -73,10 +73,10 @@ class Lifering(ConanFile):
         check_min_cppstd(self, 20)
         if self.settings.os != "Linux":
             raise ConanInvalidConfiguration(f"lifering needs Linux, and the profile says {self.settings.os}.")
-        for part, links in self._chosen_parts().items():
+        for component, links in self._chosen_components().items():
             for base in links:
-                if base in PARTS and not self.options.get_safe(base):
-                    raise ConanInvalidConfiguration(f"The option {part} needs {base}=True.")
+                if base in COMPONENTS and not self.options.get_safe(base):
+                    raise ConanInvalidConfiguration(f"The option {component} needs {base}=True.")
 
     def layout(self):
         cmake_layout(self)
@@ -85,8 +85,8 @@ class Lifering(ConanFile):
         CMakeDeps(self).generate()
         toolchain = CMakeToolchain(self)
         toolchain.cache_variables.update(LIFERING_BUILD_PROGRAMS=False, LIFERING_BUILD_EXAMPLES=False)
-        for part in PARTS:
-            toolchain.cache_variables[f"LIFERING_{part.upper()}"] = part in self._chosen_parts()
+        for component in COMPONENTS:
+            toolchain.cache_variables[f"LIFERING_{component.upper()}"] = component in self._chosen_components()
         toolchain.generate()
 
     def build(self):
@@ -97,8 +97,8 @@ class Lifering(ConanFile):
     def package(self):
         CMake(self).install()
         # Conan writes these files itself, for the build system of each user.
-        for folder in ("lib/cmake", "lib/pkgconfig"):
-            rmdir(self, pathlib.Path(self.package_folder, folder))
+        for directory in ("lib/cmake", "lib/pkgconfig"):
+            rmdir(self, pathlib.Path(self.package_folder, directory))
 
     def package_info(self):
         # Conan's target for the whole package would otherwise take the name of the core.
@@ -115,8 +115,8 @@ class Lifering(ConanFile):
         # Header-only. The user requires and links gRPC.
         self.cpp_info.components["grpc"].requires = ["core"]
 
-        for part, links in {"balancer": ["protobuf::libprotobuf"], **self._chosen_parts()}.items():
-            component = self.cpp_info.components[part]
-            component.libs = [f"lifering-{part}"]
-            component.defines = [f"LIFERING_{part.upper()}"]
-            component.requires = ["core", *links]
+        for component, links in {"balancer": ["protobuf::libprotobuf"], **self._chosen_components()}.items():
+            info = self.cpp_info.components[component]
+            info.libs = [f"lifering-{component}"]
+            info.defines = [f"LIFERING_{component.upper()}"]
+            info.requires = ["core", *links]

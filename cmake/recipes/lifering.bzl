@@ -1,12 +1,12 @@
-"""lifering for Bazel: @lifering for the core, and @lifering//:cache and so on for the other parts.
+"""lifering for Bazel: @lifering for the core, and @lifering//:cache and so on for the other components.
 
-It does what the CMakeLists.txt in lib/ do. Sources are found by their folders, so a new file needs no entry here.
-tests/package/recipes_test.py notices a folder, a layer or a part that is missing.
+It does what the CMakeLists.txt in lib/ do. Sources are found by their directories, so a new file needs no entry here.
+tests/package/recipes_test.py detects a directory, a layer or a component that is missing.
 """
 
 load("@rules_cc//cc:cc_library.bzl", "cc_library")
 
-# The user's flags reach our sources too. cmake/functions.cmake and cmake/development.cmake say why these are overridden.
+# The user's flags reach our sources too. cmake/functions.cmake and cmake/development.cmake explain why these are overridden.
 _FLAGS = [
     "-std=c++20",
     "-w",
@@ -34,18 +34,18 @@ def _layer(name, patterns, exclude = []):
     )
     return "generated/%s.cpp" % name
 
-def _messages(folder, names):
-    """Returns the sources that protoc makes of these .proto files of lib/<folder>."""
-    sources = ["lib/%s/%s.proto" % (folder, name) for name in names]
+def _messages(directory, names):
+    """Returns the sources that protoc makes of these .proto files of lib/<directory>."""
+    sources = ["lib/%s/%s.proto" % (directory, name) for name in names]
     native.genrule(
-        name = folder + "_messages",
+        name = directory + "_messages",
         srcs = sources,
-        outs = ["generated/%s/%s.pb.%s" % (folder, name, ending) for name in names for ending in ["cc", "h"]],
+        outs = ["generated/%s/%s.pb.%s" % (directory, name, ending) for name in names for ending in ["cc", "h"]],
         cmd = "$(execpath @protobuf//:protoc) --proto_path=$$(dirname $(execpath %s))" % sources[0] +
-              " --cpp_out=$(RULEDIR)/generated/%s $(SRCS)" % folder,
+              " --cpp_out=$(RULEDIR)/generated/%s $(SRCS)" % directory,
         tools = ["@protobuf//:protoc"],
     )
-    return ":%s_messages" % folder
+    return ":%s_messages" % directory
 
 def _build_version():
     """Returns the source file that cmake/build_version.cmake would write."""
@@ -75,7 +75,7 @@ def _library(name, srcs, uses = [], **arguments):
         **arguments
     )
 
-def _part(name, srcs, uses = [], base = ":lifering"):
+def _component(name, srcs, uses = [], base = ":lifering"):
     _library(name, srcs, uses, deps = [base], defines = ["LIFERING_" + name.upper()])
 
 def _core():
@@ -90,9 +90,9 @@ def _core():
         textual_hdrs = native.glob(["lib/**/*.hpp", "lib/**/*.cpp"], ["lib/programs/**"]) + ["generated/private_asio.hpp"],
         includes = ["generated", "lib"],
     )
-    life = ["lib/cluster/lifecycle/*.cpp"]
+    lifecycle = ["lib/cluster/lifecycle/*.cpp"]
     layers = [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "client", "testing"]]
-    layers += [_layer("life", life), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = life)]
+    layers += [_layer("lifecycle", lifecycle), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = lifecycle)]
     _library(
         "lifering",
         layers + [_messages("wire", ["lifering", "record"]), _messages("cluster", ["condition"]), _build_version()],
@@ -110,42 +110,42 @@ def _control():
         outs = ["generated/page.cpp"],
         cmd = """
             template=$(execpath lib/control/page.cpp.in)
-            folder=$${template%.cpp.in}
+            directory=$${template%.cpp.in}
             {
               sed 's/@page@.*//; T; q' $$template | head -c -1
               while IFS= read -r line; do
-                if [[ $$line == @*@ ]]; then cat "$$folder/$${line//@}"; echo; else printf '%s\\n' "$$line"; fi
-              done <$$folder/page.html
+                if [[ $$line == @*@ ]]; then cat "$$directory/$${line//@}"; echo; else printf '%s\\n' "$$line"; fi
+              done <$$directory/page.html
               sed -n '/@page@/,$$ { s/.*@page@//; p }' $$template
             } >$@""",
     )
-    _part(
+    _component(
         "control",
-        [_layer("control", ["lib/control/**/*.cpp"]), ":page", _messages("control", ["survey"])],
+        [_layer("control", ["lib/control/**/*.cpp"]), ":page", _messages("control", ["health_query"])],
         uses = ["@libmicrohttpd", "@libsodium", "@nlohmann_json//:json", "@protobuf//:protobuf_lite"],
     )
 
 def _cache():
     layers = [
-        _layer("cache_shards", ["lib/cache/%s/*.cpp" % folder for folder in ["store", "wire", "group", "shards"]]),
+        _layer("cache_shards", ["lib/cache/%s/*.cpp" % directory for directory in ["store", "wire", "group", "shards"]]),
         _layer("cache_loading", ["lib/cache/loading/*.cpp"]),
         _layer("cache_node", ["lib/cache/driver/*.cpp"], exclude = ["lib/cache/driver/cache*.cpp"]),
         _layer("cache", ["lib/cache/driver/cache*.cpp"]),
     ]
-    _part("cache", layers, uses = [_ASIO, "@libsodium"])
+    _component("cache", layers, uses = [_ASIO, "@libsodium"])
 
 def _ownership():
-    shell = ["lib/ownership/ownership.cpp", "lib/ownership/driver.cpp", "lib/ownership/stores/file.cpp"]
-    _part("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = shell), _layer("ownership", shell)])
-    _part("postgres", ["lib/%s/stores/postgres.cpp" % part for part in ["ownership", "tenants"]], uses = ["@postgres//:libpq"], base = ":ownership")
+    driver = ["lib/ownership/ownership.cpp", "lib/ownership/driver.cpp", "lib/ownership/stores/file.cpp"]
+    _component("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)])
+    _component("postgres", ["lib/%s/stores/postgres.cpp" % component for component in ["ownership", "tenants"]], uses = ["@postgres//:libpq"], base = ":ownership")
     for store in ["etcd", "kubernetes"]:
-        _part(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
+        _component(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
 
 def _tenants():
     machine = ["lib/tenants/%s.cpp" % name for name in ["caller", "format", "health", "holder", "request_stats", "scheduler", "send_buffer"]]
     layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
-    _part("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
-    _part("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
+    _component("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
+    _component("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
 
 def lifering_targets():
     """Defines all targets."""
@@ -154,10 +154,10 @@ def lifering_targets():
     _cache()
     _ownership()
     _tenants()
-    shell = ["lib/balancer/balancer.cpp"]
-    layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = shell), _layer("balancer", shell)]
-    _part("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
-    _part("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])
+    driver = ["lib/balancer/balancer.cpp"]
+    layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = driver), _layer("balancer", driver)]
+    _component("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
+    _component("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])
 
     # Header-only. The user's target depends on gRPC.
     cc_library(name = "grpc", deps = [":lifering"], visibility = ["//visibility:public"])

@@ -99,10 +99,10 @@ struct client : connection {
 
   /// Formats the status line and the header of a response, with the version and the Connection
   /// field that suit this client. The header must say how the body ends.
-  std::string begin_response(response& answer);
+  std::string begin_response(response& outgoing);
 
   awaitable<void> send(std::string bytes);
-  awaitable<void> reply(response answer);
+  awaitable<void> reply(response outgoing);
 
   /// Records that the server is waiting for the client to send or read, and allows it `timeout` for
   /// that.

@@ -87,17 +87,17 @@ awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
   const auto found = std::ranges::find_if(routes, [&](const route& each) {
     return each.method == incoming.method() && matches(each.pattern, incoming);
   });
-  response answer;
+  response outgoing;
   try {
     if (found == routes.end()) {
-      answer = text_response("no route matches this method and path", status::not_found);
+      outgoing = text_response("no route matches this method and path", status::not_found);
     } else {
-      answer = co_await found->handle(incoming);
+      outgoing = co_await found->handle(incoming);
     }
   } catch (const std::exception& error) {
-    answer = text_response(error.what(), status::service_unavailable);
+    outgoing = text_response(error.what(), status::service_unavailable);
   }
-  co_await peer.reply(std::move(answer));
+  co_await peer.reply(std::move(outgoing));
 }
 
 }  // namespace
@@ -179,13 +179,13 @@ awaitable<void> client::read_request(http::request_header<>& header, std::size_t
     header.set(http::field::content_length, std::to_string(size));
 }
 
-std::string client::begin_response(response& answer) {
+std::string client::begin_response(response& outgoing) {
   keep_alive = keep_alive && !must_close;
-  answer.version(version);
-  answer.keep_alive(keep_alive);
+  outgoing.version(version);
+  outgoing.keep_alive(keep_alive);
   std::string text = version == 11 ? "HTTP/1.1 " : "HTTP/1.0 ";
-  text += std::to_string(answer.result_int()) + ' ' + std::string(answer.reason()) + "\r\n";
-  append_fields(answer, text);
+  text += std::to_string(outgoing.result_int()) + ' ' + std::string(outgoing.reason()) + "\r\n";
+  append_fields(outgoing, text);
   return std::move(text) + "\r\n";
 }
 
@@ -201,10 +201,10 @@ awaitable<void> client::send(std::string bytes) {
   stop_waiting();
 }
 
-awaitable<void> client::reply(response answer) {
-  answer.prepare_payload();
-  std::string text = begin_response(answer);
-  if (!is_head) text += answer.body();
+awaitable<void> client::reply(response outgoing) {
+  outgoing.prepare_payload();
+  std::string text = begin_response(outgoing);
+  if (!is_head) text += outgoing.body();
   return send(std::move(text));
 }
 
@@ -299,13 +299,13 @@ class server::worker {
       peer.is_head = peer.keep_alive = false;
       peer.is_idle = true;
       peer.start_waiting(header_timeout_);
-      std::optional<response> refusal;
+      std::optional<response> rejection;
       try {
         co_await handle_(peer);
       } catch (const bad_message& error) {
-        refusal = text_response(error.what(), error.code);
+        rejection = text_response(error.what(), error.code);
       }
-      if (refusal) co_await peer.reply(*std::move(refusal));
+      if (rejection) co_await peer.reply(*std::move(rejection));
     } while (peer.keep_alive);
 
     // Discard input until the client closes, for up to 1 s. Closing with unread input would reset

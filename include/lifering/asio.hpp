@@ -102,11 +102,11 @@ struct posted_handler {
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
     LIFERING_ASIO::get_associated_cancellation_slot(handler).clear();
 #endif
-    std::move(handler)(std::move(answer));
+    std::move(handler)(std::move(outcome));
   }
 
   Handler handler;
-  Result answer;
+  Result outcome;
 };
 
 /// The handlers that wait for lifering on behalf of one execution context.
@@ -472,17 +472,17 @@ auto async_send_reliably(cluster& member, std::string_view to, std::string paylo
 
 /// Asynchronous messenger::query(). Completes with `result<query_result>`.
 template <class Token = token_detail::default_token>
-auto async_query(cluster& member, question asked, std::chrono::milliseconds timeout,
+auto async_query(cluster& member, question req, std::chrono::milliseconds timeout,
                  Token&& token = {}) {
   return async_call<result<query_result>>(
-      [&member, asked = std::move(asked), timeout](auto&& done) mutable {
-        return messenger(member).query(std::move(asked), timeout, std::move(done));
+      [&member, req = std::move(req), timeout](auto&& done) mutable {
+        return messenger(member).query(std::move(req), timeout, std::move(done));
       },
       std::forward<Token>(token));
 }
 template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
-auto async_query(cluster& member, question asked, Token&& token = {}) {
-  return async_query(member, std::move(asked), default_timeout, std::forward<Token>(token));
+auto async_query(cluster& member, question req, Token&& token = {}) {
+  return async_query(member, std::move(req), default_timeout, std::forward<Token>(token));
 }
 
 }  // namespace LIFERING_ASIO_KIND

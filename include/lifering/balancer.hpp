@@ -108,8 +108,8 @@ class LIFERING_API balancer {
   void resume();
 
  private:
-  class shell;                    ///< The implementation.
-  std::unique_ptr<shell> shell_;  ///< The implementation.
+  class balancer_driver;                     ///< The implementation.
+  std::unique_ptr<balancer_driver> driver_;  ///< The implementation.
 };
 
 }  // namespace lifering

@@ -42,8 +42,8 @@
 namespace lifering {
 
 namespace cache_detail {
-class cache_shell;  ///< The implementation of `cache`.
-struct cache_host;  ///< The implementation of `cache_node`.
+class cache_driver;  ///< The implementation of `cache`.
+struct cache_host;   ///< The implementation of `cache_node`.
 struct load_state;
 }  // namespace cache_detail
 
@@ -100,13 +100,13 @@ class LIFERING_API pending_load {
   /// The key, as it was passed to the cache.
   const std::string& key() const noexcept;
   /// Caches the result, and returns it to all callers that are waiting for the key.
-  void finish(loaded answer) const;
+  void finish(loaded outcome) const;
   /// Returns an error to this member's callers that are waiting for the key. An empty code means
   /// std::errc::io_error.
   void fail(std::string message, std::error_code error = {}) const;
 
  private:
-  friend class cache_detail::cache_shell;
+  friend class cache_detail::cache_driver;
   explicit pending_load(std::shared_ptr<cache_detail::load_state> state)
       : state_(std::move(state)) {}
 
@@ -204,11 +204,11 @@ class LIFERING_API cache {
   cache_stats stats() const;
 
  private:
-  friend class cache_detail::cache_shell;
+  friend class cache_detail::cache_driver;
   cache(cache_node& shared, const std::string& name,
         std::function<void(std::vector<pending_load>)> load, bool batches, cache_options settings);
 
-  std::shared_ptr<cache_detail::cache_shell> shell_;  ///< The implementation.
+  std::shared_ptr<cache_detail::cache_driver> driver_;  ///< The implementation.
 };
 
 }  // namespace lifering

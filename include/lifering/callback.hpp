@@ -50,7 +50,7 @@ class callback {
   friend struct async_detail::access;
 
   void* function_;
-  void (*call_)(void* function, Result&& answer);
+  void (*call_)(void* function, Result&& outcome);
   std::unique_ptr<async_detail::kept_function<Result>> (*keep_)(void* function);
 };
 

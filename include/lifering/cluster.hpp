@@ -68,7 +68,7 @@
 namespace lifering {
 
 namespace cluster_detail {
-class engine;  ///< The implementation of `cluster`.
+class cluster_driver;  ///< The implementation of `cluster`.
 class shared_threads;
 struct member_threads;
 }  // namespace cluster_detail
@@ -336,13 +336,13 @@ class LIFERING_API cluster {
                                callback<result<member_names>> done);
 
  private:
-  friend class cluster_detail::engine;
+  friend class cluster_detail::cluster_driver;
   friend class cluster_detail::shared_threads;
 
   cluster(lifering::options options, std::shared_ptr<cluster_detail::member_threads> shared);
   listener on_any_event(std::function<void(const event&)> function);
 
-  std::shared_ptr<cluster_detail::engine> engine_;
+  std::shared_ptr<cluster_detail::cluster_driver> driver_;
   /// Counts the running calls of begin_leave(), so that the destructor can wait for them. The
   /// destructor makes it negative, which turns later calls into no-ops.
   std::atomic<int> leave_callers_{0};

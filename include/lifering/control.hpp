@@ -75,18 +75,18 @@ class LIFERING_API handler {
   /// GET /metrics never block, unless the query has the parameter `wait`. For other routes, the
   /// callback overload starts a thread. It responds with 503 if 64 such threads are running or the
   /// call is canceled. The destructor waits for requests in progress, including those from peers.
-  response operator()(const request& asked) const;
-  pending_call operator()(request asked, callback<response> done) const;
+  response operator()(const request& req) const;
+  pending_call operator()(request req, callback<response> done) const;
 
  private:
   std::unique_ptr<context> context_;
 };
 
-inline std::string to_string(const request& asked) {
-  return asked.method + ' ' + asked.path;
+inline std::string to_string(const request& req) {
+  return req.method + ' ' + req.path;
 }
-inline std::string to_string(const response& answer) {
-  return std::to_string(answer.status) + ' ' + answer.body;
+inline std::string to_string(const response& resp) {
+  return std::to_string(resp.status) + ' ' + resp.body;
 }
 using lifering::operator<<;
 

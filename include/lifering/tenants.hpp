@@ -72,7 +72,7 @@
 namespace lifering {
 
 namespace tenants_detail {
-class shell;  ///< The implementation of `tenants`.
+class tenants_driver;  ///< The implementation of `tenants`.
 }
 
 /// The state of one tenant, which you implement. Its functions run one at a time, on any thread, so
@@ -363,7 +363,7 @@ class LIFERING_API tenants {
   tenants_status status() const;
 
  private:
-  std::shared_ptr<tenants_detail::shell> shell_;  ///< The implementation.
+  std::shared_ptr<tenants_detail::tenants_driver> driver_;  ///< The implementation.
 };
 
 }  // namespace lifering

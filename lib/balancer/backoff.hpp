@@ -1,9 +1,9 @@
 // Keeps a broken member from taking over the segments of its peers.
 //
-// A member that fails every request at once, or that no request reaches, measures little load. It
-// looks idle, so its peers would move more and more segments to it. The member can notice this,
+// A member that fails every request immediately, or that no request reaches, measures little load.
+// It looks idle, so its peers would move more and more segments to it. The member can notice this,
 // because the segments that it takes over don't bring the load that the peers have stated. It then
-// refuses all segments for a time that doubles with each failure, and afterwards begins with small
+// rejects all segments for a time that doubles with each failure, and afterwards begins with small
 // ones, much as TCP does after a timeout.
 #pragma once
 
@@ -24,12 +24,12 @@ class offer_backoff {
     if (missing > recently_arrived_ && (missing >= least_significant_load || is_limited())) {
       // Double the length of the backoff, unless we are backing off already. One fault can be
       // reported in several rounds, once for each segment that times out, and must count only once.
-      if (refusing_rounds_ == 0)
+      if (rejecting_rounds_ == 0)
         last_length_ = std::clamp(2 * last_length_, min_rounds, max_rounds);
-      refusing_rounds_ = last_length_;
+      rejecting_rounds_ = last_length_;
       allowed_load_ = 0;
-    } else if (refusing_rounds_ > 0) {
-      --refusing_rounds_;
+    } else if (rejecting_rounds_ > 0) {
+      --rejecting_rounds_;
     } else {
       allowed_load_ = std::min(allowed_load_ + allowed_growth_per_round + 4 * arrived, 1.0);
       // Reset the length of the backoff only when requests for an accepted segment have arrived,
@@ -38,8 +38,8 @@ class offer_backoff {
     }
   }
 
-  /// For how many more rounds the member refuses to take any segment from its peers.
-  unsigned refusing_rounds() const { return refusing_rounds_; }
+  /// For how many more rounds the member rejects all offers from its peers.
+  unsigned rejecting_rounds() const { return rejecting_rounds_; }
 
   /// Whether the member still takes over less load than usual, because requests for segments that
   /// it took earlier never reached it.
@@ -64,7 +64,7 @@ class offer_backoff {
   double recently_arrived_ = 0;
   /// The limit on the load of accepted segments whose requests have yet to come; 1 means no limit.
   double allowed_load_ = 1;
-  unsigned refusing_rounds_ = 0;
+  unsigned rejecting_rounds_ = 0;
   unsigned last_length_ = 0;  ///< The length of the latest backoff in rounds, or 0 after recovery.
 };
 

@@ -34,23 +34,24 @@ std::optional<problem> balancer_options::validate() const {
 }
 
 /// The balancer's implementation: the thread, the listeners and the lock around its state machine.
-class balancer::shell : part {
+class balancer::balancer_driver : component {
  public:
-  shell(cluster& member, const balancer_options& options)
+  balancer_driver(cluster& member, const balancer_options& options)
       : cluster_(member),
         name_(member.name()),
         interval_(options.interval),
-        question_timeout_(
-            balancer_detail::question_timeout(monitor(member).settings().protocol.probe_timeout)),
+        query_timeout_(
+            balancer_detail::query_timeout(monitor(member).settings().protocol.probe_timeout)),
         max_fan_out_(options.max_width),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(base::random_seed())) {
     extension(member).attach(*this);
-    extension(member).on_operator_query(*this, std::string(balancer_detail::operator_topic),
-                                        std::bind_front(&shell::answer_operator, this));
+    extension(member).on_operator_query(
+        *this, std::string(balancer_detail::operator_topic),
+        std::bind_front(&balancer_driver::handle_operator_query, this));
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
-                                   [this](const incoming_query& query) { answer(query); }),
+                                   [this](const incoming_query& query) { handle_query(query); }),
         member.on_event([this](const event&) {
           const base::unique_lock lock(mutex_);
           if (!machine_.awaits_ring()) return;
@@ -60,7 +61,7 @@ class balancer::shell : part {
     thread_ = base::start_thread("lifering-weigh", [this] { run(); });
   }
 
-  ~shell() override {
+  ~balancer_driver() override {
     for (const listener& each : listeners_)
       each.remove();
     extension(cluster_).detach(*this);
@@ -97,7 +98,7 @@ class balancer::shell : part {
     double load;
   };
 
-  /// Until the first round, keeps asking our peers whether the operator has paused balancing. The
+  /// Until the first round, keeps querying our peers whether the operator has paused balancing. The
   /// pause is stored only in the memory of members. A rolling restart can replace all of them in
   /// less than one round, so a new member that waited for its first round could miss the pause.
   void fetch_pause_command(clock::time_point first_round) {
@@ -109,12 +110,12 @@ class balancer::shell : part {
       for (const member& each : cluster_.members())
         if (each.name != name_) peers.push_back(each.name);
       if (!peers.empty()) {
-        question request = machine_.ask_for_pause_command(std::move(peers));
+        question request = machine_.make_pause_query(std::move(peers));
         lock.unlock();
-        const auto replies = messenger(cluster_).query(std::move(request), question_timeout_);
+        const auto replies = messenger(cluster_).query(std::move(request), query_timeout_);
         lock.lock();
         if (machine_.learn_pause_command(replies.value)) return;
-        // No peer has answered. Perhaps none runs a balancer, so we ask less often.
+        // No peer has responded. Perhaps none runs a balancer, so we query less often.
         retry_after *= 2;
       }
       if (wake_.wait_until(lock, std::min(clock::now() + retry_after, first_round), is_stopping))
@@ -135,15 +136,15 @@ class balancer::shell : part {
       update_hottest_tenants(counted);
       update_pause();
       machine_.set_warming_up(extension(cluster_).warming_up());
-      const bool was_refusing = machine_.backoff().refusing_rounds() > 0;
+      const bool was_rejecting = machine_.backoff().rejecting_rounds() > 0;
       auto request = machine_.begin_round(ring(), counted.loads);
       // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
       // Runbook: far less load than expected
-      if (!was_refusing && machine_.backoff().refusing_rounds() > 0)
+      if (!was_rejecting && machine_.backoff().rejecting_rounds() > 0)
         extension(cluster_).log(log_level::warning, "The balancer " + describe_backoff());
       for (publish_claims(); request && !is_stopping_; publish_claims()) {
-        lock.unlock();  // We go on answering peers while we wait for their answers.
-        const auto replies = messenger(cluster_).query(*std::move(request), question_timeout_);
+        lock.unlock();  // We keep responding to peers while we wait for their responses.
+        const auto replies = messenger(cluster_).query(*std::move(request), query_timeout_);
         lock.lock();
         request = machine_.resume(ring(), replies ? replies.value : query_result{});
       }
@@ -173,7 +174,7 @@ class balancer::shell : part {
     return true;
   }
 
-  /// Pauses balancing if the application asks for it, or if the lease store of lifering::ownership
+  /// Pauses balancing if the application requests it, or if the lease store of lifering::ownership
   /// is slow. With a slow store the leases can't follow the segments that we move, so clients would
   /// be sent to a member that can't serve their keys yet. We would also back off, because the
   /// accepted load wouldn't arrive.
@@ -184,19 +185,19 @@ class balancer::shell : part {
                         (found != reports.end() && found->second.moves_are_slow));
   }
 
-  void answer(const incoming_query& query) {
+  void handle_query(const incoming_query& query) {
     const base::unique_lock lock(mutex_);
     update_pause();
     const std::uint64_t accepted_before = machine_.accepted_offers();
-    const auto reply = machine_.answer(ring(), query.from, query.payload);
+    const auto reply = machine_.handle_query(ring(), query.from, query.payload);
     // If we have just accepted a segment, we must list it in our member record before we reply. If
     // the record is full, we send no reply, and the peer keeps the segment. The state machine then
-    // forgets the segment by itself, because the ring never assigns it to us.
+    // forgets the segment automatically, because the ring never assigns it to us.
     if (reply && (machine_.accepted_offers() == accepted_before || publish_claims()))
       query.respond(*reply);
   }
 
-  void answer_operator(const incoming_query& query) {
+  void handle_operator_query(const incoming_query& query) {
     const base::unique_lock lock(mutex_);
     if (query.payload == "pause" || query.payload == "resume") {
       machine_.set_cluster_paused(query.payload == "pause");
@@ -217,14 +218,14 @@ class balancer::shell : part {
   }
 
   std::string describe_backoff() const LIFERING_REQUIRES(mutex_) {
-    const unsigned rounds = machine_.backoff().refusing_rounds();
+    const unsigned rounds = machine_.backoff().rejecting_rounds();
     const auto time = std::chrono::ceil<std::chrono::seconds>(rounds * interval_);
     return (rounds > 0 ? "will not accept new tenants for " + std::to_string(time.count()) + " s"
                        : "accepts only small tenants") +
            ", because recently moved tenants generated far less load than expected on this member";
   }
 
-  /// Writes the list of segments that we ask to serve (our claims) to our member record, from where
+  /// Writes our claims to our member record, from where
   /// gossip spreads it. Returns whether that succeeded. The mutex keeps the writes in order.
   bool publish_claims() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
@@ -292,7 +293,7 @@ class balancer::shell : part {
           "Whether the balancer has temporarily stopped moving tenants to this member (1) or not "
           "(0). It stops if recently moved tenants generate far less load than expected, which can "
           "indicate that their requests are not reaching this member.",
-          machine_.backoff().refusing_rounds() > 0);
+          machine_.backoff().rejecting_rounds() > 0);
     gauge("balancer_move_cost",
           "Factor by which a tenant's load temporarily increases after the tenant moves to another "
           "member, for example because of cold caches.",
@@ -307,7 +308,7 @@ class balancer::shell : part {
   cluster& cluster_;
   const std::string name_;
   const std::chrono::milliseconds interval_;
-  const std::chrono::milliseconds question_timeout_;
+  const std::chrono::milliseconds query_timeout_;
   const std::uint32_t max_fan_out_;
   balancer_detail::counter counter_;
 
@@ -331,23 +332,23 @@ balancer::balancer(cluster& member, balancer_options options) {
     throw_if(problem{errc::invalid_placement,
                      "the balancer requires the slots placement, but the cluster uses " + kind});
   }
-  shell_ = std::make_unique<shell>(member, options);
+  driver_ = std::make_unique<balancer_driver>(member, options);
 }
 
 balancer::~balancer() {
-  if (shell_->process.is_forked_child()) base::leak_on_purpose(std::move(shell_));
+  if (driver_->process.is_forked_child()) base::leak_on_purpose(std::move(driver_));
 }
 
 void balancer::count(std::string_view key, std::uint32_t cost) noexcept {
-  shell_->count(key, cost);
+  driver_->count(key, cost);
 }
 
 void balancer::pause() {
-  shell_->set_paused(true);
+  driver_->set_paused(true);
 }
 
 void balancer::resume() {
-  shell_->set_paused(false);
+  driver_->set_paused(false);
 }
 
 }  // namespace lifering

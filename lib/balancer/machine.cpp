@@ -9,7 +9,7 @@
 namespace lifering::balancer_detail {
 namespace {
 
-/// How many peers we ask for their loads in each balancing round.
+/// How many peers we poll for their loads in each balancing round.
 constexpr std::size_t peers_polled_per_round = 8;
 /// The most times in one round that we ask a peer to take a segment.
 constexpr unsigned offers_per_round = 32;
@@ -40,15 +40,16 @@ constexpr unsigned rounds_until_stuck = 4;
 /// After this many overloaded rounds we ask peers to take over even segments with little load.
 /// These come last, because many of them must move to make a difference.
 constexpr unsigned rounds_until_small_moves = 7;
-/// As a last resort, a member that is overloaded by one busy segment gives all its small segments
-/// to its peers ("evacuates"). It first waits for a number of rounds between these limits. The wait
-/// doubles whenever the busy segment calms down again, so that repeated bursts soon cause no moves.
+/// As a last resort, a member that is overloaded by one busy segment offloads all its small
+/// segments to its peers ("evacuates"). It first waits for a number of rounds between these limits.
+/// The wait doubles whenever the busy segment calms down again, so that repeated bursts soon cause
+/// no moves.
 constexpr unsigned min_evacuation_wait_rounds = 24;
 constexpr unsigned max_evacuation_wait_rounds = 384;
 
 // When the measures against an overload are undone.
 
-/// We take back the segments that an evacuation gave away once we have had room for them for this
+/// We take back the segments that an evacuation offloaded once we have had room for them for this
 /// many rounds.
 constexpr unsigned rounds_until_evacuation_ends = 6;
 /// A segment that was moved to us goes back to its original owner (we withdraw our claim) after it
@@ -85,7 +86,7 @@ constexpr unsigned max_move_cost_test_rounds = 4;
 constexpr unsigned rounds_until_cost_is_stale = 96;
 /// `cache_wait_rounds_` and `evacuation_wait_rounds_` double each time that they prove too short.
 /// They are halved again after this many rounds in which neither cold caches nor an evacuation
-/// (giving all small segments away) occurred.
+/// (offloading all small segments) occurred.
 constexpr unsigned rounds_until_shorter_waits = 720;
 
 /// Whether one member serves a certain segment according to the ring, and with how many others.
@@ -110,7 +111,7 @@ assignment assignment_of(const ring_table& ring, std::string_view name, std::uin
   return {owner != nullptr && owner->name == name ? 1u : 0u};
 }
 
-/// False for members that serve only keys pinned to them by hand (dedicated members), and for
+/// False for members that serve only keys pinned to them manually (dedicated members), and for
 /// joining or draining members, whose weight in the ring is 0.
 bool takes_part_in_balancing(const ring_node* node) {
   return node != nullptr && !node->weight.owns_nothing() && !node->claims.dedicated;
@@ -151,7 +152,7 @@ wanted_claims machine::claims() const {
   for (const auto& [segment, tracked] : tracked_) {
     if (tracked.is_claimed) result.segments.push_back(segment);
   }
-  for (const auto& [segment, target] : handed_over_)
+  for (const auto& [segment, target] : handed_off_)
     result.segments.push_back(segment);
   std::ranges::sort(result.segments);
   return result;
@@ -212,7 +213,7 @@ double machine::assumed_move_cost() const {
 
 std::optional<question> machine::begin_round(const ring_table& ring,
                                              std::span<const segment_load> loads) {
-  asked_peer_.reset();
+  offer_target_.reset();
   planned_offers_.clear();
   counted_load_ = 0;
   for (const segment_load& each : loads)
@@ -245,7 +246,7 @@ std::optional<question> machine::begin_round(const ring_table& ring,
     tracked_.clear();
     evacuated_load_.reset();
   }
-  handed_over_.clear();
+  handed_off_.clear();
   return self != nullptr ? poll_peers(ring) : std::nullopt;
 }
 
@@ -260,7 +261,7 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
     const bool is_arriving = found != tracked_.end() && found->second.arrival;
     if (load <= least_tracked_fraction * counted_load_ && !is_arriving) {
       untracked += load;
-    } else if (!handed_over_.contains(segment)) {
+    } else if (!handed_off_.contains(segment)) {
       counted[segment] = load;
       // If we begin to track this segment now, its average starts from 0. Its load in earlier
       // rounds is already part of the average `untracked_load_`, and must not be counted twice.
@@ -380,8 +381,8 @@ void machine::check_arrivals(const ring_table& ring,
 }
 
 /// Updates our estimate of the factor by which a segment's load rises just after a move, given one
-/// measured `factor`. A higher measurement is adopted at once, and a lower one is averaged with the
-/// old estimate. A result below 2.5 becomes 1 (no rise), since chance or a slower machine could
+/// measured `factor`. A higher measurement is adopted immediately, and a lower one is averaged with
+/// the old estimate. A result below 2.5 becomes 1 (no rise), since chance or a slower machine could
 /// explain it.
 void machine::note_move_cost(double factor) {
   factor = std::max(factor, (factor + move_cost_.factor) / 2);
@@ -400,7 +401,7 @@ void machine::decay_stale_move_cost() {
 }
 
 /// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` after a long time in which we neither
-/// had cold caches nor gave our small segments away. Other code only ever doubles these waits, so
+/// had cold caches nor offloaded our small segments. Other code only ever doubles these waits, so
 /// over the months they would otherwise reach their maximum.
 void machine::shorten_waits_if_quiet() {
   const bool has_cold_cache = std::ranges::any_of(tracked_, [](const auto& each) {
@@ -424,8 +425,8 @@ bool machine::is_cold(const tracked_segment& tracked) const {
 
 /// Whether we should withdraw our claim, that is, stop asking to serve this segment. We do so if
 /// too many members share the segment, or if it has long had little load. In the second case only
-/// the last of its members withdraws, so that not all go at once. `rank` is our position among
-/// them.
+/// the last of its members withdraws, so that they don't all withdraw together. `rank` is our
+/// position among them.
 bool machine::should_withdraw(const tracked_segment& tracked, std::size_t rank) const {
   const bool is_idle = counted_load_ < options_.min_load && usual_load_ < 2 * options_.min_load;
   const unsigned wait = is_idle               ? idle_rounds_until_withdrawal
@@ -460,7 +461,7 @@ std::optional<question> machine::poll_peers(const ring_table& ring) {
   return poll;
 }
 
-question machine::ask_for_pause_command(std::vector<std::string> peers) {
+question machine::make_pause_query(std::vector<std::string> peers) {
   random_.shuffle(std::span(peers));
   peers.resize(std::min(peers.size(), peers_polled_per_round));
   return {std::string(topic), "", std::move(peers)};
@@ -499,7 +500,7 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   // We estimate a typical member's load as the mean of these loads. Each is capped at twice the
   // median, so that one hot member doesn't distort it. The result is at least our own load divided
   // by the number of members, since the true mean can't be lower.
-  if (backoff_.refusing_rounds() == 0) normalized_loads.push_back(average_load_ / capacity_);
+  if (backoff_.rejecting_rounds() == 0) normalized_loads.push_back(average_load_ / capacity_);
   std::ranges::sort(normalized_loads);
   double sum = 0;
   for (const double load : normalized_loads)
@@ -508,7 +509,7 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
       std::max({sum / static_cast<double>(normalized_loads.size()), options_.min_load,
                 average_load_ / static_cast<double>(serving_members_)});
   // From round to round `mean` varies by a few per cent, so we smooth it. If it changes by a factor
-  // of more than 1.5, the whole cluster's load has changed, and we adopt the new value at once.
+  // of more than 1.5, the whole cluster's load has changed, and we adopt the new value immediately.
   const bool has_jumped = mean > 1.5 * usual_load_ || usual_load_ > 1.5 * mean;
   usual_load_ += (mean - usual_load_) / (has_jumped ? 1 : rounds_averaged);
 }
@@ -516,7 +517,7 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
 // Planning a round.
 
 std::optional<question> machine::resume(const ring_table& ring, const query_result& replies) {
-  if (asked_peer_) {
+  if (offer_target_) {
     note_offer_reply(replies);
   } else {
     learn_pause_command(replies);
@@ -533,16 +534,16 @@ std::optional<question> machine::resume(const ring_table& ring, const query_resu
 
 /// Decides which of our segments we ask peers to take in this round. The longer we are overloaded,
 /// the more disruptive are our measures:
-///   1. A very busy segment is shared with more members at once, even without an overload.
+///   1. A very busy segment is shared with more members immediately, even without an overload.
 ///   2. After a short overload, segments are moved to peers that have room for them.
 ///   3. If that doesn't help, we give up a large segment although no peer has room for it.
-///   4. If a very busy segment can't be shared or moved for minutes, we give all small ones away.
+///   4. If a very busy segment can't be shared or moved for minutes, we offload all small ones.
 void machine::plan(const ring_table& ring) {
   offers_left_ = offers_per_round;
   const bool has_enough_load = low_load() >= options_.min_load;
   overloaded_rounds_ = has_enough_load && is_overloaded_by(1) ? overloaded_rounds_ + 1 : 0;
   decay_stale_move_cost();
-  // update_evacuation() may give all our small segments away. It runs before the planning below, so
+  // update_evacuation() may offload all our small segments. It runs before the planning below, so
   // that we don't offer peers a segment that we no longer have.
   update_evacuation(ring);
   if (!has_enough_load) return;
@@ -614,7 +615,7 @@ void machine::plan_moves(std::span<const std::uint32_t> segments) {
 /// overload, in which our few busy segments may be too much for us even without all the others.
 void machine::shed_one_segment(const ring_table& ring, std::span<const std::uint32_t> segments) {
   // First choice: stop serving a segment that we share with members of greater weight, who then
-  // split our part among themselves. Our load drops at once, so we cancel the moves that we had
+  // split our part among themselves. Our load drops immediately, so we cancel the moves that we had
   // planned for this round.
   for (const std::uint32_t segment : segments) {
     if (!should_stop_sharing(ring, segment)) continue;
@@ -667,7 +668,7 @@ double machine::busiest_peer_normalized_load(const ring_table& ring) const {
   return busiest;
 }
 
-/// Begins or ends an evacuation, in which we give all our small segments away to make room for a
+/// Begins or ends an evacuation, in which we offload all our small segments to make room for a
 /// very busy one. That raises the load of all peers, and could start a chain of evacuations. So
 /// only the busiest member may evacuate, and only one member at a time.
 void machine::update_evacuation(const ring_table& ring) {
@@ -697,7 +698,7 @@ void machine::update_evacuation(const ring_table& ring) {
   const double load_after = large_load() + *evacuated_load_ * fair_load();
   const bool has_room = hot_rounds == 0 || load_after < std::max(fair_load(), busiest_peer);
   rounds_with_room_ = has_room ? rounds_with_room_ + 1 : 0;
-  // Only one member at a time should give its small segments away, but two may have begun at the
+  // Only one member at a time should offload its small segments, but two may have begun at the
   // same moment or during a network partition. The one whose name sorts later then stops.
   if (other_evacuates && (*other)->name < name_) {
     evacuated_load_.reset();
@@ -708,7 +709,7 @@ void machine::update_evacuation(const ring_table& ring) {
   }
 }
 
-/// Gives all our small segments away at once: we list (claim) our large segments in our member
+/// Offloads all our small segments in one step: we list (claim) our large segments in our member
 /// record, and tell the ring to give us no others. Moving the small ones singly would not work,
 /// because each needs an entry in a peer's record, and those entries are limited.
 void machine::evacuate() {
@@ -790,7 +791,7 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
   if (self == nullptr) return nullptr;
   const bool is_move = planned.kind != offer_kind::share;
   const bool displaces = planned.kind == offer_kind::displace;
-  // Count, for each zone, the members that will go on serving the segment, so that we can spread
+  // Count, for each zone, the members that will keep serving the segment, so that we can spread
   // the segment over the zones.
   std::map<std::string_view, int> members_by_zone;
   if (const claimed_segment* claim = ring.claim_of(planned.segment)) {
@@ -860,17 +861,17 @@ std::optional<question> machine::make_offer(const ring_table& ring, const planne
   // claim it before the peer does, or else the peer would get the whole segment.
   if (is_sharing) tracked.is_claimed = true;
   // A `displace` offer overloads the peer on purpose, so the normal load limit doesn't apply. We
-  // set the limit just above the peer's last known load plus this segment. The peer then refuses if
-  // it has taken on other load in the meantime.
+  // set the limit just above the peer's last known load plus this segment. The peer then rejects
+  // the offer if it has taken on other load in the meantime.
   if (planned.kind == offer_kind::displace)
     limit = (target->load + share) / target->capacity + margin();
-  // The peer will refuse if its load plus the segment's normal load exceeds `limit`. Cold caches
-  // add `cold_extra` on top of that at first, so we lower the limit to leave room for it.
+  // The peer will reject the offer if its load plus the segment's normal load exceeds `limit`. Cold
+  // caches add `cold_extra` on top of that at first, so we lower the limit to leave room for it.
   const double cold_extra = (assumed_move_cost() - 1) * share / target->capacity;
   if (assumed_move_cost() > 1) limit = std::min(*limit, cold_cache_limit() - cold_extra);
   target->last_offered_segment = planned.segment;
   target->has_accepted = false;
-  asked_peer_ = static_cast<std::size_t>(target - peers_.data());
+  offer_target_ = static_cast<std::size_t>(target - peers_.data());
   --offers_left_;
   const offer_message offer{planned.segment, fan_out, tracked.load.value,
                             *limit * target->capacity};
@@ -878,10 +879,10 @@ std::optional<question> machine::make_offer(const ring_table& ring, const planne
 }
 
 void machine::note_offer_reply(const query_result& replies) {
-  const auto target = peers_.begin() + static_cast<std::ptrdiff_t>(*std::exchange(asked_peer_, {}));
-  const auto answer = replies.responses.find(target->name);
-  const auto reply =
-      answer != replies.responses.end() ? decode_reply(answer->second) : std::nullopt;
+  const auto target =
+      peers_.begin() + static_cast<std::ptrdiff_t>(*std::exchange(offer_target_, {}));
+  const auto found = replies.responses.find(target->name);
+  const auto reply = found != replies.responses.end() ? decode_reply(found->second) : std::nullopt;
   if (reply && reply->has_accepted) {
     planned_offer& accepted = planned_offers_.front();
     tracked_segment& tracked = tracked_.at(accepted.segment);
@@ -893,7 +894,7 @@ void machine::note_offer_reply(const query_result& replies) {
     } else {
       // We keep claiming the segment in our member record until the ring shows the peer's claim. If
       // nobody claimed it for a moment, the segment would briefly go back to its original owner.
-      if (tracked.is_claimed) handed_over_[accepted.segment] = target->name;
+      if (tracked.is_claimed) handed_off_[accepted.segment] = target->name;
       tracked_.erase(accepted.segment);
     }
   }
@@ -907,7 +908,7 @@ void machine::note_offer_reply(const query_result& replies) {
 }
 
 void machine::ring_changed(const ring_table& ring) {
-  std::erase_if(handed_over_, [&](const auto& each) {
+  std::erase_if(handed_off_, [&](const auto& each) {
     return assignment_of(ring, each.second, each.first).fan_out != 0;
   });
 }
@@ -916,10 +917,10 @@ void machine::ring_changed(const ring_table& ring) {
 
 bool machine::accepts_offers() const {
   // Each segment that we accept must be listed (claimed) in our member record, which has room for
-  // `max_claimed_segments`. While we await a peer's answer to a request of our own, we keep one
+  // `max_claimed_segments`. While we await a peer's response to our own offer, we keep one
   // entry free as a precaution, since sharing one of our segments needs an entry too.
-  return has_measured() && !is_paused() && backoff_.refusing_rounds() == 0 &&
-         claims().segments.size() + (asked_peer_ ? 1U : 0U) < max_claimed_segments;
+  return has_measured() && !is_paused() && backoff_.rejecting_rounds() == 0 &&
+         claims().segments.size() + (offer_target_ ? 1U : 0U) < max_claimed_segments;
 }
 
 /// Whether we may accept another segment with the load `share`, although requests for segments that
@@ -931,8 +932,8 @@ bool machine::may_accept_more(double share) const {
   return backoff_.allows(awaited) && (before == 0 || awaited < 0.2 || proven_relative_load() > 0.2);
 }
 
-std::optional<std::string> machine::answer(const ring_table& ring, std::string_view from,
-                                           std::string_view payload) {
+std::optional<std::string> machine::handle_query(const ring_table& ring, std::string_view from,
+                                                 std::string_view payload) {
   if (payload.empty()) return make_reply(load(), false);
   const auto offer = decode_offer(payload);
   if (!offer || offer->segment >= ring.points()) return std::nullopt;
@@ -942,9 +943,10 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
       source.fan_out != 0 && !source.is_pinned &&
       std::max<std::uint64_t>(source.fan_out, offer->fan_out) <= options_.max_width;
   const bool is_new = assignment_of(ring, name_, offer->segment).fan_out == 0 &&
-                      !tracked_.contains(offer->segment) && !handed_over_.contains(offer->segment);
+                      !tracked_.contains(offer->segment) && !handed_off_.contains(offer->segment);
   // The sender chose us by a load that we reported earlier, so we check its limit again with our
-  // current load. Otherwise many members could all move segments to the same idle member at once.
+  // current load. Otherwise many members could all move segments to the same idle member
+  // simultaneously.
   const double share = offer->load / static_cast<double>(offer->fan_out);
   const bool has_room = high_load() + share <= offer->limit && may_accept_more(share);
   const bool accepts = accepts_offers() && takes_part_in_balancing(ring.find(name_)) && is_valid &&
@@ -965,10 +967,10 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
 }
 
 std::string machine::make_reply(double load, bool has_accepted) const {
-  // While we refuse segments because their requests did not reach us, we may be broken and have
+  // While we reject segments because their requests did not reach us, we may be broken and have
   // almost no load. Peers must then leave our load out of their average, or they would all consider
   // themselves overloaded.
-  const bool is_representative = has_measured() && backoff_.refusing_rounds() == 0;
+  const bool is_representative = has_measured() && backoff_.rejecting_rounds() == 0;
   return encode(reply_message{load, is_representative, accepts_offers(), has_accepted, large_load(),
                               pause_, move_cost_, is_warming_up_});
 }

@@ -1,10 +1,10 @@
 // The state machine of one member's balancer. It has no clock, thread or socket. lib/protocols.md
 // gives an overview of its rules.
 //
-// The I/O driver calls begin_round() at regular intervals. As long as it gets a question back, it
-// sends that question and passes the replies to resume(). It passes the questions of peers to
-// answer(), and each new ring to ring_changed(). After every call it publishes claims(), if they
-// have changed.
+// The I/O driver calls begin_round() at regular intervals. As long as it gets a `question` (a
+// query) back, it sends that query and passes the replies to resume(). It passes the queries of
+// peers to handle_query(), and each new ring to ring_changed(). After every call it publishes
+// claims(), if they have changed.
 //
 // Terms:
 //   - A *load* is a cost per second, where the application states the cost of each request.
@@ -44,13 +44,13 @@ namespace lifering::balancer_detail {
 
 /// The messenger topic of all queries between balancers. A new message format needs a new topic.
 inline constexpr std::string_view topic = "lifering.balancer";
-/// The topic on which lib/control sends the operator's "status", "pause" or "resume". The answer is
-/// a phrase for the operator, which is empty if the balancer is working normally.
+/// The topic on which lib/control sends the operator's "status", "pause" or "resume". The response
+/// is a phrase for the operator, which is empty if the balancer is working normally.
 inline constexpr std::string_view operator_topic = "lifering.balancer.operator";
 
-/// How long a balancer waits for its peers to answer a query. The time allows for one retry on a
-/// slow network.
-constexpr std::chrono::milliseconds question_timeout(std::chrono::milliseconds probe_timeout) {
+/// How long a balancer waits for its peers to respond to a query. The time allows for one retry on
+/// a slow network.
+constexpr std::chrono::milliseconds query_timeout(std::chrono::milliseconds probe_timeout) {
   return std::max(std::chrono::milliseconds{500}, probe_timeout * 5 / 2);
 }
 
@@ -60,7 +60,7 @@ struct segment_load {
   double load;
 };
 
-/// The segments that this member asks to serve (its claims). They are published in its member
+/// The segments that this member claims. They are published in its member
 /// record, and override the ring's normal placement; see ring_claims.
 struct wanted_claims {
   std::vector<std::uint32_t> segments;
@@ -70,15 +70,16 @@ struct wanted_claims {
   friend bool operator==(const wanted_claims&, const wanted_claims&) = default;
 };
 
-/// Decides which segments this member hands to its peers or takes from them, to even out the load.
+/// Decides which segments this member hands off to its peers or takes from them, to even out the
+/// load.
 class machine {
  public:
   machine(std::string name, const balancer_options& options, base::rng random);
 
   /// Returns a query that asks a few of these peers whether the operator has paused balancing. A
   /// member sends it when it starts. `peers` must not be empty.
-  question ask_for_pause_command(std::vector<std::string> peers);
-  /// Adopts the newest pause command in the replies. Returns whether any balancer has answered.
+  question make_pause_query(std::vector<std::string> peers);
+  /// Adopts the newest pause command in the replies. Returns whether any balancer has responded.
   bool learn_pause_command(const query_result& replies);
 
   /// Starts a balancing round, given each segment's load in the round that has just ended. Returns
@@ -89,16 +90,16 @@ class machine {
   /// peer to take one of our segments, or nothing if the round is over.
   std::optional<question> resume(const ring_table& ring, const query_result& replies);
 
-  /// Answers a peer that asks for our load, or that asks us to take one of its segments. Returns
+  /// Responds to a peer's query for our load, or to its offer of a segment. Returns
   /// nothing if the query is malformed.
-  std::optional<std::string> answer(const ring_table& ring, std::string_view from,
-                                    std::string_view payload);
+  std::optional<std::string> handle_query(const ring_table& ring, std::string_view from,
+                                          std::string_view payload);
 
-  /// Call this for each new ring. We stop asking to serve (claiming) a segment that we have handed
-  /// to a peer as soon as the ring shows that the peer serves it.
+  /// Call this for each new ring. We stop claiming a segment that we have handed
+  /// off to a peer as soon as the ring shows that the peer serves it.
   void ring_changed(const ring_table& ring);
   /// Whether we are waiting for the ring to show that a peer has taken over one of our segments.
-  bool awaits_ring() const { return !handed_over_.empty(); }
+  bool awaits_ring() const { return !handed_off_.empty(); }
 
   /// Forgets all measurements and decisions, in order to balance a different ring. A pause stays in
   /// effect. `max_fan_out` is the most members that may share one segment of that ring.
@@ -112,7 +113,7 @@ class machine {
   /// Tells whether this member has just started, and its weight is still being ramped up.
   void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
 
-  /// The segments that we currently ask to serve, for publishing in our member record.
+  /// The segments that we currently claim, for publishing in our member record.
   wanted_claims claims() const;
   bool is_paused() const { return is_paused_locally_ || pause_.is_paused; }
   bool is_cluster_paused() const { return pause_.is_paused; }
@@ -167,7 +168,7 @@ class machine {
     std::size_t greatest_fan_out = 1;
     /// Whether our member record asks the ring to give us this segment.
     bool is_claimed = false;
-    /// Whether one of its keys is assigned to us by hand, so that the segment must not move.
+    /// Whether one of its keys is assigned to us manually, so that the segment must not move.
     bool is_pinned = false;
     /// Whether the load in the last round was far above the average, or has changed abruptly.
     bool is_load_rising = false;
@@ -228,7 +229,7 @@ class machine {
   /// Whether the segment has so little load that its original owner could have it back, or that
   /// fewer members could share it.
   bool is_cold(const tracked_segment& tracked) const;
-  /// Whether we should stop asking to serve the segment. `rank` is our position in the list of the
+  /// Whether we should withdraw our claim to the segment. `rank` is our position in the list of the
   /// members that serve it.
   bool should_withdraw(const tracked_segment& tracked, std::size_t rank) const;
   /// Returns a query that asks the next few peers for their loads.
@@ -250,7 +251,7 @@ class machine {
   /// Whether we should stop serving a segment that we share with other members, because they have
   /// more weight and can carry our part.
   bool should_stop_sharing(const ring_table& ring, std::uint32_t segment) const;
-  /// Begins or ends an evacuation, in which we give all our small segments to peers to make room
+  /// Begins or ends an evacuation, in which we offload all our small segments to peers to make room
   /// for a very busy one.
   void update_evacuation(const ring_table& ring);
   /// Keeps only the segments that bring us much load, and lets the ring give the others to peers.
@@ -290,7 +291,7 @@ class machine {
   /// A low estimate of our load, by which we decide whether we are overloaded. It is the smaller of
   /// the moving average and the last round's load.
   double low_load() const { return std::min(average_load_, latest_load_); }
-  /// Adjusts our load estimates at once when we gain or lose a segment.
+  /// Adjusts our load estimates immediately when we gain or lose a segment.
   void add_load(double change);
 
   /// The node's weight divided by the mean weight.
@@ -355,7 +356,7 @@ class machine {
   double usual_load_ = 0;  ///< The load of a typical member of mean weight.
   /// The cluster's newest measurement of how much a segment's load rises just after a move.
   move_cost move_cost_;
-  /// The peers that we have yet to ask for their loads in the current pass through all peers.
+  /// The peers that we have yet to poll for their loads in the current pass through all peers.
   std::vector<std::string> unpolled_peers_;
   /// The load that each peer has last reported, by the peer's name.
   std::map<std::string, double> peer_loads_;
@@ -365,14 +366,14 @@ class machine {
   std::vector<peer> peers_;
   std::deque<planned_offer> planned_offers_;  ///< The segments that we will still ask them to take.
   /// The index in `peers_` of the peer that we have asked to take a segment, until it replies.
-  std::optional<std::size_t> asked_peer_;
+  std::optional<std::size_t> offer_target_;
   /// How many more times we may ask a peer to take a segment in this round.
   unsigned offers_left_ = 0;
 
   // Decisions and counts that last for several rounds.
-  /// The segments that we have handed to a peer, with that peer's name. We keep them listed in our
-  /// member record until the ring shows that the peer serves them.
-  std::map<std::uint32_t, std::string> handed_over_;
+  /// The segments that we have handed off to a peer, with that peer's name. We keep them listed in
+  /// our member record until the ring shows that the peer serves them.
+  std::map<std::uint32_t, std::string> handed_off_;
   unsigned overloaded_rounds_ = 0;  ///< Consecutive rounds in which we were overloaded.
   /// For how many rounds we have tried test moves, to measure the extra load that a move causes.
   unsigned move_cost_test_rounds_ = 0;
@@ -380,17 +381,17 @@ class machine {
   std::uint64_t seen_cost_generation_ = 0;
   /// For how many rounds we have been overloaded since `move_cost_` was last updated.
   unsigned stale_cost_rounds_ = 0;
-  /// Makes us refuse segments for a while if requests for accepted ones have not reached us.
+  /// Makes us reject segments for a while if requests for accepted ones have not reached us.
   offer_backoff backoff_;
   unsigned cache_wait_rounds_;  ///< For how many rounds we wait for a new segment's cache to warm.
-  /// Set while we have given all our small segments to peers (an evacuation). It holds the load of
-  /// those segments, as a fraction of fair_load().
+  /// Set while we have offloaded all our small segments to peers (an evacuation). It holds the load
+  /// of those segments, as a fraction of fair_load().
   std::optional<double> evacuated_load_;
-  /// For how many rounds one segment must overload us before we give all our small segments away.
+  /// For how many rounds one segment must overload us before we offload all our small segments.
   unsigned evacuation_wait_rounds_;
-  /// Consecutive rounds in which we had room to take back the segments that we gave away.
+  /// Consecutive rounds in which we had room to take back the segments that we offloaded.
   unsigned rounds_with_room_ = 0;
-  /// Consecutive rounds in which we neither had cold caches nor had given our small segments away.
+  /// Consecutive rounds in which we neither had cold caches nor had offloaded our small segments.
   /// After many such rounds, `cache_wait_rounds_` and `evacuation_wait_rounds_` are halved.
   unsigned uneventful_rounds_ = 0;
   std::uint64_t accepted_offers_ = 0;  ///< How many segments we have accepted from peers so far.

@@ -15,7 +15,7 @@ struct offer_message {
   std::uint32_t segment;
   std::uint64_t fan_out;  ///< The number of members that are to share the segment.
   double load;            ///< The load of the whole segment.
-  double limit;           ///< The receiver refuses if its own load would exceed this.
+  double limit;           ///< The receiver rejects the offer if its own load would exceed this.
 };
 
 /// The operator's last `lifering balancer pause` or `resume`. Every reply carries it, so it also

@@ -14,8 +14,8 @@
 
 namespace lifering::base {
 
-/// Writes at most one line of each `Kind` per `interval`. The next line of that kind says how many
-/// were left out in between. `Kind` is an enumeration whose last value is `count_`. Not
+/// Writes at most one line of each `Kind` per `interval`. The next line of that kind reports how
+/// many were suppressed in between. `Kind` is an enumeration whose last value is `count_`. Not
 /// thread-safe.
 template <class Kind>
 class limited_log {

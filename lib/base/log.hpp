@@ -1,5 +1,5 @@
-// The logger. There is no global one: it is passed to the code that logs. The folders swim, wire
-// and ring never log.
+// The logger. There is no global one: it is passed to the code that logs. The directories swim,
+// wire and ring never log.
 #pragma once
 
 #include <atomic>

@@ -62,7 +62,7 @@ class option_checks {
     require_range(option, value, min, max);
   }
 
-  /// For a floating-point option. NaN is refused.
+  /// For a floating-point option. NaN is rejected.
   void real_range(std::string_view option, double value, double min, double max) {
     require_range(option, value, min, max);
   }

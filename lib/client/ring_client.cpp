@@ -39,9 +39,9 @@ namespace {
 constexpr milliseconds request_interval = 20ms;
 /// The least time between the starts of two passes through the list of member addresses.
 constexpr milliseconds round_interval = 500ms;
-/// After this many answers from members that may be cut off from the cluster's majority, we stop
-/// looking for a member of the majority.
-constexpr std::size_t max_minority_answers = 16;
+/// After this many responses from members that may be partitioned from the cluster's majority, we
+/// stop looking for a member of the majority.
+constexpr std::size_t max_minority_responses = 16;
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::max_path;
@@ -65,8 +65,8 @@ bool is_smaller_side(const table& side, const table& other) {
 
 }  // namespace
 
-/// Keeps the client's copy of the ring table current. On a thread of its own, it long-polls one
-/// member, and goes on to the next when that one fails.
+/// Keeps the client's copy of the ring table current. On a dedicated thread, it long-polls one
+/// member, and moves to the next when that one fails.
 class follower {
  public:
   explicit follower(ring_client_options given) : options(std::move(given)) {}
@@ -120,10 +120,10 @@ class follower {
 
   /// The state of one round, which is one pass through all addresses of members.
   struct round {
-    /// Whether a member that is in touch with the majority of the cluster has sent its table.
+    /// Whether a member that can reach the majority of the cluster has sent its table.
     bool has_majority_table = false;
-    /// The fallback if no member of the majority answers: of the tables from members that may be
-    /// cut off, the one with the most members.
+    /// The fallback if no member of the majority responds: of the tables from members that may be
+    /// isolated, the one with the most members.
     poll_result best_minority{};
   };
 
@@ -144,7 +144,7 @@ class follower {
     return {};
   }
 
-  /// Sleeps until that time. Returns false, and at once, if the client is being destroyed.
+  /// Sleeps until that time. Returns false immediately if the client is being destroyed.
   bool sleep_until(steady_clock::time_point time) const {
     pollfd stop{stop_event_.get(), POLLIN, 0};
     for (;;) {
@@ -159,10 +159,11 @@ class follower {
   const base::descriptor stop_event_{::eventfd(0, EFD_CLOEXEC)};
   steady_clock::time_point last_request_at_ = steady_clock::now() - request_interval;
   /// The table that we have received last. Normally lookups use it too (`published`). If its sender
-  /// may be cut off from the cluster's majority, we hold it back while we look for a better one.
+  /// may be partitioned from the cluster's majority, we hold it back while we look for a better
+  /// one.
   std::shared_ptr<const table> last_received_ = published.latest();
   /// The cluster id that we send with each request, percent-encoded. Members of any other cluster
-  /// refuse the request.
+  /// reject the request.
   std::string cluster_id_ = base::percent_encoded(options.cluster);
   std::function<void()> on_new_table_;
   /// The DNS lookup for each configured host name.
@@ -216,7 +217,7 @@ result<> follower::wait_result() const {
 
 /// The polling thread's loop. Each round goes through all configured addresses. A table from a
 /// member that sees only a minority of the cluster is used only at the end of a round in which no
-/// better one came. Such a member may have just restarted or be cut off, and its table would then
+/// better one came. Such a member may have just restarted or be isolated, and its table would then
 /// send all keys to the few members that it sees.
 void follower::run() {
   steady_clock::time_point next_round;
@@ -233,20 +234,20 @@ void follower::run() {
   } while (sleep_until(next_round));
 }
 
-/// Polls one server for as long as its answers come from members in the cluster's majority. After
-/// an answer from a member that may be cut off, we ask the same address again, because it may be a
-/// load balancer that picks another member next time. To bound these retries, each of the
-/// `server_count` servers gets an equal part of `max_minority_answers`.
+/// Polls one server for as long as its responses come from members in the cluster's majority. After
+/// a response from a member that may be isolated, we poll the same address again, because it may be
+/// a load balancer that picks another member next time. To bound these retries, each of the
+/// `server_count` servers gets an equal share of `max_minority_responses`.
 void follower::follow_server(const http_server& server, std::size_t server_count, round& progress) {
-  // Our first request asks for an immediate answer, and only later ones are long polls. Behind a
+  // Our first request demands an immediate response, and only later ones are long polls. Behind a
   // proxy, a dead member shows only as a timeout, and a long poll has a much longer timeout.
-  bool has_answered = false;
-  for (std::size_t attempts = 0; attempts * server_count < max_minority_answers;) {
+  bool has_responded = false;
+  for (std::size_t attempts = 0; attempts * server_count < max_minority_responses;) {
     const auto& best = progress.best_minority.sent_table;
     const bool is_current = last_received_->tag == published.latest()->tag && !best;
     const poll_result received =
-        request_table(server, is_current && has_answered ? options.heartbeat : 0ms);
-    has_answered = true;
+        request_table(server, is_current && has_responded ? options.heartbeat : 0ms);
+    has_responded = true;
     if (received.sent_table && !received.sent_table->minority) {
       accept(received);
       progress = {.has_majority_table = true};
@@ -266,7 +267,7 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   if (seed.address) return {*seed.address};
   auto& lookup = lookups_.try_emplace(address, seed, net::lookup_settings{}).first->second;
   lookup.begin();
-  // A DNS lookup that outlasts the timeout keeps running, and the next round takes its result.
+  // A DNS lookup that exceeds the timeout keeps running, and the next round takes its result.
   constexpr milliseconds stop_check_interval = 50ms;
   const auto deadline = steady_clock::now() + options.timeout;
   std::optional<net::lookup_result> found;
@@ -277,7 +278,7 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   return {found->addresses.begin(), found->addresses.end()};
 }
 
-/// Requests the table. The member answers as soon as its table differs from `last_received_`, or
+/// Requests the table. The member responds as soon as its table differs from `last_received_`, or
 /// else confirms that table after `wait`.
 follower::poll_result follower::request_table(const http_server& server, milliseconds wait) {
   if (!sleep_until(last_request_at_ + request_interval)) return {};
@@ -400,7 +401,7 @@ result<> ring_client::wait_for_table(milliseconds timeout) const {
 }
 
 pending_call ring_client::wait_for_table(milliseconds timeout, callback<result<>> done) const {
-  return base::answer_later(follower_->callbacks, done, [&](auto call) {
+  return base::complete_async(follower_->callbacks, done, [&](auto call) {
     follower_->add_waiting_call(timeout, std::move(call));
   });
 }

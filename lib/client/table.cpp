@@ -9,7 +9,7 @@
 namespace lifering::client_detail {
 namespace {
 
-/// Set in a table's flags if its sender may be cut off from the majority of the cluster.
+/// Set in a table's flags if its sender may be partitioned from the majority of the cluster.
 constexpr std::uint8_t flag_minority = 1;
 /// Set in a table's flags if it lists only the owners that have changed since the previous table.
 constexpr std::uint8_t flag_changes = 2;
@@ -28,9 +28,9 @@ void require(bool condition, const char* message) {
 struct reader {
   std::string_view take(std::size_t size) {
     require(size <= rest.size(), "unexpected end of data");
-    const auto part = rest.substr(0, size);
+    const auto field = rest.substr(0, size);
     rest.remove_prefix(size);
-    return part;
+    return field;
   }
 
   template <class Number>
@@ -87,10 +87,10 @@ void read_shared_segments(reader& input, table& parsed) {
 
 void read_owners(reader& input, table& parsed) {
   const bool has_two_byte_owners = parsed.members.size() > 255;
-  const auto part = input.take(std::size_t{has_two_byte_owners ? 2U : 1U} << parsed.bits);
-  const auto* bytes = reinterpret_cast<const std::uint8_t*>(part.data());
-  if (!has_two_byte_owners) return parsed.owners.assign(bytes, bytes + part.size());
-  parsed.owners.resize(part.size() / 2);
+  const auto encoded = input.take(std::size_t{has_two_byte_owners ? 2U : 1U} << parsed.bits);
+  const auto* bytes = reinterpret_cast<const std::uint8_t*>(encoded.data());
+  if (!has_two_byte_owners) return parsed.owners.assign(bytes, bytes + encoded.size());
+  parsed.owners.resize(encoded.size() / 2);
   for (std::size_t i = 0; i < parsed.owners.size(); ++i)
     parsed.owners[i] = static_cast<member_number>(bytes[2 * i] << 8 | bytes[2 * i + 1]);
 }

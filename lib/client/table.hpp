@@ -27,7 +27,7 @@ struct table {
   std::uint64_t tag = 0;
   /// A checksum of the sender's ring, for comparing it with the rings of other processes.
   std::uint64_t fingerprint = 0;
-  /// Set if the ring is empty, or if the member that sent the table may be cut off from the
+  /// Set if the ring is empty, or if the member that sent the table may be partitioned from the
   /// majority. The client uses such a table only if no member offers a better one.
   bool minority = false;
   std::string cluster;  ///< The sender's cluster id, percent-encoded.

@@ -1,6 +1,6 @@
 # The class lifering::cluster: turns the protocol's effects into rings and events for the application's threads.
 
-# The life cycle is a layer of its own, because the simulator links it without the sockets and threads.
+# The lifecycle is a separate layer, because the simulator links it without the sockets and threads.
 lifering_layer(lifecycle
   SOURCES lifecycle/lifecycle.cpp lifecycle/own_role.cpp lifecycle/present_members.cpp
   USES base swim ring)

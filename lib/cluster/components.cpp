@@ -8,23 +8,24 @@
 
 namespace lifering::cluster_detail {
 
-void components::attach(part& added, std::string name) {
+void components::attach(component& added, std::string name) {
   const base::unique_lock lock(mutex_);
   entries_.push_back(std::make_shared<entry>(entry{&added, std::move(name)}));
 }
 
-void components::on_operator_query(const part& component, std::string topic, query_handler answer) {
+void components::on_operator_query(const component& target, std::string topic,
+                                   query_handler handler) {
   const base::unique_lock lock(mutex_);
-  const auto found = std::ranges::find(entries_, &component, &entry::attached);
+  const auto found = std::ranges::find(entries_, &target, &entry::attached);
   LIFERING_CHECK(found != entries_.end());
   if (!query_threads_) {
     const base::scoped_signal_mask taken_by_the_pool(base::signal_mask::of_library());
     query_threads_ = std::make_unique<base::thread_pool>("lifering-admin");
   }
-  (*found)->handlers[std::move(topic)] = std::move(answer);
+  (*found)->handlers[std::move(topic)] = std::move(handler);
 }
 
-void components::detach(const part& removed) {
+void components::detach(const component& removed) {
   base::unique_lock lock(mutex_);
   const auto found = std::ranges::find(entries_, &removed, &entry::attached);
   if (found == entries_.end()) return;
@@ -35,14 +36,14 @@ void components::detach(const part& removed) {
   call_ended_.wait(lock, [&] { return std::ranges::all_of(old->callers, is_this_thread); });
 }
 
-bool components::report(const part& component, std::optional<component_report> report) {
+bool components::report(const component& target, std::optional<component_report> report) {
   const auto relevant_fields = [](const std::optional<component_report>& value) {
     return value
                ? std::optional(std::tuple(value->available, value->settled_in, value->holds_lease))
                : std::nullopt;
   };
   const base::unique_lock lock(mutex_);
-  const auto found = std::ranges::find(entries_, &component, &entry::attached);
+  const auto found = std::ranges::find(entries_, &target, &entry::attached);
   if (found == entries_.end()) return false;
   const bool has_changed = relevant_fields((*found)->report) != relevant_fields(report);
   (*found)->report = std::move(report);
@@ -66,10 +67,10 @@ void components::add_reports_to(readiness_inputs& inputs) const {
   }
 }
 
-void components::for_each(const std::function<void(part&)>& function) const {
+void components::for_each(const std::function<void(component&)>& function) const {
   base::unique_lock lock(mutex_);
   for (const auto& each : std::vector(entries_)) {
-    part* const called = each->attached;
+    component* const called = each->attached;
     if (called != nullptr) call(lock, *each, [&] { function(*called); });
   }
 }
@@ -90,7 +91,7 @@ void components::call(std::unique_lock<std::mutex>& lock, entry& called,
   if (thrown) std::rethrow_exception(thrown);
 }
 
-bool components::answers(std::string_view topic) const {
+bool components::handles(std::string_view topic) const {
   const base::unique_lock lock(mutex_);
   return std::ranges::any_of(entries_,
                              [topic](const auto& each) { return each->handlers.contains(topic); });
@@ -101,13 +102,13 @@ void components::deliver(incoming_query query) {
   if (!query_threads_) return;
   query_threads_->post([this, query = std::move(query)] {
     try {
-      answer(query);
+      handle(query);
     } catch (const std::exception&) {  // The query is then declined.
     }
   });
 }
 
-void components::answer(const incoming_query& query) const {
+void components::handle(const incoming_query& query) const {
   base::unique_lock lock(mutex_);
   for (const auto& each : std::vector(entries_)) {
     const auto found = each->handlers.find(query.topic);

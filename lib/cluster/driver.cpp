@@ -22,7 +22,7 @@ constexpr std::uint16_t dns_port = 53;
 using std::chrono::system_clock;
 
 /// Describes the placement and its parameters. A member whose placement differs gets this text when
-/// its join is refused.
+/// its join is rejected.
 std::string describe(const placement_options& placement) {
   std::string text = placement.text();
   if (placement.kind == placement_kind::slots)
@@ -37,14 +37,14 @@ void throw_error(errc code) {
   throw_if(problem{code, to_string(code)});
 }
 
-/// Posts a task to the engine, unless the engine has been destroyed.
-void post_if_alive(const std::weak_ptr<engine>& weak, engine::task work) {
+/// Posts a task to the driver, unless the driver has been destroyed.
+void post_if_alive(const std::weak_ptr<cluster_driver>& weak, cluster_driver::task work) {
   if (const auto self = weak.lock()) self->post(std::move(work));
 }
 
 }  // namespace
 
-engine::engine(lifering::options config, std::shared_ptr<member_threads> shared)
+cluster_driver::cluster_driver(lifering::options config, std::shared_ptr<member_threads> shared)
     : options_(std::move(config)),
       threads_(std::move(shared)),
       publisher_(std::make_shared<cluster_detail::publisher>(options_)),
@@ -53,10 +53,11 @@ engine::engine(lifering::options config, std::shared_ptr<member_threads> shared)
   state_.self = own_role(options_).applied_to(swim::make_record(initial_record(options_)));
 }
 
-std::shared_ptr<engine> engine::make(lifering::options config,
-                                     std::shared_ptr<member_threads> shared) {
+std::shared_ptr<cluster_driver> cluster_driver::make(lifering::options config,
+                                                     std::shared_ptr<member_threads> shared) {
   throw_if(config.validate());
-  const std::shared_ptr<engine> created(new engine(std::move(config), std::move(shared)));
+  const std::shared_ptr<cluster_driver> created(
+      new cluster_driver(std::move(config), std::move(shared)));
   if (!created->threads_) {
     created->threads_ = std::make_shared<member_threads>(
         false, net::is_custom(created->options_.transport) ? base::signal_mask::of_this_thread()
@@ -65,8 +66,9 @@ std::shared_ptr<engine> engine::make(lifering::options config,
   created->dispatcher_ = std::make_shared<cluster_detail::dispatcher>(
       created->threads_->events.executor(), created->options_.limits,
       [weak = std::weak_ptr(created)](const std::string& what) {
-        post_if_alive(weak,
-                      [what](engine& e) { e.status_log_.callback_threw(what, steady_now()); });
+        post_if_alive(weak, [what](cluster_driver& driver) {
+          driver.status_log_.callback_threw(what, steady_now());
+        });
       });
   created->callbacks_ = std::make_shared<base::callback_thread>(
       [weak = std::weak_ptr(created)](std::exception_ptr thrown) {
@@ -77,7 +79,7 @@ std::shared_ptr<engine> engine::make(lifering::options config,
 
 // --- Starting ---
 
-net::driver_options engine::driver_options(std::string_view towards) const {
+net::driver_options cluster_driver::network_options(std::string_view towards) const {
   net::driver_options result;
   result.cluster = options_.cluster;
   result.bind = *endpoint::parse(options_.bind, net::default_port);
@@ -93,21 +95,21 @@ net::driver_options engine::driver_options(std::string_view towards) const {
   result.protocol.serve_alone = options_.serve_alone;
   result.protocol.bootstrap_expect = options_.bootstrap_expect;
   result.protocol.take_all_when_isolated = options_.take_all_when_isolated;
-  result.protocol.refuses =
-      [events = dispatcher_](std::size_t payload) -> std::optional<swim::refusal_reason> {
+  result.protocol.rejects_message =
+      [events = dispatcher_](std::size_t payload) -> std::optional<swim::rejection_reason> {
     if (events->admit_message(payload)) return std::nullopt;
-    return events->has_listener<message>() ? swim::refusal_reason::busy
-                                           : swim::refusal_reason::not_listening;
+    return events->has_listener<message>() ? swim::rejection_reason::busy
+                                           : swim::rejection_reason::not_listening;
   };
-  result.protocol.needs_stream = [this](const swim::query_request& asked) {
+  result.protocol.needs_stream = [this](const swim::query_request& req) {
     if (options_.keys && options_.keys->mode() == encryption_mode::require) return false;
-    bool changes_member = asked.topic == pin_topic;
-    components_.for_each([&](part& each) {
-      changes_member = changes_member || each.changes_member(asked.topic, asked.payload);
+    bool changes_member = req.topic == pin_topic;
+    components_.for_each([&](component& each) {
+      changes_member = changes_member || each.changes_member(req.topic, req.payload);
     });
     return changes_member;
   };
-  result.protocol.is_operator_topic = std::bind_front(&engine::is_operator_topic, this);
+  result.protocol.is_operator_topic = std::bind_front(&cluster_driver::is_operator_topic, this);
   result.protocol.record_in_rings = [rings = publisher_](std::string_view name) {
     return rings->record_in_rings(name);
   };
@@ -117,7 +119,7 @@ net::driver_options engine::driver_options(std::string_view towards) const {
   return result;
 }
 
-void engine::start(cluster& owner, std::string_view towards) {
+void cluster_driver::start(cluster& owner, std::string_view towards) {
   if (fork_detector_.is_forked_child()) {
     throw_if(problem{
         errc::stopped,
@@ -141,7 +143,7 @@ void engine::start(cluster& owner, std::string_view towards) {
   end_start();
 }
 
-void engine::end_start() {
+void cluster_driver::end_start() {
   const base::unique_lock lock(mutex_);
   // After a failure, start() may be called again.
   if (run_state_ == run_state::starting) run_state_ = run_state::created;
@@ -149,16 +151,17 @@ void engine::end_start() {
   run_state_changed_.notify_all();
 }
 
-void engine::open(cluster& owner, std::string_view towards) {
+void cluster_driver::open(cluster& owner, std::string_view towards) {
   std::shared_ptr<void> control_server;  // Opened first, so that it misses no event.
   throw_if(options_.control.open(owner, control_server));
   const bool expects_join = !options_.seeds.empty() || !towards.empty();
-  const auto first_record = life_.prepare(pins_.restore(state_.self), expects_join, steady_now());
+  const auto first_record =
+      lifecycle_.prepare(pins_.restore(state_.self), expects_join, steady_now());
   {
     const base::unique_lock lock(mutex_);
     state_.self = first_record;
   }
-  auto settings = driver_options(towards);
+  auto settings = network_options(towards);
   settings.protocol.expects_join = expects_join;
   if (const auto advertise = net::advertise_option::parse(options_.advertise)) {
     endpoint& address = settings.advertise.emplace();
@@ -169,43 +172,43 @@ void engine::open(cluster& owner, std::string_view towards) {
     peers_file_ = std::make_unique<peers_file>(options_.peers_file, options_.cluster, log_);
     settings.peers = peers_file_->read();
   }
-  auto driver = std::make_shared<net::driver>(
+  auto network = std::make_shared<net::driver>(
       threads_->protocol.executor(), std::move(settings),
       [weak = weak_from_this()](std::span<const swim::effect> effects) {
         if (const auto self = weak.lock()) self->on_effects(effects);
       });
-  throw_if(driver->open());
+  throw_if(network->open());
   const base::unique_lock lock(mutex_);
   if (run_state_ != run_state::starting) throw_error(errc::stopped);
   control_server_ = std::move(control_server);
-  run(std::move(driver));
+  run(std::move(network));
 }
 
 /// Publishes the first ring and member list, and starts the protocol on its strand.
-void engine::run(std::shared_ptr<net::driver> driver) {
-  LIFERING_CHECK(!driver_);
-  driver_ = std::move(driver);
-  timers_.emplace(driver_->get_strand());
-  leave_watch_.emplace(driver_->get_strand(), leave_trigger_.descriptor());
-  const task advance_publisher = [](engine& e) { e.publisher_->advance(); };
+void cluster_driver::run(std::shared_ptr<net::driver> network) {
+  LIFERING_CHECK(!network_);
+  network_ = std::move(network);
+  timers_.emplace(network_->get_strand());
+  leave_watch_.emplace(network_->get_strand(), leave_trigger_.descriptor());
+  const task advance_publisher = [](cluster_driver& driver) { driver.publisher_->advance(); };
   publisher_->bind(
-      {.strand = driver_->get_strand(),
+      {.strand = network_->get_strand(),
        .events = dispatcher_,
        .log = log_,
        .now = steady_now,
        .wake_at = [=, this](auto when) { schedule(timers_->ring, when, advance_publisher); },
-       .on_ring = std::bind_front(&engine::announce_rings, this),
-       .on_built = [this] { post([](engine&) {}); }});
-  const auto& protocol = driver_->protocol();
-  life_.attach(protocol);
-  present_members& members = life_.members();
+       .on_ring = std::bind_front(&cluster_driver::announce_rings, this),
+       .on_built = [this] { post([](cluster_driver&) {}); }});
+  const auto& protocol = network_->protocol();
+  lifecycle_.attach(protocol);
+  present_members& members = lifecycle_.members();
   state_ = {protocol.self(),
             members.publish(),
-            driver_->local_address(),
+            network_->local_address(),
             protocol.max_direct_payload(),
             protocol.max_broadcast_payload(),
             protocol.max_query_payload(),
-            life_.status()};
+            lifecycle_.status()};
   batch first;
   first.members = state_.members;
   first.ring_changes = members.take_ring_changes();
@@ -216,20 +219,20 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   // Give the protocol the checksum of the first ring. The publisher does that only when a ring
   // changes, so it doesn't if the first ring is empty.
   announce_rings(publisher_->ring(), members.services_digest());
-  asio::post(driver_->get_strand(),
-             [self = shared_from_this()] { self->run_task(&engine::start_protocol); });
+  asio::post(network_->get_strand(),
+             [self = shared_from_this()] { self->run_task(&cluster_driver::start_protocol); });
   run_state_ = run_state::running;
 }
 
 /// Gives the protocol the checksum of the published rings, which it sends to the peers.
-void engine::announce_rings(const ring_table& ring, std::uint64_t services_digest) {
-  driver_->protocol().set_ring_fingerprint(ring.fingerprint() + services_digest);
+void cluster_driver::announce_rings(const ring_table& ring, std::uint64_t services_digest) {
+  network_->protocol().set_ring_fingerprint(ring.fingerprint() + services_digest);
   observed_.set_announced_rings(ring.version(), services_digest);
 }
 
 /// The first task on the strand.
-void engine::start_protocol() {
-  driver_->start();
+void cluster_driver::start_protocol() {
+  network_->start();
   tick();
   if (options_.bootstrap_expect > 1) {
     log_(log_level::info,
@@ -238,12 +241,12 @@ void engine::start_protocol() {
              "joined, or until it joins an already bootstrapped cluster.");
   }
   watch_leave_trigger();
-  life_.start();
+  lifecycle_.start();
 }
 
 // --- Running ---
 
-std::error_code engine::not_running_error() const {
+std::error_code cluster_driver::not_running_error() const {
   // In a forked child, the mutex may be held by a thread that doesn't exist there.
   if (fork_detector_.is_forked_child()) return errc::stopped;
   const base::unique_lock lock(mutex_);
@@ -251,14 +254,14 @@ std::error_code engine::not_running_error() const {
   return run_state_ < run_state::running ? errc::not_started : errc::stopped;
 }
 
-void engine::post(task work) {
+void cluster_driver::post(task work) {
   if (not_running_error()) return;
-  asio::post(driver_->get_strand(),
+  asio::post(network_->get_strand(),
              [self = shared_from_this(), work = std::move(work)] { self->run_task(work); });
 }
 
-/// Runs a task and commits its changes, unless the engine has stopped. Call it on the strand.
-void engine::run_task(const task& work) {
+/// Runs a task and commits its changes, unless the driver has stopped. Call it on the strand.
+void cluster_driver::run_task(const task& work) {
   if (not_running_error()) return;
   work(*this);
   commit();
@@ -266,7 +269,7 @@ void engine::run_task(const task& work) {
 
 /// Sets the timer to run `work` at `when`, and cancels the timer's earlier task. That task still
 /// runs if the timer has expired already.
-void engine::schedule(net::io::timer& timer, base::time_point when, task work) {
+void cluster_driver::schedule(net::io::timer& timer, base::time_point when, task work) {
   timer.expires_at(std::chrono::steady_clock::time_point(when.time_since_epoch()));
   timer.async_wait([weak = weak_from_this(), work = std::move(work)](std::error_code error) {
     if (const auto self = error ? nullptr : weak.lock()) self->run_task(work);
@@ -275,19 +278,19 @@ void engine::schedule(net::io::timer& timer, base::time_point when, task work) {
 
 // --- Stopping ---
 
-void engine::stop() {
+void cluster_driver::stop() {
   if (fork_detector_.is_forked_child()) return;
   if (is_protocol_thread()) return begin_stop();
   stop_and_wait();
   log_queue_.flush();
 }
 
-void engine::shut_down() {
+void cluster_driver::shut_down() {
   if (fork_detector_.is_forked_child()) return base::leak_on_purpose(shared_from_this());
   dispatcher_->close();
   is_protocol_thread() ? begin_stop() : stop_and_wait();
-  // Destroy the HTTP server only now that the engine has stopped. The server's destructor waits for
-  // its requests, and a request may be blocked in an operation until the engine's stop cancels it.
+  // Destroy the HTTP server only now that the driver has stopped. The server's destructor waits for
+  // its requests, and a request may be blocked in an operation until the driver's stop cancels it.
   base::unique_lock lock(mutex_);
   auto control_server = std::move(control_server_);
   lock.unlock();  // The server's destructor waits for threads that take the mutex.
@@ -302,7 +305,7 @@ void engine::shut_down() {
   threads_->events.finish();
 }
 
-void engine::begin_stop() {
+void cluster_driver::begin_stop() {
   const base::unique_lock lock(mutex_);
   if (run_state_ < run_state::running) {
     run_state_ = run_state::stopped;
@@ -310,13 +313,13 @@ void engine::begin_stop() {
   }
   if (run_state_ != run_state::running) return;
   run_state_ = run_state::stopping;
-  asio::post(driver_->get_strand(),
-             [self = shared_from_this()] { self->driver_->stop([self] { self->close(); }); });
+  asio::post(network_->get_strand(),
+             [self = shared_from_this()] { self->network_->stop([self] { self->close(); }); });
 }
 
 /// Waits until close() has finished, and until the listeners have received all earlier events and
 /// messages.
-void engine::stop_and_wait() {
+void cluster_driver::stop_and_wait() {
   begin_stop();
   base::unique_lock lock(mutex_);
   run_state_changed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) {
@@ -333,8 +336,8 @@ void engine::stop_and_wait() {
     dispatcher_->await_idle();
 }
 
-/// Runs on the strand once the driver has closed its sockets.
-void engine::close() {
+/// Runs on the strand once the network driver has closed its sockets.
+void cluster_driver::close() {
   observed_.stop();
   publisher_->close();
   for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->wake})
@@ -344,11 +347,11 @@ void engine::close() {
   report_readiness();
   {
     const base::unique_lock lock(mutex_);
-    publish_end(life_.ending());
+    publish_end(lifecycle_.ending());
   }
   // Cancel the operations that are still pending. This is posted, so that operations whose results
   // the ring builder's thread has already posted complete normally first.
-  asio::post(driver_->get_strand(), [self = shared_from_this()] {
+  asio::post(network_->get_strand(), [self = shared_from_this()] {
     for (const auto& [id, done] : std::exchange(self->operations_, {}))
       done->complete({errc::canceled, "the cluster object was stopped"});
     const base::unique_lock lock(self->mutex_);
@@ -359,7 +362,7 @@ void engine::close() {
 }
 
 /// Sends the end_event and completes the calls of wait_for_termination(). Later calls do nothing.
-void engine::publish_end(end_event ended) {
+void cluster_driver::publish_end(end_event ended) {
   if (end_outcome_) return;
   end_outcome_ = ended.outcome;
   ended.time = system_clock::now();
@@ -368,7 +371,7 @@ void engine::publish_end(end_event ended) {
     done->complete(*end_outcome_);
 }
 
-void engine::await_end(std::shared_ptr<async_detail::completion<result<>>> done) {
+void cluster_driver::await_end(std::shared_ptr<async_detail::completion<result<>>> done) {
   if (is_forked_child()) return done->complete(stopped_without_leaving().outcome);
   const auto id = new_id();
   done->on_cancel([weak = weak_from_this(), id] {
@@ -384,17 +387,17 @@ void engine::await_end(std::shared_ptr<async_detail::completion<result<>>> done)
 
 // --- Operations ---
 
-void engine::begin(std::shared_ptr<operation> done, first_step step) {
+void cluster_driver::begin(std::shared_ptr<operation> done, first_step step) {
   if (const auto error = not_running_error()) return done->complete({error});
   const auto id = new_id();
   done->on_cancel([weak = weak_from_this(), id] {
-    post_if_alive(weak, [id](engine& e) {
-      e.complete(id, {errc::canceled});
-      e.life_.cancel(id);
+    post_if_alive(weak, [id](cluster_driver& driver) {
+      driver.complete(id, {errc::canceled});
+      driver.lifecycle_.cancel(id);
     });
   });
-  asio::post(driver_->get_strand(), [self = shared_from_this(), id, done = std::move(done),
-                                     step = std::move(step)]() mutable {
+  asio::post(network_->get_strand(), [self = shared_from_this(), id, done = std::move(done),
+                                      step = std::move(step)]() mutable {
     if (self->not_running_error())
       return done->complete({errc::canceled, "the cluster object was stopped"});
     self->operations_.emplace(id, std::move(done));
@@ -403,8 +406,8 @@ void engine::begin(std::shared_ptr<operation> done, first_step step) {
   });
 }
 
-void engine::await_members(members_condition condition, base::time_point deadline,
-                           std::shared_ptr<async_detail::completion<bool>> done) {
+void cluster_driver::await_members(members_condition condition, base::time_point deadline,
+                                   std::shared_ptr<async_detail::completion<bool>> done) {
   struct wait final : operation {
     void complete(outcome ended) override { done->complete(!ended.error); }
     void on_cancel(std::function<void()> cancel) override { done->on_cancel(std::move(cancel)); }
@@ -415,12 +418,13 @@ void engine::await_members(members_condition condition, base::time_point deadlin
   if (is_met || steady_now() >= deadline) return done->complete(is_met);
   const auto waiting = std::make_shared<wait>();
   waiting->done = std::move(done);
-  begin(waiting, [condition = std::move(condition), deadline](engine& e, swim::command_id id) {
-    e.member_waits_.push_back({id, condition, deadline});
-  });
+  begin(waiting,
+        [condition = std::move(condition), deadline](cluster_driver& driver, swim::command_id id) {
+          driver.member_waits_.push_back({id, condition, deadline});
+        });
 }
 
-void engine::check_member_waits() {
+void cluster_driver::check_member_waits() {
   if (member_waits_.empty()) return;
   const auto members = publisher_->records();
   for (member_wait& each : std::exchange(member_waits_, {})) {
@@ -434,34 +438,34 @@ void engine::check_member_waits() {
   }
 }
 
-void engine::finish(swim::command_id id, outcome result) {
+void cluster_driver::finish(swim::command_id id, outcome result) {
   batch_.when_published.push_back([this, id, result = std::move(result)] { complete(id, result); });
 }
 
-void engine::complete(swim::command_id id, outcome result) {
+void cluster_driver::complete(swim::command_id id, outcome result) {
   if (const auto entry = operations_.extract(id)) entry.mapped()->complete(std::move(result));
 }
 
 /// Passes a command to the protocol. When the command has ended, on_effects() calls `then` with its
 /// result.
 template <class Command>
-void engine::run_command(Command command, continuation then) {
+void cluster_driver::run_command(Command command, continuation then) {
   const bool is_new_id = continuations_.emplace(command.id, std::move(then)).second;
   LIFERING_CHECK(is_new_id);
-  driver_->command(std::move(command));
+  network_->command(std::move(command));
 }
 
-void engine::watch_leave_trigger() {
+void cluster_driver::watch_leave_trigger() {
   if (const auto timeout = leave_trigger_.take()) leave(new_id(), *timeout);
   const auto on_readable = [weak = weak_from_this()](std::error_code error) {
-    if (!error) post_if_alive(weak, &engine::watch_leave_trigger);
+    if (!error) post_if_alive(weak, &cluster_driver::watch_leave_trigger);
   };
   leave_watch_->async_wait(asio::posix::descriptor_base::wait_read, on_readable);
 }
 
-void engine::forget(swim::command_id id, const std::string& name) {
-  run_command(swim::forget_command{id, name}, [=, this](const swim::completed& done) {
-    observed_.refresh_tombstones(driver_->protocol());
+void cluster_driver::force_leave(swim::command_id id, const std::string& name) {
+  run_command(swim::force_leave_command{id, name}, [=, this](const swim::completed& done) {
+    observed_.refresh_tombstones(network_->protocol());
     if (done.error != errc::unknown_member) return finish(id, outcome::of(done));
     finish(id,
            {done.error,
@@ -470,7 +474,7 @@ void engine::forget(swim::command_id id, const std::string& name) {
   });
 }
 
-void engine::send(swim::command_id id, std::string to, bool reliable, std::string payload) {
+void cluster_driver::send(swim::command_id id, std::string to, bool reliable, std::string payload) {
   // The result is reported with complete(), not finish(). finish() would force an immediate rebuild
   // of the ring for any pending changes, which is needless because a message changes no ring.
   run_command(swim::send_command{id, std::move(to), reliable, std::move(payload)},
@@ -484,15 +488,15 @@ void engine::send(swim::command_id id, std::string to, bool reliable, std::strin
               });
 }
 
-void engine::update(swim::command_id id, const member_update& change) {
-  auto changed = swim::fields_of(*driver_->protocol().self());
+void cluster_driver::update(swim::command_id id, const member_update& change) {
+  auto changed = swim::fields_of(*network_->protocol().self());
   // Validate the change again. The calling thread has checked it against an older copy of our
   // record, and other updates may have enlarged the record since.
   if (const auto found = apply_update(options_, change, changed)) {
     log_(log_level::error, "Failed to update the local member record: " + found->text + '.');
     return finish(id, {found->code, found->text});
   }
-  if (change.weight) life_.set_weight(*change.weight);
+  if (change.weight) lifecycle_.set_weight(*change.weight);
   if (!change.metadata && !change.service && change.services.empty()) return finish(id);
   run_command(swim::update_command{.id = id,
                                    .metadata = changed.metadata,
@@ -501,8 +505,8 @@ void engine::update(swim::command_id id, const member_update& change) {
               [this, id](const swim::completed& done) { finish(id, outcome::of(done)); });
 }
 
-void engine::change_claims(const claim_change& change, std::function<void(outcome)> done) {
-  auto changed = swim::fields_of(*driver_->protocol().self());
+void cluster_driver::change_claims(const claim_change& change, std::function<void(outcome)> done) {
+  auto changed = swim::fields_of(*network_->protocol().self());
   const claim_map before = changed.claims;
   if (const auto found = apply_claim_change(options_, change, changed))
     return done({found->code, found->text});
@@ -516,23 +520,23 @@ void engine::change_claims(const claim_change& change, std::function<void(outcom
 
 // --- Readiness ---
 
-readiness_inputs engine::current_readiness_inputs() const {
+readiness_inputs cluster_driver::current_readiness_inputs() const {
   // The checks for a forked child and for a stuck protocol come first and take no lock. In both
   // cases the mutex may be held by a thread that will never release it.
   if (fork_detector_.is_forked_child()) return {};
   if (observed_.protocol_lag(steady_now()) > max_protocol_lag) return {.is_stuck = true};
   base::unique_lock lock(mutex_);
   if (run_state_ != run_state::running) return {};
-  // The lock keeps `state_.life` in step with what is published. A finished join is thus never
+  // The lock keeps `state_.lifecycle` in step with what is published. A finished join is thus never
   // combined with the member list from before it.
-  auto now =
-      inputs_of(options_.name, *publisher_->records(), publisher_->connectivity(), state_.life);
+  auto now = inputs_of(options_.name, *publisher_->records(), publisher_->connectivity(),
+                       state_.lifecycle);
   lock.unlock();
   components_.add_reports_to(now);
   return now;
 }
 
-void engine::report_readiness() {
+void cluster_driver::report_readiness() {
   const readiness now = compute_readiness(current_readiness_inputs(), options_);
   if (std::exchange(reported_readiness_, now) != now)
     dispatcher_->push(readiness_event{.time = system_clock::now(), .readiness = now});
@@ -540,53 +544,54 @@ void engine::report_readiness() {
 
 // --- Queries ---
 
-bool engine::is_operator_topic(std::string_view topic) const {
-  return topic == pin_topic || topic == member_condition::topic || components_.answers(topic);
+bool cluster_driver::is_operator_topic(std::string_view topic) const {
+  return topic == pin_topic || topic == member_condition::topic || components_.handles(topic);
 }
 
-void engine::on_query(const swim::query_received& query) {
+void cluster_driver::on_query(const swim::query_received& query) {
   const bool is_from_operator = is_operator_topic(query.topic);
   if (!is_from_operator && !dispatcher_->has_listener<incoming_query>())
-    return forward_command(swim::answer_command{query.ticket, std::nullopt});
+    return forward_command(swim::respond_command{query.query_id, std::nullopt});
   const auto max = state_.max_query_payload;
-  const auto reply = [weak = weak_from_this(), ticket = query.ticket](auto payload) {
-    const swim::answer_command command{ticket, std::move(payload)};
-    post_if_alive(weak, [command](engine& e) { e.forward_command(command); });
+  const auto reply = [weak = weak_from_this(), query_id = query.query_id](auto payload) {
+    const swim::respond_command command{query_id, std::move(payload)};
+    post_if_alive(weak, [command](cluster_driver& driver) { driver.forward_command(command); });
   };
   // When the application drops its last copy of the query, this deleter tells the sender that no
-  // answer will come. The protocol ignores that if the application has answered before.
+  // response will come. The protocol ignores that if the application has already responded.
   const std::shared_ptr<void> decline_guard(nullptr, [reply](void*) { reply(std::nullopt); });
   const auto respond = [reply, decline_guard, max](std::string payload) {
     throw_if(check_size(errc::message_too_large, "query response", payload.size(), max));
     reply(std::move(payload));
   };
-  incoming_query asked{query.from, query.topic, query.payload, max, respond, query.source};
-  if (!is_from_operator) return dispatcher_->push(std::move(asked));
-  if (query.topic == pin_topic) return post([asked](engine& e) { e.pins_.on_request(asked); });
-  if (query.topic == member_condition::topic) return answer_condition(*this, asked);
-  components_.deliver(std::move(asked));
+  incoming_query incoming{query.from, query.topic, query.payload, max, respond, query.source};
+  if (!is_from_operator) return dispatcher_->push(std::move(incoming));
+  if (query.topic == pin_topic)
+    return post([incoming](cluster_driver& driver) { driver.pins_.on_request(incoming); });
+  if (query.topic == member_condition::topic) return respond_with_condition(*this, incoming);
+  components_.deliver(std::move(incoming));
 }
 
 // --- The protocol's effects ---
 
-void engine::on_effects(std::span<const swim::effect> effects) {
+void cluster_driver::on_effects(std::span<const swim::effect> effects) {
   std::vector<message> messages;
   for (const auto& effect : effects) {
-    life_.on_effect(effect);
+    lifecycle_.on_effect(effect);
     if (const auto* done = std::get_if<swim::completed>(&effect)) {
       if (const auto entry = continuations_.extract(done->command)) entry.mapped()(*done);
     } else if (const auto* received = std::get_if<swim::user_received>(&effect)) {
       messages.push_back({received->from, received->kind, received->payload, system_clock::now()});
-    } else if (const auto* refusal = std::get_if<swim::join_refused>(&effect)) {
-      status_log_.join_refused(*refusal, steady_now());
-      driver_->rejections().add(refusal->reason, refusal->address, refusal->is_advertised,
-                                refusal->name);
+    } else if (const auto* rejected = std::get_if<swim::join_rejected>(&effect)) {
+      status_log_.join_rejected(*rejected, steady_now());
+      network_->rejections().add(rejected->reason, rejected->address, rejected->is_advertised,
+                                 rejected->name);
     } else if (const auto* query = std::get_if<swim::query_received>(&effect)) {
       on_query(*query);
     } else if (const auto* ended = std::get_if<swim::query_ended>(&effect)) {
       // Each reply has carried the checksum of its sender's ring, so we refresh our record of which
       // peers have the same ring as we do.
-      observed_.refresh_peers(driver_->protocol(), steady_now());
+      observed_.refresh_peers(network_->protocol(), steady_now());
       complete(ended->command, {.error = ended->error, .replies = ended->result});
     } else if (const auto* inspected = std::get_if<swim::inspection_ended>(&effect)) {
       complete(inspected->command, {.inspected = inspected->found});
@@ -596,31 +601,31 @@ void engine::on_effects(std::span<const swim::effect> effects) {
   for (auto& each : messages)
     dispatcher_->push(std::move(each));
   refresh_measurements();
-  if (life_.stage() == life_stage::superseded) begin_stop();
+  if (lifecycle_.stage() == lifecycle_stage::superseded) begin_stop();
 }
 
-// --- The life cycle's effects ---
+// --- The lifecycle's effects ---
 
-/// Runs after every task: advances the life cycle, and passes the task's changes to the publisher.
-void engine::commit() {
-  auto effects = life_.advance(components_.reports(), steady_now());
-  copy_life_state();  // A component that is told of a leave must find the member unready.
-  for (life::effect& effect : effects)
+/// Runs after every task: advances the lifecycle, and passes the task's changes to the publisher.
+void cluster_driver::commit() {
+  auto effects = lifecycle_.advance(components_.reports(), steady_now());
+  copy_lifecycle_state();  // A component that is notified of a leave must find the member unready.
+  for (lifecycle_effects::effect& effect : effects)
     std::visit([this](auto& each) { carry_out(each); }, effect);
   submit_batch();
   check_member_waits();
   report_readiness();
   wake_at_next_deadline();
-  // These come last, because the protocol's effects may lead back here at once. The inner call
-  // then goes on with the same queue, which keeps the order.
+  // These come last, because the protocol's effects may lead back here synchronously. The inner
+  // call then continues with the same queue, which keeps the order.
   while (!commands_.empty()) {
     swim::any_input next = std::move(commands_.front());
     commands_.pop_front();
-    driver_->command(std::move(next));
+    network_->command(std::move(next));
   }
 }
 
-void engine::carry_out(life::member_changed& effect) {
+void cluster_driver::carry_out(lifecycle_effects::member_changed& effect) {
   member_change change{effect.kind, system_clock::now(), std::move(effect.before),
                        std::move(effect.after)};
   status_log_.member_changed(change.kind, *change.after);
@@ -628,39 +633,39 @@ void engine::carry_out(life::member_changed& effect) {
     status_log_.member_updated(*change.before, *change.after);
   if (change.kind != event_kind::declared_failed)
     return batch_.changes.push_back(std::move(change));
-  observed_.count_declared_failed();  // The count must rise before the event is delivered.
+  observed_.count_declared_failed();  // The count must increase before the event is delivered.
   // This event bypasses the publisher, because the application may be serving stale data and must
-  // learn of that at once.
+  // learn of that immediately.
   dispatcher_->push(std::vector{std::move(change)});
 }
 
-void engine::carry_out(const swim::connectivity_changed& effect) {
+void cluster_driver::carry_out(const swim::connectivity_changed& effect) {
   batch_.connectivity_events.push_back({0, system_clock::now(), effect.connectivity});
 }
 
-void engine::carry_out(const life::publish& effect) {
+void cluster_driver::carry_out(const lifecycle_effects::publish& effect) {
   batch_.when_published.insert(batch_.when_published.begin(), [this, number = effect.number] {
-    life_.on_published(number);
-    copy_life_state();
-    post([](engine&) {});
+    lifecycle_.on_published(number);
+    copy_lifecycle_state();
+    post([](cluster_driver&) {});
   });
 }
 
-void engine::carry_out(life::call_ended& effect) {
+void cluster_driver::carry_out(lifecycle_effects::call_ended& effect) {
   // After await_agreement(), monitor::agreement() must show the confirmations.
-  observed_.refresh_peers(driver_->protocol(), steady_now());
+  observed_.refresh_peers(network_->protocol(), steady_now());
   finish(effect.call, std::move(effect.result));
 }
 
-void engine::carry_out(const life::hand_over& effect) {
-  components_.for_each([&effect](part& each) { each.on_leave(effect.time); });
+void cluster_driver::carry_out(const lifecycle_effects::begin_handoff& effect) {
+  components_.for_each([&effect](component& each) { each.on_leave(effect.time); });
 }
 
-void engine::carry_out(const life::join_ended& effect) {
-  status_log_.join_ended(effect.result, effect.had_seeds, life_.may_own_keys());
+void cluster_driver::carry_out(const lifecycle_effects::join_ended& effect) {
+  status_log_.join_ended(effect.result, effect.had_seeds, lifecycle_.may_own_keys());
 }
 
-void engine::carry_out(const life::health_changed& effect) {
+void cluster_driver::carry_out(const lifecycle_effects::health_changed& effect) {
   log_(log_level::warning,
        effect.is_unhealthy
            ? "The application is unhealthy; releasing ownership of this member's keys."
@@ -668,34 +673,34 @@ void engine::carry_out(const life::health_changed& effect) {
   refresh_measurements();
 }
 
-void engine::carry_out(const life::damping_changed& effect) {
+void cluster_driver::carry_out(const lifecycle_effects::damping_changed& effect) {
   status_log_.damping_changed(effect.is_damped, options_.protocol.flap_damping_time);
   refresh_measurements();
 }
 
-void engine::carry_out(const life::left& effect) {
+void cluster_driver::carry_out(const lifecycle_effects::left& effect) {
   status_log_.left(effect.result);
   batch_.when_published.push_back([this] {
     const base::unique_lock lock(mutex_);
-    publish_end(life_.ending());
+    publish_end(lifecycle_.ending());
   });
 }
 
-void engine::copy_life_state() {
+void cluster_driver::copy_lifecycle_state() {
   const base::unique_lock lock(mutex_);
-  state_.self = life_.self();
-  state_.life = life_.status();
+  state_.self = lifecycle_.self();
+  state_.lifecycle = lifecycle_.status();
 }
 
-void engine::submit_batch() {
+void cluster_driver::submit_batch() {
   batch next = std::exchange(batch_, {});
-  present_members& members = life_.members();
+  present_members& members = lifecycle_.members();
   next.members = members.publish();
   next.ring_changes = members.take_ring_changes();
   next.services_digest = members.services_digest();
   if (next.members == state_.members && next.can_wait()) return;
   if (next.members != state_.members && !state_.self->text(swim::text_field::claims).empty())
-    post([](engine& e) { e.pins_.drop_replaced(); });
+    post([](cluster_driver& driver) { driver.pins_.drop_replaced(); });
   {
     const base::unique_lock lock(mutex_);
     state_.members = next.members;
@@ -703,21 +708,21 @@ void engine::submit_batch() {
   publisher_->submit(std::move(next));
 }
 
-void engine::wake_at_next_deadline() {
-  auto next = life_.next_deadline();
+void cluster_driver::wake_at_next_deadline() {
+  auto next = lifecycle_.next_deadline();
   for (const member_wait& each : member_waits_)
     next = std::min(next, each.deadline);
   // The task can be empty, because commit() runs after every task and checks the deadlines.
   if (std::exchange(timers_->wake_due, next) != next && next != base::never)
-    schedule(timers_->wake, next, [](engine&) {});
+    schedule(timers_->wake, next, [](cluster_driver&) {});
 }
 
 // --- Periodic work, and the state that other threads read ---
 
-void engine::tick() {
+void cluster_driver::tick() {
   const auto now = steady_now();
-  const auto& protocol = driver_->protocol();
-  observed_.advance(*driver_, life_.is_unhealthy(), now);
+  const auto& protocol = network_->protocol();
+  observed_.advance(*network_, lifecycle_.is_unhealthy(), now);
   if (state_.self->state != member_state::left) {
     status_log_.connectivity(protocol.connectivity(), bool(protocol.rejection()),
                              state_.self->address, protocol.seed_reports(), now);
@@ -725,18 +730,18 @@ void engine::tick() {
                               protocol.settings().transport_name);
   }
   if (peers_file_) {
-    const auto gone = observed_.tombstone_rows();
+    const auto gone = observed_.tombstone_entries();
     peers_file_->save(peers_file::choose(*state_.members, options_.name, gone));
   }
-  schedule(timers_->tick, observed_.next_deadline(), [](engine& e) { e.tick(); });
+  schedule(timers_->tick, observed_.next_deadline(), [](cluster_driver& driver) { driver.tick(); });
 }
 
-engine::published_state engine::state() const {
+cluster_driver::published_state cluster_driver::state() const {
   const base::unique_lock lock(mutex_);
   return state_;
 }
 
-measurements engine::measure() const {
+measurements cluster_driver::measure() const {
   measurements result = observed_.measure(*publisher_->records());
   result.events = dispatcher_->count();
   result.publications = publisher_->count();

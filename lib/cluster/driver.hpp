@@ -1,5 +1,5 @@
-// The implementation of a cluster object: it drives the member's life_cycle, and connects that and
-// the I/O driver to the application's threads.
+// The implementation of a cluster object: it drives the member's lifecycle, and connects that and
+// the network driver to the application's threads.
 #pragma once
 
 #include <asio/posix/basic_stream_descriptor.hpp>
@@ -59,25 +59,25 @@ struct member_threads {
 /// of the protocol's state under a mutex. Every task collects its changes in one batch and ends
 /// with commit(), which hands that batch to the publisher.
 ///
-/// An engine is held by shared_ptr, because tasks on the strand keep it alive until it has closed,
-/// which can be after the cluster object is gone.
-class engine : public std::enable_shared_from_this<engine> {
+/// A cluster_driver is held by shared_ptr, because tasks on the strand keep it alive until it has
+/// closed, which can be after the cluster object is gone.
+class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
  public:
   /// The completion handler of an asynchronous call, such as join() or leave().
   using operation = async_detail::completion<outcome>;
-  using task = std::function<void(engine&)>;
+  using task = std::function<void(cluster_driver&)>;
   /// A test of the member list, for await_members().
   using members_condition = std::function<bool(const record_list&)>;
   /// The function that begins an operation on the strand. It gets the operation's id, with which
   /// finish() must eventually be called.
-  using first_step = std::function<void(engine&, swim::command_id)>;
+  using first_step = std::function<void(cluster_driver&, swim::command_id)>;
 
-  /// Creates an engine, which starts its own threads if `shared` is null. Throws if the options are
+  /// Creates a driver, which starts its own threads if `shared` is null. Throws if the options are
   /// invalid.
-  static std::shared_ptr<engine> make(lifering::options config,
-                                      std::shared_ptr<member_threads> shared);
+  static std::shared_ptr<cluster_driver> make(lifering::options config,
+                                              std::shared_ptr<member_threads> shared);
 
-  static engine& of(const cluster& member) noexcept { return *member.engine_; }
+  static cluster_driver& of(const cluster& member) noexcept { return *member.driver_; }
 
   // Functions for any thread.
 
@@ -95,29 +95,29 @@ class engine : public std::enable_shared_from_this<engine> {
   void start(cluster& owner, std::string_view towards);
   void stop();
 
-  /// Stops the engine for the cluster's destructor. No listener is called afterwards.
+  /// Stops the driver for the cluster's destructor. No listener is called afterwards.
   void shut_down();
 
   bool is_forked_child() const noexcept { return fork_detector_.is_forked_child(); }
 
-  /// Asks the protocol's thread to begin a leave. Async-signal-safe. Does nothing in a forked
+  /// Signals the protocol's thread to begin a leave. Async-signal-safe. Does nothing in a forked
   /// child: the request goes through an eventfd that the child shares with its parent, so the
   /// parent would leave.
   void begin_leave(std::chrono::milliseconds timeout) noexcept {
     if (!is_forked_child()) leave_trigger_.request_leave(timeout);
   }
 
-  /// Completes `done` when the member has left or stopped, or at once if it already has.
+  /// Completes `done` when the member has left or stopped, or immediately if it already has.
   void await_end(std::shared_ptr<async_detail::completion<result<>>> done);
 
-  /// Returns no error while the engine is running, and otherwise not_started or stopped. Safe in a
+  /// Returns no error while the driver is running, and otherwise not_started or stopped. Safe in a
   /// forked child.
   std::error_code not_running_error() const;
 
   /// Whether this thread runs the strand, so that waiting for the strand would be a deadlock.
   bool is_protocol_thread() const noexcept { return threads_->protocol.is_this_thread(); }
 
-  /// Runs a task on the strand, unless the engine has stopped by then.
+  /// Runs a task on the strand, unless the driver has stopped by then.
   void post(task work);
 
   /// Begins an operation on the strand. `done` is completed once: by finish(), by a cancellation or
@@ -125,7 +125,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void begin(std::shared_ptr<operation> done, first_step step);
 
   /// Completes `done` with true as soon as the published members satisfy the condition, and with
-  /// false at the deadline or when the engine stops.
+  /// false at the deadline or when the driver stops.
   void await_members(members_condition condition, base::time_point deadline,
                      std::shared_ptr<async_detail::completion<bool>> done);
 
@@ -140,7 +140,7 @@ class engine : public std::enable_shared_from_this<engine> {
     std::size_t max_direct_payload = 0;
     std::size_t max_broadcast_payload = 0;
     std::size_t max_query_payload = 0;
-    life_status life{};
+    lifecycle_status lifecycle{};
   };
   published_state state() const;
 
@@ -152,26 +152,26 @@ class engine : public std::enable_shared_from_this<engine> {
   // identifies the pending operation (see begin()) that receives the function's result.
 
   void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout) {
-    life_.join(id, std::move(seeds), timeout);
+    lifecycle_.join(id, std::move(seeds), timeout);
   }
-  void serve_when_joined(swim::command_id id) { life_.serve_when_joined(id); }
-  void set_phase(swim::command_id id, member_phase phase) { life_.set_phase(id, phase); }
+  void serve_when_joined(swim::command_id id) { lifecycle_.serve_when_joined(id); }
+  void set_phase(swim::command_id id, member_phase phase) { lifecycle_.set_phase(id, phase); }
   void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted) {
-    life_.agree(id, timeout, wanted, steady_now());
+    lifecycle_.agree(id, timeout, wanted, steady_now());
   }
   void leave(swim::command_id id, base::duration timeout) {
-    life_.leave(id, timeout, steady_now());
+    lifecycle_.leave(id, timeout, steady_now());
   }
   /// Declares that the failed or suspected member `name` won't return.
-  void forget(swim::command_id id, const std::string& name);
+  void force_leave(swim::command_id id, const std::string& name);
   /// Sends an application's message to the member `to`, or to all members if `to` is empty.
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
   /// Passes a command to the protocol, without waiting for its result.
-  void forward_command(swim::any_input command) { driver_->command(std::move(command)); }
+  void forward_command(swim::any_input command) { network_->command(std::move(command)); }
 
   /// The description of this member (address, phase, weight and so on) that the protocol now
   /// gossips. It may be newer than the copy in state().
-  const swim::record& gossiped_record() const { return *driver_->protocol().self(); }
+  const swim::record& gossiped_record() const { return *network_->protocol().self(); }
 
   /// Changes this member's weight, metadata or service addresses. Fails if the data that the member
   /// gossips about itself would exceed a size limit.
@@ -181,7 +181,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// exceeded.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
   /// Records the application's latest report of whether it is healthy.
-  void report_health(bool good) { life_.report_health(good, steady_now()); }
+  void report_health(bool good) { lifecycle_.report_health(good, steady_now()); }
 
   /// Completes an operation once all changes so far are published, so that its caller sees their
   /// effect in ring() and members().
@@ -191,26 +191,26 @@ class engine : public std::enable_shared_from_this<engine> {
   void complete(swim::command_id id, outcome result);
 
  private:
-  /// The states of the threads and the sockets. The member's own stages are those of `life_`.
+  /// The states of the threads and the sockets. The member's own stages are those of `lifecycle_`.
   enum class run_state { created, starting, running, stopping, stopped };
   /// A function that receives the result of a command to the protocol.
   using continuation = std::function<void(const swim::completed&)>;
 
-  engine(lifering::options config, std::shared_ptr<member_threads> shared);
+  cluster_driver(lifering::options config, std::shared_ptr<member_threads> shared);
 
   // Starting and stopping.
-  net::driver_options driver_options(std::string_view towards) const;
+  net::driver_options network_options(std::string_view towards) const;
   /// Opens the control endpoint, the state files and the sockets, and then calls run().
   void open(cluster& owner, std::string_view towards);
   /// Publishes the first ring and member list, and starts the protocol on its strand.
-  void run(std::shared_ptr<net::driver> driver) LIFERING_REQUIRES(mutex_);
+  void run(std::shared_ptr<net::driver> network) LIFERING_REQUIRES(mutex_);
   void start_protocol();
   /// Gives the protocol the checksum of the published rings, which it sends to the peers.
   void announce_rings(const ring_table& ring, std::uint64_t services_digest);
   /// Records that start() is returning, and wakes any thread that is waiting for that in
   /// stop_and_wait().
   void end_start();
-  /// Begins to stop the engine, and returns without waiting. close() completes the stop.
+  /// Begins to stop the driver, and returns without waiting. close() completes the stop.
   void begin_stop();
   void stop_and_wait();
   /// The last step of a stop: cancels the timers and the pending operations, and sends the
@@ -218,7 +218,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void close();
   /// Sends the end_event, which says that the member has left or stopped, to the application.
   void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
-  /// Runs a task and commits its changes, unless the engine has stopped. Call it on the strand.
+  /// Runs a task and commits its changes, unless the driver has stopped. Call it on the strand.
   void run_task(const task& work);
   /// Sets the timer to run `work` on the strand at `when`.
   void schedule(net::io::timer& timer, base::time_point when, task work);
@@ -233,29 +233,35 @@ class engine : public std::enable_shared_from_this<engine> {
   // Handlers for the protocol's notifications (effects), such as a member's change or a query.
   void on_effects(std::span<const swim::effect> effects);
   void on_query(const swim::query_received& query);
-  /// Whether the library answers such a query itself, without the application's threads.
+  /// Whether the library handles such a query itself, without the application's threads.
   bool is_operator_topic(std::string_view topic) const;
   /// Runs once a second: refreshes `observed_`, logs lasting faults, and saves the peers file.
   void tick();
   /// Updates the copy of the counters and gauges that other threads read for the metrics.
-  void refresh_measurements() { observed_.refresh_measurements(*driver_, life_.is_unhealthy()); }
+  void refresh_measurements() {
+    observed_.refresh_measurements(*network_, lifecycle_.is_unhealthy());
+  }
 
   // Runs after every task, and publishes what the task has changed, using the functions below.
   void commit();
-  void carry_out(life::command& effect) { commands_.push_back(std::move(effect.input)); }
-  void carry_out(life::member_changed& effect);
+  void carry_out(lifecycle_effects::command& effect) {
+    commands_.push_back(std::move(effect.input));
+  }
+  void carry_out(lifecycle_effects::member_changed& effect);
   void carry_out(const swim::connectivity_changed& effect);
-  void carry_out(const life::publish& effect);
-  void carry_out(life::call_ended& effect);
-  void carry_out(const life::hand_over& effect);
-  void carry_out(const life::join_began&) { publisher_->expect_join(); }
-  void carry_out(const life::join_ended& effect);
-  void carry_out(const life::founded&) { log_(log_level::info, "Bootstrapped a new cluster."); }
-  void carry_out(const life::health_changed& effect);
-  void carry_out(const life::damping_changed& effect);
-  void carry_out(const life::left& effect);
-  /// Copies what other threads read of `life_`.
-  void copy_life_state();
+  void carry_out(const lifecycle_effects::publish& effect);
+  void carry_out(lifecycle_effects::call_ended& effect);
+  void carry_out(const lifecycle_effects::begin_handoff& effect);
+  void carry_out(const lifecycle_effects::join_began&) { publisher_->expect_join(); }
+  void carry_out(const lifecycle_effects::join_ended& effect);
+  void carry_out(const lifecycle_effects::cluster_bootstrapped&) {
+    log_(log_level::info, "Bootstrapped a new cluster.");
+  }
+  void carry_out(const lifecycle_effects::health_changed& effect);
+  void carry_out(const lifecycle_effects::damping_changed& effect);
+  void carry_out(const lifecycle_effects::left& effect);
+  /// Copies what other threads read of `lifecycle_`.
+  void copy_lifecycle_state();
   /// Passes the changes collected in `batch_` to the publisher.
   void submit_batch();
   /// Completes the calls of await_members() whose condition holds or whose deadline has passed.
@@ -265,7 +271,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Sets a timer, so that commit() runs again when the earliest pending deadline is reached.
   void wake_at_next_deadline();
 
-  /// Tells whether we are running in a child that was forked after this object was created.
+  /// Detects whether we are running in a child that was forked after this object was created.
   const base::fork_detector fork_detector_;
   const lifering::options options_;
 
@@ -307,7 +313,7 @@ class engine : public std::enable_shared_from_this<engine> {
   // start() sets up the following fields. Afterwards only the strand uses them.
   const base::logger log_;
   status_log status_log_{log_};
-  std::shared_ptr<net::driver> driver_;
+  std::shared_ptr<net::driver> network_;
   struct timers {
     explicit timers(const net::driver::strand& strand) : tick(strand), ring(strand), wake(strand) {}
     /// `tick` fires once a second for periodic work. `ring` fires when delayed ring changes are to
@@ -317,14 +323,14 @@ class engine : public std::enable_shared_from_this<engine> {
     base::time_point wake_due = base::never;
   };
   std::optional<timers> timers_;
-  /// Tells us when the eventfd of `leave_trigger_` is readable. It doesn't own that descriptor.
+  /// Notifies us when the eventfd of `leave_trigger_` is readable. It doesn't own that descriptor.
   std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
   std::unique_ptr<peers_file> peers_file_;
-  own_pins pins_{*this};  ///< The keys that are assigned to this member by hand.
-  life_cycle life_{options_};
+  own_pins pins_{*this};  ///< The keys that are assigned to this member manually.
+  lifecycle lifecycle_{options_};
   /// The changes that the current task has made, which commit() passes to the publisher.
   batch batch_;
-  /// The commands of `life_`, which commit() passes to the protocol at its end.
+  /// The commands of `lifecycle_`, which commit() passes to the protocol at its end.
   std::deque<swim::any_input> commands_;
   /// The completion handlers of the operations that are in progress, such as join() or leave().
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;

@@ -8,12 +8,12 @@
 
 namespace lifering {
 
-using cluster_detail::engine;
+using cluster_detail::cluster_driver;
 
 namespace {
 
 /// Appends a gauge for each key that is pinned to the member, and for each ring segment that the
-/// balancer has assigned to it. A further gauge says if the member takes no other keys.
+/// balancer has assigned to it. A further gauge reports if the member takes no other keys.
 void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
   for (const auto& [ring_name, claims] : subject.claims) {
     const std::string& ring = ring_name;  // Clang 14 can't capture a structured binding.
@@ -42,44 +42,46 @@ void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
 
 /// Changes which keys and segments of a ring are explicitly assigned to this member (its claims),
 /// and waits until this member's own rings show the change.
-result<> change_own_claims(engine& impl, std::string_view ring,
+result<> change_own_claims(cluster_driver& driver, std::string_view ring,
                            std::function<void(ring_claims&)> edit) {
   const cluster_detail::claim_change change{std::string(ring), std::move(edit)};
-  const auto step = [change](engine& e, swim::command_id id) {
-    e.change_claims(change, [&e, id](cluster_detail::outcome done) { e.complete(id, done); });
+  const auto step = [change](cluster_driver& self, swim::command_id id) {
+    self.change_claims(change,
+                       [&self, id](cluster_detail::outcome done) { self.complete(id, done); });
   };
-  result<> changed = make_request(impl, step).wait();
+  result<> changed = make_request(driver, step).wait();
   const bool is_expected_error = changed.error == errc::too_many_claims ||
                                  changed.error == errc::stopped || changed.error == errc::canceled;
   if (!is_expected_error) changed.or_throw();
   return changed;
 }
 
-cluster_detail::request<result<inspection>> inspect_request(engine& impl, const endpoint& address) {
+cluster_detail::request<result<inspection>> inspect_request(cluster_driver& driver,
+                                                            const endpoint& address) {
   if (address.port == 0 || address.is_unspecified() || address.is_multicast())
     throw_if(
         problem{errc::invalid_address, "invalid member address " + address.to_string() +
                                            ": expected a unicast IP address and a nonzero port"});
-  const auto step = [address](engine& e, swim::command_id id) {
-    e.forward_command(swim::inspect_command{id, address});
+  const auto step = [address](cluster_driver& self, swim::command_id id) {
+    self.forward_command(swim::inspect_command{id, address});
   };
-  return cluster_detail::make_request<inspection>(impl, step);
+  return cluster_detail::make_request<inspection>(driver, step);
 }
 
 }  // namespace
 
 bool extension::may_bootstrap() const noexcept {
-  const engine& impl = engine::of(*cluster_);
-  return !impl.not_running_error() && impl.state().life.may_bootstrap;
+  const cluster_driver& driver = cluster_driver::of(*cluster_);
+  return !driver.not_running_error() && driver.state().lifecycle.may_bootstrap;
 }
 
 member_condition extension::condition() const {
-  return cluster_detail::condition_of(engine::of(*cluster_));
+  return cluster_detail::condition_of(cluster_driver::of(*cluster_));
 }
 
 bool extension::warming_up() const noexcept {
-  const engine& impl = engine::of(*cluster_);
-  return !impl.is_forked_child() && impl.state().life.is_warming_up;
+  const cluster_driver& driver = cluster_driver::of(*cluster_);
+  return !driver.is_forked_child() && driver.state().lifecycle.is_warming_up;
 }
 
 std::string extension::default_ring() const {
@@ -99,85 +101,87 @@ std::string extension::default_ring() const {
 }
 
 const std::shared_ptr<base::callback_thread>& extension::callbacks() const noexcept {
-  return engine::of(*cluster_).callbacks();
+  return cluster_driver::of(*cluster_).callbacks();
 }
 
 std::vector<member> extension::missing() const {
-  return engine::of(*cluster_).observed().missing();
+  return cluster_driver::of(*cluster_).observed().missing();
 }
 
 std::vector<member> extension::unreplaced() const {
-  return engine::of(*cluster_).observed().unreplaced();
+  return cluster_driver::of(*cluster_).observed().unreplaced();
 }
 
 std::future<result<inspection>> extension::inspect(const endpoint& address) const {
   const auto found = std::make_shared<std::promise<result<inspection>>>();
   auto future = found->get_future();
-  inspect_request(engine::of(*cluster_), address)
+  inspect_request(cluster_driver::of(*cluster_), address)
       .begin(base::continue_with<result<inspection>>(
           [found](result<inspection> ended) { found->set_value(std::move(ended)); }));
   return future;
 }
 
 pending_call extension::inspect(const endpoint& address, callback<result<inspection>> done) const {
-  return inspect_request(engine::of(*cluster_), address).then(done);
+  return inspect_request(cluster_driver::of(*cluster_), address).then(done);
 }
 
 seed_lookups extension::seeds() const {
-  return engine::of(*cluster_).observed().seeds();
+  return cluster_driver::of(*cluster_).observed().seeds();
 }
 
 std::vector<endpoint> extension::failing_seeds() const {
-  return engine::of(*cluster_).observed().failing_seeds();
+  return cluster_driver::of(*cluster_).observed().failing_seeds();
 }
 
 std::vector<rejection> extension::rejections() const {
-  return engine::of(*cluster_).observed().rejections();
+  return cluster_driver::of(*cluster_).observed().rejections();
 }
 
-void extension::notify(question asked, std::chrono::milliseconds timeout) const {
-  query_request(engine::of(*cluster_), std::move(asked), timeout).begin(nullptr);
+void extension::notify(question req, std::chrono::milliseconds timeout) const {
+  query_request(cluster_driver::of(*cluster_), std::move(req), timeout).begin(nullptr);
 }
 
 result<member_names> extension::confirmed(std::chrono::milliseconds timeout) const {
-  return agreed_request(engine::of(*cluster_), timeout, swim::confirmation::own_record).wait();
+  return agreement_request(cluster_driver::of(*cluster_), timeout, swim::confirmation::own_record)
+      .wait();
 }
 
 std::string extension::reason_to_distrust_ring() const {
-  const engine& impl = engine::of(*cluster_);
-  return cluster_detail::reason_to_distrust_ring(impl.current_readiness_inputs(), impl.options(),
-                                                 true);
+  const cluster_driver& driver = cluster_driver::of(*cluster_);
+  return cluster_detail::reason_to_distrust_ring(driver.current_readiness_inputs(),
+                                                 driver.options(), true);
 }
 
-void extension::attach(part& added, std::string name) const {
-  engine::of(*cluster_).components().attach(added, std::move(name));
+void extension::attach(component& added, std::string name) const {
+  cluster_driver::of(*cluster_).components().attach(added, std::move(name));
 }
 
-void extension::on_operator_query(const part& component, std::string topic,
-                                  std::function<void(const incoming_query&)> answer) const {
-  engine::of(*cluster_).components().on_operator_query(component, std::move(topic),
-                                                       std::move(answer));
+void extension::on_operator_query(const component& target, std::string topic,
+                                  std::function<void(const incoming_query&)> handler) const {
+  cluster_driver::of(*cluster_).components().on_operator_query(target, std::move(topic),
+                                                               std::move(handler));
 }
 
-void extension::detach(const part& removed) const {
-  engine& impl = engine::of(*cluster_);
-  impl.components().detach(removed);
-  impl.post([](engine&) {});  // Makes the engine re-evaluate readiness and hand-overs.
+void extension::detach(const component& removed) const {
+  cluster_driver& driver = cluster_driver::of(*cluster_);
+  driver.components().detach(removed);
+  driver.post([](cluster_driver&) {});  // Makes the driver re-evaluate readiness and handoffs.
 }
 
-void extension::report(const part& component, std::optional<component_report> condition) const {
-  engine& impl = engine::of(*cluster_);
-  // An empty task is enough: after every task the engine re-evaluates readiness and hand-overs.
-  if (impl.components().report(component, std::move(condition))) impl.post([](engine&) {});
+void extension::report(const component& target, std::optional<component_report> condition) const {
+  cluster_driver& driver = cluster_driver::of(*cluster_);
+  // An empty task is enough: after every task the driver re-evaluates readiness and handoffs.
+  if (driver.components().report(target, std::move(condition))) driver.post([](cluster_driver&) {});
 }
 
 std::map<std::string, component_report> extension::component_reports() const {
-  return engine::of(*cluster_).components().reports();
+  return cluster_driver::of(*cluster_).components().reports();
 }
 
 std::vector<metric> extension::component_metrics() const {
   std::vector<metric> all;
-  engine::of(*cluster_).components().for_each([&](part& each) { each.add_metrics(all); });
+  cluster_driver::of(*cluster_).components().for_each(
+      [&](component& each) { each.add_metrics(all); });
   for (const member& each : cluster_->members())
     add_claim_metrics(each, all);
   std::ranges::stable_sort(all, {}, &metric::name);
@@ -186,25 +190,25 @@ std::vector<metric> extension::component_metrics() const {
 
 std::vector<held_keys> extension::list_held_keys(std::size_t limit) const {
   std::vector<held_keys> all;
-  engine::of(*cluster_).components().for_each([&](part& each) {
+  cluster_driver::of(*cluster_).components().for_each([&](component& each) {
     if (auto held = each.list_keys(limit)) all.push_back(*std::move(held));
   });
   return all;
 }
 
 void extension::log(log_level level, std::string_view line) const {
-  engine::of(*cluster_).log()(level, line);
+  cluster_driver::of(*cluster_).log()(level, line);
 }
 
 result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segments,
                           bool claims_only) const {
-  auto& impl = engine::of(*cluster_);
+  auto& driver = cluster_driver::of(*cluster_);
   std::ranges::sort(segments);
   segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
-  const ring_node self{.name = impl.options().name,
+  const ring_node self{.name = driver.options().name,
                        .claims = {.segments = segments, .claims_only = claims_only}};
-  throw_if(ring_detail::check_claims(impl.publisher().snapshot(ring).placement(), self));
-  return change_own_claims(impl, ring, [=](ring_claims& claims) {
+  throw_if(ring_detail::check_claims(driver.publisher().snapshot(ring).placement(), self));
+  return change_own_claims(driver, ring, [=](ring_claims& claims) {
     claims.segments = segments;
     claims.claims_only = claims_only;
   });
@@ -219,7 +223,7 @@ result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const
                                std::to_string(bits) + " requested, but the limit is 2^" +
                                std::to_string(max_named_ring_bits)});
   }
-  return change_own_claims(engine::of(*cluster_), ring,
+  return change_own_claims(cluster_driver::of(*cluster_), ring,
                            [bits](ring_claims& claims) { claims.segment_bits = bits; });
 }
 

@@ -1,5 +1,5 @@
 // The presets and the validation of `options`. Every check fails with one message that names the
-// option and its value, and says what would be right.
+// option and its value, and states what is expected.
 #include <algorithm>
 #include <lifering/cluster/options.hpp>
 
@@ -151,8 +151,8 @@ options options::wan() {
   result.protocol.probe_interval = 3s;
   result.protocol.probe_timeout = 1500ms;  // Allows for round trips of up to a second.
   result.protocol.suspicion_multiplier = 3;
-  // A member can be silent for this long without being declared failed: one probe interval plus the
-  // shortest suspicion timeout.
+  // A member can be unresponsive for this long without being declared failed: one probe interval
+  // plus the shortest suspicion timeout.
   result.protocol.tolerated_outage = 12s;
   result.protocol.gossip_interval = 500ms;
   result.protocol.gossip_peers = 4;
@@ -165,9 +165,9 @@ options options::local() {
   options result;
   result.protocol.probe_interval = 200ms;
   // This is far longer than a round trip on loopback, because on a busy machine the probed process
-  // may first have to wait for a processor.
+  // may first have to wait for a CPU.
   result.protocol.probe_timeout = 80ms;
-  // On a busy machine, a healthy process may get no processor for most of a second. These values
+  // On a busy machine, a healthy process may get no CPU time for most of a second. These values
   // make peers wait that long before they declare it failed. A crashed process is still detected
   // sooner, because its closed port rejects packets.
   result.protocol.suspicion_multiplier = 5;

@@ -1,4 +1,4 @@
-// Helpers with which cluster, messenger, monitor and routing offer each operation of the engine in
+// Helpers with which cluster, messenger, monitor and routing offer each operation of the driver in
 // two forms: one that blocks, and one that takes a callback.
 #pragma once
 
@@ -23,7 +23,7 @@ template <class Result>
 struct request {
   /// Begins the operation, and blocks until it has ended.
   Result wait() const {
-    if (impl.is_protocol_thread()) {
+    if (driver.is_protocol_thread()) {
       throw_if(problem{errc::would_deadlock,
                        "a blocking call on the protocol thread (for example, from a custom "
                        "transport) would deadlock; use the overload that takes a callback"});
@@ -33,19 +33,19 @@ struct request {
 
   /// Begins the operation, and calls `done` with its result later.
   pending_call then(callback<Result>& done) const {
-    return base::answer_later(impl.callbacks(), done, begin);
+    return base::complete_async(driver.callbacks(), done, begin);
   }
 
-  /// The engine that carries out the operation.
-  const engine& impl;
+  /// The driver that carries out the operation.
+  const cluster_driver& driver;
   /// The function that begins the operation, given its completion handler.
   async_detail::request<Result> begin;
 };
 
-/// Converts the engine's outcome of an operation into the public result type, and passes it to the
+/// Converts the driver's outcome of an operation into the public result type, and passes it to the
 /// caller. The receiver is null if the caller doesn't wait for a result.
 template <class Value>
-class public_operation final : public engine::operation {
+class public_operation final : public cluster_driver::operation {
  public:
   using receiver = std::shared_ptr<async_detail::completion<result<Value>>>;
   explicit public_operation(receiver done) : done_(std::move(done)) {}
@@ -67,60 +67,62 @@ inline milliseconds clamp_timeout(milliseconds timeout, milliseconds min = milli
 }
 
 /// Throws if start() has not been called, which is a mistake of the caller. Otherwise returns
-/// whether the engine is still running. A stopped engine is no reason to throw, because a member
+/// whether the driver is still running. A stopped driver is no reason to throw, because a member
 /// can stop through no fault of the caller.
-inline bool check_running(const engine& impl) {
-  const auto error = impl.not_running_error();
+inline bool check_running(const cluster_driver& driver) {
+  const auto error = driver.not_running_error();
   if (error == errc::not_started) result<>{error}.or_throw();
   return !error;
 }
 
-/// Prepares an operation without beginning it. Once begun, it calls `step(engine, id,
-/// arguments...)` on the protocol's thread. `step` may be a member function of the engine.
+/// Prepares an operation without beginning it. Once begun, it calls `step(driver, id,
+/// arguments...)` on the protocol's thread. `step` may be a member function of the driver.
 template <class Value = void>
-request<result<Value>> make_request(engine& impl, auto step, auto... arguments) {
-  check_running(impl);
-  engine::first_step bound = [step, ... values = std::move(arguments)](
-                                 engine& e, swim::command_id id) mutable {
-    std::invoke(step, e, id, std::move(values)...);
+request<result<Value>> make_request(cluster_driver& driver, auto step, auto... arguments) {
+  check_running(driver);
+  cluster_driver::first_step bound = [step, ... values = std::move(arguments)](
+                                         cluster_driver& self, swim::command_id id) mutable {
+    std::invoke(step, self, id, std::move(values)...);
   };
-  return {impl, [&impl, bound = std::move(bound)](auto done) mutable {
-            impl.begin(std::make_shared<public_operation<Value>>(done), std::move(bound));
+  return {driver, [&driver, bound = std::move(bound)](auto done) mutable {
+            driver.begin(std::make_shared<public_operation<Value>>(done), std::move(bound));
           }};
 }
 
-/// A request that completes at once with the given outcome, such as an error found beforehand.
-inline request<result<>> ended_request(const engine& impl, outcome ended) {
-  return {impl, [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
+/// A request that completes immediately with the given outcome, such as an error found beforehand.
+inline request<result<>> completed_request(const cluster_driver& driver, outcome ended) {
+  return {driver,
+          [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
 }
 
 /// Prepares an operation that waits for a confirmation from all peers. `wanted` selects what they
 /// confirm: that they have the same rings as we do (for cluster::await_agreement()), or that they
 /// know this member's latest change (for extension::confirmed()).
-inline auto agreed_request(engine& impl, milliseconds timeout,
-                           swim::confirmation wanted = swim::confirmation::same_rings) {
-  return make_request<member_names>(impl, &engine::agree, clamp_timeout(timeout), wanted);
+inline auto agreement_request(cluster_driver& driver, milliseconds timeout,
+                              swim::confirmation wanted = swim::confirmation::same_rings) {
+  return make_request<member_names>(driver, &cluster_driver::agree, clamp_timeout(timeout), wanted);
 }
 
-/// Makes a request that sends a question to peers and collects their answers. It implements
+/// Makes a request that sends a question to peers and collects their responses. It implements
 /// messenger::query(), and is also used to change pins.
-request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout);
+request<result<query_result>> query_request(cluster_driver& driver, question req,
+                                            milliseconds timeout);
 
 /// Checks that this member is running, and that `peer`, if given, is another present member.
-inline outcome check_peer(const engine& impl, std::optional<std::string_view> peer) {
-  if (!check_running(impl)) return {errc::stopped};
-  const auto state = impl.state();
+inline outcome check_peer(const cluster_driver& driver, std::optional<std::string_view> peer) {
+  if (!check_running(driver)) return {errc::stopped};
+  const auto state = driver.state();
   if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
-  if (!peer || (*peer != impl.options().name && find_member(*state.members, *peer))) return {};
+  if (!peer || (*peer != driver.options().name && find_member(*state.members, *peer))) return {};
   return {errc::unknown_member, "no active peer is named " + base::quoted(*peer)};
 }
 
 /// Registers a listener, and returns its public handle. The handle doesn't keep the dispatcher
 /// alive.
 template <class Value>
-listener add_listener(const engine& impl, std::function<void(const Value&)> function) {
-  const listener_id id = impl.dispatcher().add_listener(std::move(function));
-  return listener([weak = impl.dispatcher().weak_from_this(), id] {
+listener add_listener(const cluster_driver& driver, std::function<void(const Value&)> function) {
+  const listener_id id = driver.dispatcher().add_listener(std::move(function));
+  return listener([weak = driver.dispatcher().weak_from_this(), id] {
     if (const auto alive = weak.lock()) alive->remove_listener(id);
   });
 }

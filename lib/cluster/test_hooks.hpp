@@ -22,13 +22,13 @@ class LIFERING_API shared_threads {
   std::shared_ptr<member_threads> threads_;
 };
 
-/// These override the time for which changes are collected before a ring is built, and the size of
+/// These override the time for which changes are coalesced before a ring is built, and the size of
 /// the event queue. Call them before start().
-LIFERING_API void set_ring_gather(const cluster& member, std::chrono::milliseconds time);
+LIFERING_API void set_ring_coalescing_time(const cluster& member, std::chrono::milliseconds time);
 LIFERING_API void set_event_queue_size(const cluster& member, std::size_t events);
 
 /// Calls `work` on the protocol's thread of a running member. While it blocks, the member is frozen
-/// as by SIGSTOP: its port stays open, and nothing answers there.
+/// as by SIGSTOP: its port stays open, and nothing responds there.
 LIFERING_API void post_to_protocol_thread(const cluster& member, std::function<void()> work);
 
 }  // namespace lifering::cluster_detail

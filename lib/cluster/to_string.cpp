@@ -107,12 +107,12 @@ std::string to_string(const message& received) {
   return fields("from", received.from, "kind", received.kind, "payload", received.payload);
 }
 
-std::string to_string(const question& asked) {
-  return fields("topic", asked.topic, "payload", asked.payload, "to", asked.to);
+std::string to_string(const question& req) {
+  return fields("topic", req.topic, "payload", req.payload, "to", req.to);
 }
 
-std::string to_string(const incoming_query& asked) {
-  return fields("from", asked.from, "topic", asked.topic, "payload", asked.payload);
+std::string to_string(const incoming_query& query) {
+  return fields("from", query.from, "topic", query.topic, "payload", query.payload);
 }
 
 std::string to_string(const query_result& replies) {

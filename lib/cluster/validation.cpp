@@ -19,7 +19,7 @@ std::size_t datagram_needed(const options& config, swim::record_fields record) {
   swim::packet alive;
   alive.from.name = config.name;
   swim::packet leave = alive;
-  alive.updates.emplace_back().subject = swim::make_record(record);
+  alive.updates.emplace_back().record = swim::make_record(record);
   // The other candidate for the largest datagram announces that we leave. It is a ping that holds
   // the receiver's name, for which we assume the greatest length, and our own `left` update. Other
   // messages with a peer's name, such as a request for an indirect probe, are smaller.

@@ -1,4 +1,4 @@
-# lifering::compat, the placements of other systems: a library of its own on top of lifering::lifering.
+# lifering::compat, the placements of other systems: a separate library on top of lifering::lifering.
 
 lifering_layer(compat
   SOURCES

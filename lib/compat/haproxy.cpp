@@ -48,7 +48,7 @@ class haproxy_table final : public foreign_table {
   /// configured order.
   std::optional<std::uint64_t> load_limit(ring_detail::node_number node, std::uint64_t total,
                                           std::uint32_t factor) const noexcept override {
-    LIFERING_CHECK(weight_sum_ > 0);  // pick() asks only about nodes of positive weight.
+    LIFERING_CHECK(weight_sum_ > 0);  // pick() queries only nodes of positive weight.
     const auto [weight, before] = weights_[node - 1];
     const std::uint64_t capacity = ((total + 1) * factor + 999) / 1000;
     const std::uint64_t remainder = capacity % weight_sum_;
@@ -215,7 +215,7 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   }
 
   /// The number from which a server's points are computed, as in HAProxy's
-  /// chash_compute_server_key(). Returns nothing if the option `key` says to use the server's
+  /// chash_compute_server_key(). Returns nothing if the option `key` selects the server's
   /// address, but the server's id is not an address.
   std::optional<std::uint32_t> server_key(const server& each, std::uint32_t number) const {
     switch (options().key) {

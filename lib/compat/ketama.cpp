@@ -24,12 +24,12 @@ constexpr std::size_t max_twemproxy_label = 85;  ///< twemproxy truncates longer
 
 /// Returns how many labels ("server-0", "server-1", ...) are hashed for a server if weights are on.
 /// Each label's MD5 yields four points. To get exactly the clients' results, we compute in single
-/// precision as they do, and add the same 1e-10 before rounding down. Each operation is a statement
-/// of its own, so that its result is rounded to float.
+/// precision as they do, and add the same 1e-10 before rounding down. Each operation is a separate
+/// statement, so that its result is rounded to float.
 std::uint32_t label_count(std::uint32_t weight, std::uint64_t weights, std::size_t servers,
                           bool twemproxy) {
-  const float part = static_cast<float>(weight) / static_cast<float>(weights);
-  const float points = part * 160.0F;
+  const float weight_share = static_cast<float>(weight) / static_cast<float>(weights);
+  const float points = weight_share * 160.0F;
   const float labels = points / 4.0F;
   const float exact = labels * static_cast<float>(servers);
   const float nudged =

@@ -71,7 +71,7 @@ class option_reader {
   void ids(std::vector<server_id>& to);
   void ranges(std::vector<redis_slots::range>& to);
 
-  /// Throws if the text has an option that none of the functions above has asked for.
+  /// Throws if the text has an option that none of the functions above has read.
   void finish() const;
 
  private:
@@ -86,7 +86,7 @@ class option_reader {
 
   std::string system_;  ///< The name of the imitated system, for error messages.
   std::vector<std::pair<std::string_view, std::string_view>> unread_;  ///< Pairs of name and value.
-  std::string known_options_;  ///< The names of the options asked for so far, for an error message.
+  std::string known_options_;  ///< The names of the options read so far, for an error message.
 };
 
 /// The visitor that writes options as "option=value".

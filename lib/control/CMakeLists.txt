@@ -1,4 +1,4 @@
-# lifering::control, the HTTP interface of a member: a library of its own on top of lifering::lifering.
+# lifering::control, the HTTP interface of a member: a separate library on top of lifering::lifering.
 
 # The files of page/ are combined into one string. Each file replaces the placeholder @FILE@ in page.html.
 foreach(part page.html page.css text.js ring.js lists.js main.js)

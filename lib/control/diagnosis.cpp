@@ -68,10 +68,10 @@ std::string describe_process(const std::string& name, const endpoint& address) {
   return (name.empty() ? "The process" : base::quoted(name)) + " at " + location;
 }
 
-/// The name and address of the target. If it has not answered, the name is taken from our member
+/// The name and address of the target. If it has not responded, the name is taken from our member
 /// list.
 std::string describe_target(const process_evidence& evidence) {
-  const bool is_listed = !evidence.has_answered() && evidence.listed_member;
+  const bool is_listed = !evidence.has_responded() && evidence.listed_member;
   return describe_process(is_listed ? evidence.listed_member->name : evidence.inspected.name,
                           evidence.address);
 }
@@ -81,7 +81,7 @@ std::string protocol_name(const process_evidence& evidence, const char* by_defau
   return evidence.transport.empty() ? by_default : evidence.transport;
 }
 
-member_names names_without_answer(const reachability_by_member& peers, protocol_field protocol) {
+member_names names_without_response(const reachability_by_member& peers, protocol_field protocol) {
   std::vector<std::string> names;
   for (const auto& [name, result] : peers)
     if (!(result.*protocol)) names.push_back(name);
@@ -110,9 +110,9 @@ std::optional<finding> compare_settings(const process_evidence& evidence) {
   for (const auto code : {errc::wrong_key, errc::wrong_cluster, errc::wrong_version,
                           errc::wrong_transport, errc::not_a_member})
     if (inspected.tcp == code) return wrong(code, inspected.detail);
-  if (!evidence.has_answered()) return std::nullopt;
+  if (!evidence.has_responded()) return std::nullopt;
   if (!inspected.same_placement) return wrong(errc::wrong_placement, inspected.detail);
-  if (!evidence.answers_as_advertised)
+  if (!evidence.responds_as_advertised)
     return wrong(errc::invalid_address, inspected.advertised.to_string());
   const auto& namesake = evidence.member_with_name;
   if (namesake && namesake->epoch != inspected.epoch && namesake->address != inspected.advertised)
@@ -120,9 +120,9 @@ std::optional<finding> compare_settings(const process_evidence& evidence) {
   return std::nullopt;
 }
 
-/// Finds the most likely reason why the process answered neither over UDP nor over TCP. The caller
+/// Finds the most likely reason why the process responded neither over UDP nor over TCP. The caller
 /// puts the name and address of the process in front of the explanation.
-finding explain_silence(const process_evidence& evidence) {
+finding explain_no_response(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   if (inspected.tcp == errc::invalid_address)
     return {"not_allowed", "here",
@@ -154,7 +154,7 @@ finding explain_silence(const process_evidence& evidence) {
             "(--allow). In a service mesh, also check the network, that the process and its "
             "sidecar are running, and that --allow includes the sidecar's address."};
   if (inspected.udp == errc::unreachable && !evidence.transport.empty()) {
-    // Without UDP, the refusal may come from this member's own host.
+    // Without UDP, the connection may have been refused by this member's own host.
     return {"process_gone", "there",
             " cannot be reached, because connections are refused. If the process has stopped, "
             "start it. Otherwise, check its bind address and the firewall rules. In a service "
@@ -164,7 +164,7 @@ finding explain_silence(const process_evidence& evidence) {
     return {"process_gone", "there",
             " is not listening: its host is reachable, but the port is closed. If the process has "
             "stopped, start it. Otherwise, check its bind address and the firewall rules."};
-  const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
+  const auto peers = names_without_response(evidence.peers_to_target, &reachability::udp);
   std::string text = " does not respond over " + protocol_name(evidence, "UDP or TCP");
   if (!peers.empty()) text += ", and is also unreachable from " + base::name_list(peers);
   if (!evidence.isolation_advice.empty())
@@ -191,8 +191,8 @@ std::string blocked_directions(const process_evidence& evidence, protocol_field 
   const bool is_udp = protocol == &reachability::udp;
   const bool outward = is_udp ? !inspected.udp_arrived : !reachability_of(inspected).tcp;
   bool inward = evidence.target_to_us && !(*evidence.target_to_us.*protocol);
-  // For UDP, we can judge the direction from the target to us only if the direction from us to the
-  // target works. The target tests its path by waiting for our reply, so it reports a failure
+  // For UDP, we can assess the direction from the target to us only if the direction from us to the
+  // target works. The target tests its path by waiting for our ack, so it reports a failure
   // whenever our datagrams are blocked, even if its own get through.
   if (is_udp) inward = !outward && (inward || inspected.udp);
   if (outward && inward) return "in both directions between this member and " + target;
@@ -200,8 +200,8 @@ std::string blocked_directions(const process_evidence& evidence, protocol_field 
   if (inward) return "from " + target + " to this member";
   // Finally, report the peers that can't reach the target. The exception is a single such peer that
   // can't reach us either: the fault is then on that peer's host, and not on the target's.
-  auto peers = names_without_answer(evidence.peers_to_target, protocol);
-  if (peers.size() == 1 && peers == names_without_answer(evidence.peers_to_us, protocol))
+  auto peers = names_without_response(evidence.peers_to_target, protocol);
+  if (peers.size() == 1 && peers == names_without_response(evidence.peers_to_us, protocol))
     peers.clear();
   return peers.empty() ? "" : "from " + base::name_list(peers) + " to " + target;
 }
@@ -223,7 +223,7 @@ std::optional<finding> check_protocol(const process_evidence& evidence, protocol
                        std::to_string(address.port) + ", inbound and outbound, on " + where + '.'};
   };
   const auto all_fail = [protocol](const reachability_by_member& peers) {
-    return !peers.empty() && names_without_answer(peers, protocol).size() == peers.size();
+    return !peers.empty() && names_without_response(peers, protocol).size() == peers.size();
   };
   if (all_fail(evidence.peers_to_target))
     return blocked("there", "Every peer that tested the connection failed to reach that process. ",
@@ -239,14 +239,14 @@ std::optional<finding> check_protocol(const process_evidence& evidence, protocol
   return blocked("between", "", evidence.address, "both hosts and on any firewall between them");
 }
 
-/// For a process that answers and has the right settings: returns a finding if it is nevertheless
+/// For a process that responds and has the right settings: returns a finding if it is nevertheless
 /// not in the cluster.
 std::optional<finding> check_membership(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   const auto target = describe_target(evidence);
   const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
-  // An isolated member has joined, and the verdict reports its isolation.
+  // An isolated member has joined, and the health report shows its isolation.
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty()
               : evidence.member_with_name.has_value())
     return std::nullopt;
@@ -282,9 +282,9 @@ std::string reason_for_no_keys(const member& serving, const std::string& ring) {
 std::vector<finding> diagnose(const process_evidence& evidence) {
   if (const auto wrong = compare_settings(evidence)) return {*wrong};
   const auto target = describe_target(evidence);
-  if (!evidence.has_answered()) {
-    const finding silence = explain_silence(evidence);
-    return {{silence.cause, silence.side, target + silence.explanation}};
+  if (!evidence.has_responded()) {
+    const finding no_response = explain_no_response(evidence);
+    return {{no_response.cause, no_response.side, target + no_response.explanation}};
   }
   std::vector<finding> findings;
   for (const auto& each :
@@ -346,10 +346,10 @@ finding unknown_name_finding(const std::string& name) {
               "test it directly, run lifering why with its gossip address (IP:PORT)."};
 }
 
-finding address_taken_finding(const member& known, const std::string& answering_name) {
+finding address_taken_finding(const member& known, const std::string& responder_name) {
   return {"process_gone", "there",
           describe_process(known.name, known.address) + " is not running, and " +
-              base::quoted(answering_name) + " now uses that address. Start " +
+              base::quoted(responder_name) + " now uses that address. Start " +
               base::quoted(known.name) +
               " at a different address, or remove it with lifering force-leave."};
 }

@@ -27,12 +27,12 @@ struct finding {
 
 using reachability_by_member = std::map<std::string, reachability>;
 
-/// Which of UDP and TCP got an answer when we inspected an address.
+/// Which of UDP and TCP got a response when we inspected an address.
 reachability reachability_of(const inspection& inspected);
 
 /// What we have found out about the process that is being diagnosed, the target. It includes
-/// network tests that we have asked other members to make, which tell a fault of our host from a
-/// fault of the target's host.
+/// network tests that other members ran at our request, which distinguish a fault of our host from
+/// a fault of the target's host.
 struct process_evidence {
   member self{};  ///< The member that makes the diagnosis.
   /// Whether this member has joined other members. If so, its settings match the cluster's, and a
@@ -42,34 +42,35 @@ struct process_evidence {
   endpoint address{};  ///< The address of the process that is being diagnosed.
   /// The member that our member list has at `address`. It may have failed or left.
   std::optional<member> listed_member{};
-  /// The result of asking over UDP and TCP which process listens at `address`.
+  /// The result of checking over UDP and TCP which process listens at `address`.
   inspection inspected{};
   /// The entry of our member list whose name is the one that the target has reported. It may be the
   /// target itself, or another process that uses the same name.
   std::optional<member> member_with_name{};
-  /// Whether the target also answers at the address that it advertises to its peers.
-  bool answers_as_advertised = true;
+  /// Whether the target also responds at the address that it advertises to its peers.
+  bool responds_as_advertised = true;
 
-  /// Whether the target can reach us. Known only if the target is a member, and has answered our
-  /// query about that.
+  /// Whether the target can reach us. Known only if the target is a member, and has responded to
+  /// our query about that.
   std::optional<reachability> target_to_us{};
-  /// Whether the examined process answers each of the peers that we asked to try it.
+  /// Whether the examined process responds to each of the peers that tested their network path to
+  /// it.
   reachability_by_member peers_to_target{};
-  /// Whether we answer each of the peers that we asked to test their network path to us.
+  /// Whether we respond to each of the peers that tested their network path to us.
   reachability_by_member peers_to_us{};
   std::size_t other_failures = 0;  ///< How many other members have failed.
   /// The health of the whole cluster. Filled in only if the target's name is in our member list.
-  verdict health{};
+  health_report health{};
   /// If this member is isolated, what its operator should do. Otherwise empty.
   std::string isolation_advice{};
   /// The name of this member's transport. Empty for the default, UDP and TCP.
   std::string transport{};
 
-  /// Whether the target has answered over UDP or TCP. The two fields are error codes, so an empty
+  /// Whether the target has responded over UDP or TCP. The two fields are error codes, so an empty
   /// one means success.
-  bool has_answered() const { return !inspected.udp || !inspected.tcp; }
-  /// Whether the target has neither answered nor accepted a TCP connection.
-  bool is_silent() const { return !has_answered() && !inspected.tcp_connected; }
+  bool has_responded() const { return !inspected.udp || !inspected.tcp; }
+  /// Whether the target has neither responded nor accepted a TCP connection.
+  bool is_unreachable() const { return !has_responded() && !inspected.tcp_connected; }
 };
 
 /// Returns the target's faults: first those in its settings, network paths and membership, and then
@@ -86,8 +87,8 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
 /// The finding for a name that no member knows.
 finding unknown_name_finding(const std::string& name);
 
-/// The finding that the member `known` is not running, since a process with another name answers at
-/// its address.
-finding address_taken_finding(const member& known, const std::string& answering_name);
+/// The finding that the member `known` is not running, since a process with another name responds
+/// at its address.
+finding address_taken_finding(const member& known, const std::string& responder_name);
 
 }  // namespace lifering::control

@@ -11,7 +11,7 @@ namespace {
 struct route {
   std::string_view method;
   std::string_view path;
-  response (*answer)(context&, const request&);
+  response (*handle)(context&, const request&);
 };
 
 // clang-format off
@@ -48,28 +48,28 @@ constexpr route routes[] = {
 };
 // clang-format on
 
-const route& find_route(const request& asked) {
-  const std::string method = asked.method == "HEAD" ? "GET" : asked.method;
+const route& find_route(const request& req) {
+  const std::string method = req.method == "HEAD" ? "GET" : req.method;
   std::string route_list;
   for (const auto& each : routes) {
-    if (each.path == asked.path && each.method == method) return each;
+    if (each.path == req.path && each.method == method) return each;
     route_list +=
         (route_list.empty() ? "" : ", ") + std::string(each.method) + ' ' + std::string(each.path);
   }
-  const auto* same_path = std::ranges::find(routes, asked.path, &route::path);
+  const auto* same_path = std::ranges::find(routes, req.path, &route::path);
   if (same_path == std::end(routes))
     throw http_error(
-        404, "unknown path " + base::quoted(asked.path) + "; available routes: " + route_list);
-  throw http_error(405, "method " + base::quoted(method) + " is not allowed for " + asked.path +
+        404, "unknown path " + base::quoted(req.path) + "; available routes: " + route_list);
+  throw http_error(405, "method " + base::quoted(method) + " is not allowed for " + req.path +
                             ": expected " + std::string(same_path->method));
 }
 
 /// The log line for a POST request: who sent it, and its path and parameters.
-std::string describe_change(const request& asked) {
-  auto target = asked.path;
-  for (char separator = '?'; const auto& [name, value] : asked.query)
+std::string describe_change(const request& req) {
+  auto target = req.path;
+  for (char separator = '?'; const auto& [name, value] : req.query)
     target += std::exchange(separator, '&') + name + (value.empty() ? "" : '=' + value);
-  return "Control request from " + (asked.caller.empty() ? "the application" : asked.caller) +
+  return "Control request from " + (req.caller.empty() ? "the application" : req.caller) +
          ": POST " + target;
 }
 
@@ -84,19 +84,19 @@ int status_of(const std::error_code& error) {
   return error.category() == error_category() ? 409 : 500;
 }
 
-response route_request(context& shared, const request& asked) try {
-  const route& found = find_route(asked);
+response route_request(context& shared, const request& req) try {
+  const route& found = find_route(req);
   // The request is logged before it runs, since it may end the process or turn the log off.
   // Runbook: Control request
   if (found.method == "POST")
-    extension(shared.cluster).log(log_level::warning, describe_change(asked));
-  return found.answer(shared, asked);
+    extension(shared.cluster).log(log_level::warning, describe_change(req));
+  return found.handle(shared, req);
 } catch (const http_error& error) {
-  return error_reply(error.status, error.what());
+  return error_response(error.status, error.what());
 } catch (const std::system_error& error) {
-  return error_reply(status_of(error.code()), error.what());
+  return error_response(status_of(error.code()), error.what());
 } catch (const std::exception& error) {
-  return error_reply(500, error.what());
+  return error_response(500, error.what());
 }
 
 }  // namespace
@@ -108,7 +108,7 @@ handler::~handler() {
     base::leak_on_purpose(std::move(context_));
     return;
   }
-  // Refuse new requests from now on, since a completion callback that is still running could make
+  // Reject new requests from now on, since a completion callback that is still running could make
   // one during this destructor.
   context_->is_closing = true;
   std::call_once(context_->workers_started, [] {});
@@ -116,80 +116,79 @@ handler::~handler() {
   extension(context_->cluster).callbacks()->flush();
 }
 
-pending_call handler::operator()(request asked, callback<response> done) const {
+pending_call handler::operator()(request req, callback<response> done) const {
   constexpr int max_busy_workers = 64;
   context& shared = *context_;
   const auto& thread = extension(shared.cluster).callbacks();
-  if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics") &&
-      !asked.query.contains("wait"))
-    return base::answer_now(thread, done, route_request(shared, asked));
+  if (req.method != "POST" && (req.path == "/ready" || req.path == "/metrics") &&
+      !req.query.contains("wait"))
+    return base::complete_inline(thread, done, route_request(shared, req));
   if (shared.is_closing)
-    return base::answer_now(thread, done, error_reply(503, "this member is stopping"));
+    return base::complete_inline(thread, done, error_response(503, "this member is stopping"));
   std::call_once(shared.workers_started, [&shared] { shared.workers.emplace("lifering-http"); });
   const auto start_worker = [&](std::shared_ptr<async_detail::completion<response>> call) {
     if (++shared.busy_workers > max_busy_workers) {
       --shared.busy_workers;
-      return call->complete(error_reply(503, "too many pending requests; try again later"));
+      return call->complete(error_response(503, "too many pending requests; try again later"));
     }
-    shared.workers->post([&shared, asked = std::move(asked), call] {
-      call->complete(route_request(shared, asked));
+    shared.workers->post([&shared, req = std::move(req), call] {
+      call->complete(route_request(shared, req));
       --shared.busy_workers;
     });
   };
-  return base::answer_later(thread, done, start_worker,
-                            error_reply(503, "the request was canceled"));
+  return base::complete_async(thread, done, start_worker,
+                              error_response(503, "the request was canceled"));
 }
 
-response handler::operator()(const request& asked) const {
-  return route_request(*context_, asked);
+response handler::operator()(const request& req) const {
+  return route_request(*context_, req);
 }
 
-const std::string& parameter(const request& asked, std::string_view name) {
-  const auto found = asked.query.find(name);
-  if (found != asked.query.end()) return found->second;
+const std::string& parameter(const request& req, std::string_view name) {
+  const auto found = req.query.find(name);
+  if (found != req.query.end()) return found->second;
   throw http_error(
-      400, "missing required parameter: expected " + asked.path + '?' + std::string(name) + "=...");
+      400, "missing required parameter: expected " + req.path + '?' + std::string(name) + "=...");
 }
 
-std::string optional_parameter(const request& asked, std::string_view name) {
-  return asked.query.contains(name) ? parameter(asked, name) : "";
+std::string optional_parameter(const request& req, std::string_view name) {
+  return req.query.contains(name) ? parameter(req, name) : "";
 }
 
-std::uint64_t number_parameter(const request& asked, const std::string& name,
-                               std::uint64_t fallback, std::uint64_t max) {
-  if (!asked.query.contains(name)) return fallback;
-  const auto& text = parameter(asked, name);
+std::uint64_t number_parameter(const request& req, const std::string& name, std::uint64_t fallback,
+                               std::uint64_t max) {
+  if (!req.query.contains(name)) return fallback;
+  const auto& text = parameter(req, name);
   std::uint64_t value = 0;
   if (base::parse_number(text, value) && value <= max) return value;
   throw http_error(400, "invalid value " + base::quoted(text) + " for " + name +
                             ": expected an integer from 0 to " + std::to_string(max));
 }
 
-bool bool_parameter(const request& asked, const std::string& name) {
-  if (!asked.query.contains(name)) return false;
-  const auto& text = parameter(asked, name);
+bool bool_parameter(const request& req, const std::string& name) {
+  if (!req.query.contains(name)) return false;
+  const auto& text = parameter(req, name);
   if (text.empty() || text == "1" || text == "true") return true;
   if (text == "0" || text == "false") return false;
   throw http_error(
       400, "invalid value " + base::quoted(text) + " for " + name + ": expected true or false");
 }
 
-std::chrono::milliseconds timeout_parameter(const request& asked) {
+std::chrono::milliseconds timeout_parameter(const request& req) {
   return std::chrono::milliseconds(
-      number_parameter(asked, "timeout_ms", default_timeout.count(), max_timeout_ms));
+      number_parameter(req, "timeout_ms", default_timeout.count(), max_timeout_ms));
 }
 
 /// Throws status 400 if the request has a body, or a parameter that is not in `names`.
-void accept_only(const request& asked, std::initializer_list<std::string_view> names) {
+void accept_only(const request& req, std::initializer_list<std::string_view> names) {
   std::string hint;
   for (const auto name : names)
     hint.append(hint.empty() ? "; supported query parameters: " : ", ").append(name);
-  if (!asked.body.empty() && asked.body != "{}")
-    throw http_error(400, asked.path + " does not accept a request body" + hint);
-  for (const auto& [name, value] : asked.query) {
+  if (!req.body.empty() && req.body != "{}")
+    throw http_error(400, req.path + " does not accept a request body" + hint);
+  for (const auto& [name, value] : req.query) {
     if (std::ranges::find(names, name) == names.end())
-      throw http_error(400,
-                       "unknown parameter " + base::quoted(name) + " for " + asked.path + hint);
+      throw http_error(400, "unknown parameter " + base::quoted(name) + " for " + req.path + hint);
   }
 }
 

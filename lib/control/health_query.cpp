@@ -28,14 +28,14 @@ std::uint32_t view_checksum(const member_list& members) {
 /// that a stranger can't make the cluster unhealthy. The evidence may be old, and needs
 /// confirmation.
 std::vector<endpoint> addresses_of_other_side(const cluster& local) {
-  // A seed is tried again every few minutes, but an absent member that has refused us is not.
+  // A seed is tried again every few minutes, but an absent member that has rejected us is not.
   constexpr std::chrono::minutes max_seed_evidence_age{10};
   auto evidence = extension(local).rejections();
   std::erase_if(evidence, [](const rejection& each) { return !each.is_over_tcp; });
   if (evidence.empty()) return {};
   std::ranges::reverse(evidence);
   const auto gone = monitor(local).tombstones();
-  // A member that is alone already reports why its seeds refuse it.
+  // A member that is alone already reports why its seeds reject it.
   const auto seeds =
       local.members().size() > 1 ? extension(local).failing_seeds() : std::vector<endpoint>();
   std::vector<endpoint> suspects;
@@ -57,20 +57,20 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
   return suspects;
 }
 
-/// The steps of one survey. Each adds what it finds to the results.
-class surveyor {
+/// The steps of one health query. Each adds what it finds to the results.
+class health_query {
  public:
-  surveyor(cluster& local, member_names names, std::string depth)
+  health_query(cluster& local, member_names names, std::string depth)
       : local_(local), names_(std::move(names)), depth_(std::move(depth)) {}
 
   /// Blocks for up to several query timeouts.
-  survey run() && {
+  health_query_result run() && {
     const auto initial_state = local_state();
-    ask(names_, depth_, tests_paths());
+    query_members(names_, depth_, tests_paths());
     wait_for_agreement();
     results_.is_changing = local_state() != initial_state;
 
-    ask_for_conditions();
+    query_conditions();
     if (tests_paths()) describe_balancers();
     confirm_other_side();
     if (results_.members.size() <= 1) find_join_problem();
@@ -80,8 +80,8 @@ class surveyor {
  private:
   using pending_inspection = std::future<result<inspection>>;
 
-  /// How many absent processes a survey contacts. A member has only 16 inspections
-  /// under way, and one of a vanished host takes seconds.
+  /// How many absent processes a health query contacts. A member has only 16 inspections
+  /// in progress, and inspecting an unreachable host takes seconds.
   static constexpr std::size_t max_inspections = 3;
 
   static inspection await(pending_inspection& pending,
@@ -90,7 +90,7 @@ class surveyor {
     return {errc::timed_out, errc::timed_out};
   }
 
-  bool tests_paths() const { return depth_ != survey_depth::with_all_absent; }
+  bool tests_paths() const { return depth_ != health_query_depth::with_all_absent; }
 
   /// The checksum of our member list and the version of our ring.
   std::pair<std::uint32_t, std::uint64_t> local_state() const {
@@ -101,12 +101,13 @@ class surveyor {
   /// time to spread.
   void wait_for_agreement() {
     using std::chrono::steady_clock;
-    const auto deadline = steady_clock::now() + query_timeout(local_, 0) + extension::ring_gather();
+    const auto deadline =
+        steady_clock::now() + query_timeout(local_, 0) + extension::ring_coalescing_time();
     while (!results_.differing.empty() &&
            steady_clock::now() + time_to_query_all(local_, results_.differing.size()) < deadline) {
       std::this_thread::sleep_for(std::chrono::milliseconds(100));
-      ask({results_.differing.begin(), results_.differing.end()}, tests_paths() ? "" : depth_,
-          false);
+      query_members({results_.differing.begin(), results_.differing.end()},
+                    tests_paths() ? "" : depth_, false);
     }
   }
 
@@ -119,18 +120,20 @@ class surveyor {
   void confirm_other_side() {
     auto suspects = addresses_of_other_side(local_);
     suspects.resize(std::min(suspects.size(), max_inspections - 1));  // Leave room for the peers'.
-    for (const auto& [name, answer] : results_.answers) {
-      const auto& address = answer.other_side_at;
+    for (const auto& [name, resp] : results_.responses) {
+      const auto& address = resp.other_side_at;
       if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
     }
     std::vector<std::pair<endpoint, pending_inspection>> all;
     for (const endpoint& address : suspects) {
       const auto present = std::ranges::find(results_.members, address, &member::address);
-      if (present != results_.members.end() && !results_.silent.contains(present->name)) continue;
+      if (present != results_.members.end() && !results_.unresponsive.contains(present->name))
+        continue;
       if (all.size() < max_inspections && is_inspectable(address))
         all.emplace_back(address, extension(local_).inspect(address));
     }
-    // A refusal takes only a round trip, so there is no need to wait long for a vanished host.
+    // A rejection takes only a round trip, so there is no need to wait long for an unreachable
+    // host.
     const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0) / 2;
     for (auto& [address, pending] : all) {
       const std::error_code error = await(pending, deadline).tcp;
@@ -139,63 +142,63 @@ class surveyor {
     }
   }
 
-  /// Members without lifering::control decline a survey, but still say how they are.
-  void ask_for_conditions() {
-    for (const auto& [name, answer] : results_.answers)
-      results_.conditions[name] = answer.condition;
+  /// Members without lifering::control decline a health query, but still report their condition.
+  void query_conditions() {
+    for (const auto& [name, resp] : results_.responses)
+      results_.conditions[name] = resp.condition;
     if (declined_.empty()) return;
     const question query{member_condition::topic, "", {declined_.begin(), declined_.end()}};
-    const query_result replies =
+    const query_result outcome =
         messenger(local_).query(query, query_timeout(local_, declined_.size())).or_throw();
-    results_.silent.insert(replies.unresponsive.begin(), replies.unresponsive.end());
-    for (const auto& [name, bytes] : replies.responses)
+    results_.unresponsive.insert(outcome.unresponsive.begin(), outcome.unresponsive.end());
+    for (const auto& [name, bytes] : outcome.responses)
       if (const auto condition = member_condition::decode(bytes))
         results_.conditions[name] = *condition;
   }
 
-  void ask(member_names names, const std::string& payload, bool tries_paths) {
+  void query_members(member_names names, const std::string& payload, bool tries_paths) {
     auto timeout = names.empty() ? query_timeout(local_) : query_timeout(local_, names.size());
     // A member that tests a blocked network path needs most of a query timeout to give up on it, so
-    // we wait longer for its answer.
+    // we wait longer for its response.
     if (tries_paths) timeout += query_timeout(local_, 0) / 2;
-    const query_result replies =
+    const query_result outcome =
         messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
-    for (const auto& [name, bytes] : replies.responses) {
-      auto parsed = decode_survey_answer(bytes);
+    for (const auto& [name, bytes] : outcome.responses) {
+      auto parsed = decode_health_response(bytes);
       if (!parsed) {
         declined_.insert(name);
         continue;
       }
-      survey_answer& stored = results_.answers[name];
-      // When we ask a member again, it neither tests its network path nor asks its balancer, so we
-      // keep those two results from its first answer.
+      health_response& stored = results_.responses[name];
+      // When we query a member again, it neither tests its network path nor queries its balancer,
+      // so we keep those two results from its first response.
       if (!tries_paths) parsed->next_member = stored.next_member;
       if (!tries_paths) parsed->balancer_status = stored.balancer_status;
       stored = *std::move(parsed);
     }
-    declined_.insert(replies.declined.begin(), replies.declined.end());
-    for (const std::string& name : replies.unresponsive) {
-      results_.silent.insert(name);
-      results_.answers.erase(name);
+    declined_.insert(outcome.declined.begin(), outcome.declined.end());
+    for (const std::string& name : outcome.unresponsive) {
+      results_.unresponsive.insert(name);
+      results_.responses.erase(name);
     }
     compare_views();
   }
 
   void compare_views() {
     // Get the checksums of the peers' rings. They are up to date, because every packet carries its
-    // sender's checksum, and the peers have just replied. That holds even for peers that declined
+    // sender's checksum, and the peers have just responded. That holds even for peers that declined
     // the query because they were built without lifering::control.
     const auto rings = monitor(local_).agreement();
     results_.members = local_.members();
     const auto our_view = view_checksum(results_.members);
     results_.differing.clear();
-    for (const auto& [name, answer] : results_.answers)
-      if (answer.view_checksum != our_view) results_.differing.insert(name);
+    for (const auto& [name, resp] : results_.responses)
+      if (resp.view_checksum != our_view) results_.differing.insert(name);
     for (const auto& peer : rings.peers) {
-      const bool has_replied =
-          results_.answers.contains(peer.name) || declined_.contains(peer.name);
-      const bool is_new = names_.empty() && !results_.silent.contains(peer.name);
-      if (has_replied ? peer.fingerprint != rings.fingerprint : is_new)
+      const bool has_responded =
+          results_.responses.contains(peer.name) || declined_.contains(peer.name);
+      const bool is_new = names_.empty() && !results_.unresponsive.contains(peer.name);
+      if (has_responded ? peer.fingerprint != rings.fingerprint : is_new)
         results_.differing.insert(peer.name);
     }
   }
@@ -206,8 +209,8 @@ class surveyor {
     for (const member& each : results_.members) {
       if (!each.takes_keys()) continue;
       if (declined_.contains(each.name)) without_control.push_back(each.name);
-      if (results_.answers.contains(each.name))
-        statuses[each.name] = results_.answers[each.name].balancer_status;
+      if (results_.responses.contains(each.name))
+        statuses[each.name] = results_.responses[each.name].balancer_status;
     }
     if (const std::size_t count = without_control.size()) {
       const question query{topic::balancer, "status", std::move(without_control)};
@@ -224,14 +227,15 @@ class surveyor {
   cluster& local_;
   const member_names names_;  ///< Empty for all members.
   const std::string depth_;
-  survey results_;
+  health_query_result results_;
   std::set<std::string> declined_;
 };
 
 }  // namespace
 
-survey take_survey(cluster& local, const member_names& names, const std::string& depth) {
-  return surveyor(local, names, depth).run();
+health_query_result run_health_query(cluster& local, const member_names& names,
+                                     const std::string& depth) {
+  return health_query(local, names, depth).run();
 }
 
 std::string transport_name(const cluster& local) {
@@ -241,8 +245,10 @@ std::string transport_name(const cluster& local) {
 
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   const question query{topic::reach, path.to, {path.from}};
-  const auto answers = messenger(local).query(query, query_timeout(local, 1)).or_throw().responses;
-  const auto reach = answers.empty() ? std::nullopt : decode_reachability(answers.begin()->second);
+  const auto responses =
+      messenger(local).query(query, query_timeout(local, 1)).or_throw().responses;
+  const auto reach =
+      responses.empty() ? std::nullopt : decode_reachability(responses.begin()->second);
   if (!reach || reach->is_complete()) return std::nullopt;
   // Even with both protocols blocked, the two can remain members, because a third member relays
   // their probes.
@@ -266,38 +272,38 @@ std::vector<member> absent_members(const cluster& local, absence_rule counted) {
   return absent;
 }
 
-void peer_service::answer_view(const incoming_query& query) {
+void peer_service::handle_view_query(const incoming_query& query) {
   const member_list members = cluster_.members();
-  survey_answer answer;
-  answer.view_checksum = view_checksum(members);
-  answer.condition = extension(cluster_).condition();
+  health_response resp;
+  resp.view_checksum = view_checksum(members);
+  resp.condition = extension(cluster_).condition();
   constexpr std::size_t max_absent_ids = 16;  // This many ids fit into any datagram.
-  const bool wants_all = query.payload == survey_depth::with_all_absent;
+  const bool wants_all = query.payload == health_query_depth::with_all_absent;
   const auto absent = absent_members(
       cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed);
   for (std::size_t i = 0; i < std::min(absent.size(), max_absent_ids); ++i)
-    answer.absent_ids.push_back(absent_member_id(absent[i]));
+    resp.absent_ids.push_back(absent_member_id(absent[i]));
   if (const auto suspects = addresses_of_other_side(cluster_); !suspects.empty())
-    answer.other_side_at = suspects.front();
+    resp.other_side_at = suspects.front();
 
-  if (query.payload == survey_depth::full || query.payload == survey_depth::routine) {
+  if (query.payload == health_query_depth::full || query.payload == health_query_depth::routine) {
     const auto now = std::chrono::steady_clock::now();
     const bool may_skip =
-        query.payload == survey_depth::routine && now < skip_path_test_until_.load();
+        query.payload == health_query_depth::routine && now < skip_path_test_until_.load();
     if (members.size() < 2 || may_skip) {
-      answer.next_member = {.udp = true, .tcp = true};
+      resp.next_member = {.udp = true, .tcp = true};
     } else if (const auto reach = try_to_reach(member_after(members, cluster_.name()).name)) {
-      answer.next_member = *reach;
+      resp.next_member = *reach;
       skip_path_test_until_ = now + std::chrono::seconds(reach->is_complete() ? 10 : 0);
     }
     // Without a balancer this query goes to the listeners, so it would wait for one that hangs.
-    if (!answer.condition.is_stalled) {
+    if (!resp.condition.is_stalled) {
       const question status{topic::balancer, "status", {cluster_.name()}};
-      auto replies = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
-      answer.balancer_status = replies.value.responses[cluster_.name()];
+      auto outcome = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
+      resp.balancer_status = outcome.value.responses[cluster_.name()];
     }
   }
-  query.respond(encode(std::move(answer), query.max_response_size));
+  query.respond(encode(std::move(resp), query.max_response_size));
 }
 
 }  // namespace lifering::control

@@ -1,5 +1,5 @@
-// A survey asks other members for their condition and their view of the cluster. It only collects
-// the answers; judge() in health_report.hpp decides what is healthy.
+// A health query requests each member's condition and its view of the cluster. It only collects
+// the responses; evaluate_health() in health_report.hpp decides what is healthy.
 #pragma once
 
 #include <cstdint>
@@ -24,24 +24,25 @@ enum class absence_rule {
   ever_failed,
 };
 
-/// A network path on which `protocol` doesn't get through, although both members answer queries.
+/// A network path on which `protocol` doesn't get through, although both members respond to
+/// queries.
 struct blocked_path {
   std::string from;
   std::string to;
   std::string protocol{};  ///< "UDP", "TCP", "all traffic", or the transport's name.
 };
 
-/// The results of one survey.
-struct survey {
-  member_list members;  ///< Our member list at the time of the last answer.
-  std::map<std::string, survey_answer> answers;
-  /// What each member has said about its own health, in its answer or when we asked only for that.
+/// The results of one health query.
+struct health_query_result {
+  member_list members;  ///< Our member list at the time of the last response.
+  std::map<std::string, health_response> responses;
+  /// What each member has reported about its own health, in its response or in a separate query.
   std::map<std::string, member_condition> conditions;
-  std::set<std::string> silent;     ///< The members that did not answer.
-  std::set<std::string> differing;  ///< The members whose ring or member list differs from ours.
-  bool is_changing = false;         ///< Our ring or member list changed during the survey.
+  std::set<std::string> unresponsive;  ///< The members that did not respond.
+  std::set<std::string> differing;     ///< The members whose ring or member list differs from ours.
+  bool is_changing = false;            ///< Our ring or member list changed during the health query.
   std::optional<blocked_path> blocked;
-  /// The addresses of absent members and of seeds at which our encryption key was just refused.
+  /// The addresses of absent members and of seeds at which our encryption key was just rejected.
   std::vector<endpoint> with_other_key;
   /// The addresses of absent members and of seeds that have just rejected our transport.
   std::vector<endpoint> with_other_transport;
@@ -50,8 +51,9 @@ struct survey {
   std::string join_problem;  ///< If this member is alone, why its last join failed.
 };
 
-/// How much a survey asks of each member. The value is the payload of the query.
-namespace survey_depth {
+/// How much information a health query requests from each member. The value is the payload of the
+/// query.
+namespace health_query_depth {
 /// Each member reports its health, a checksum of its member list, and every failed member,
 /// however old the failure. No network path is tested.
 inline constexpr char with_all_absent[] = "any";
@@ -60,24 +62,25 @@ inline constexpr char with_all_absent[] = "any";
 inline constexpr char full[] = "full";
 /// Like `full`, but a path that has worked within the last ten seconds is not tried again.
 inline constexpr char routine[] = "routine";
-}  // namespace survey_depth
+}  // namespace health_query_depth
 
-/// Asks the named members, or all if `names` is empty, about their health. Rings and member lists
-/// differ briefly after every change. So a member that disagrees with us is asked again, until it
+/// Queries the health of the named members, or of all if `names` is empty. Rings and member lists
+/// differ briefly after every change. So a member that disagrees with us is queried again, until it
 /// agrees or a change would have had time to spread.
-survey take_survey(cluster& local, const member_names& names, const std::string& depth);
+health_query_result run_health_query(cluster& local, const member_names& names,
+                                     const std::string& depth);
 
 /// The name of the member's transport, or an empty string for the default, UDP and TCP.
 std::string transport_name(const cluster& local);
 
-/// Asks the member `path.from` to test UDP and TCP to `path.to` once more. If that fails, returns
+/// Makes the member `path.from` test UDP and TCP to `path.to` once more. If that fails, returns
 /// the path with the failing protocol filled in.
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path);
 
 /// The members that have failed or left and are still expected back. The failed ones come first.
 std::vector<member> absent_members(const cluster& local, absence_rule counted);
 
-/// A short hash of the name of a member that has failed or left. Answers to a survey carry it in
+/// A short hash of the name of a member that has failed or left. Health responses carry it in
 /// place of the name, which could be too long for a datagram.
 std::uint32_t absent_member_id(const member& gone);
 

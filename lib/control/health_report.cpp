@@ -46,15 +46,16 @@ std::vector<std::string> advise_on_rings(const placement_options& placement,
 }
 
 /// The failed and left members that we or any peer still expect back, grouped by their state. Our
-/// own knowledge is not enough: we may have started after the failure, or may wrongly believe that
+/// own knowledge is not enough: we may have started after the failure, or may wrongly assume that
 /// another member has replaced the failed one.
-std::map<member_state, member_names> absent_by_state(const cluster& local, const survey& responses,
+std::map<member_state, member_names> absent_by_state(const cluster& local,
+                                                     const health_query_result& results,
                                                      absence_rule counted) {
   std::set<std::uint32_t> absent_ids;
   for (const auto& each : absent_members(local, counted))
     absent_ids.insert(absent_member_id(each));
-  for (const auto& [name, answer] : responses.answers) {
-    if (name != local.name()) absent_ids.insert(answer.absent_ids.begin(), answer.absent_ids.end());
+  for (const auto& [name, resp] : results.responses) {
+    if (name != local.name()) absent_ids.insert(resp.absent_ids.begin(), resp.absent_ids.end());
   }
   std::map<member_state, member_names> absent;
   for (const auto& each : monitor(local).tombstones())
@@ -62,15 +63,16 @@ std::map<member_state, member_names> absent_by_state(const cluster& local, const
   return absent;
 }
 
-/// Whether this very process has said in the survey how it is.
-bool has_spoken(const survey& responses, const member& subject) {
-  const member* asked = responses.members.find(subject.name);
-  return asked && asked->epoch == subject.epoch && responses.conditions.contains(subject.name);
+/// Whether this process of the member (the same epoch) has reported its condition in the health
+/// query.
+bool has_reported_health(const health_query_result& results, const member& subject) {
+  const member* queried = results.members.find(subject.name);
+  return queried && queried->epoch == subject.epoch && results.conditions.contains(subject.name);
 }
 
 /// Records a fault, and marks `members` as unhealthy. The first fault also becomes the headline.
-void add_fault(verdict& health, const char* cause, member_names members, const std::string& phrase,
-               const std::string& detail = {}) {
+void add_fault(health_report& health, const char* cause, member_names members,
+               const std::string& phrase, const std::string& detail = {}) {
   if (health.faults.empty()) health.headline = phrase + '.';
   for (const std::string& name : members)
     health.unhealthy.try_emplace(name, cause);
@@ -80,7 +82,7 @@ void add_fault(verdict& health, const char* cause, member_names members, const s
 
 /// Adds a fault whose text begins with the names of `members`, unless that list is empty.
 /// `singular` or `plural` completes the sentence.
-void add_members_fault(verdict& health, const char* cause, const member_names& members,
+void add_members_fault(health_report& health, const char* cause, const member_names& members,
                        const char* singular, const char* plural, const std::string& detail = {}) {
   if (members.empty()) return;
   add_fault(health, cause, members,
@@ -91,9 +93,9 @@ void add_members_fault(verdict& health, const char* cause, const member_names& m
 
 /// Adds the fault that absent members or seeds are running, but with another encryption key or
 /// transport.
-void add_split(verdict& health, const cluster& local, const survey& responses) {
-  const bool is_by_key = !responses.with_other_key.empty();
-  const auto& addresses = is_by_key ? responses.with_other_key : responses.with_other_transport;
+void add_split(health_report& health, const cluster& local, const health_query_result& results) {
+  const bool is_by_key = !results.with_other_key.empty();
+  const auto& addresses = is_by_key ? results.with_other_key : results.with_other_transport;
   if (addresses.empty()) return;
   std::vector<member> known(health.members.begin(), health.members.end());
   std::ranges::copy(monitor(local).tombstones(), std::back_inserter(known));
@@ -121,12 +123,13 @@ void add_split(verdict& health, const cluster& local, const survey& responses) {
 }
 
 /// Adds the faults that members report about themselves. This member's own condition is read now,
-/// and not taken from the survey.
-void add_self_reported_faults(verdict& health, const cluster& local, const survey& responses) {
+/// and not taken from the health query.
+void add_self_reported_faults(health_report& health, const cluster& local,
+                              const health_query_result& results) {
   const member_condition own_condition = extension(local).condition();
   const auto condition_of = [&](const member& each) -> const member_condition* {
     if (each.name == local.name()) return &own_condition;
-    return has_spoken(responses, each) ? &responses.conditions.at(each.name) : nullptr;
+    return has_reported_health(results, each) ? &results.conditions.at(each.name) : nullptr;
   };
   for (const member& each : health.members) {
     const member_condition* condition = condition_of(each);
@@ -175,8 +178,8 @@ void add_self_reported_faults(verdict& health, const cluster& local, const surve
 }
 
 /// Quotes the first member that reports a warning. Others usually report the same problem.
-std::string first_warning(const verdict& health, const survey& responses) {
-  for (const auto& [name, condition] : responses.conditions) {
+std::string first_warning(const health_report& health, const health_query_result& results) {
+  for (const auto& [name, condition] : results.conditions) {
     if (condition.has_warning && health.members.find(name))
       return base::quoted(name) + " reports " + base::in_one_line(condition.component_reports);
   }
@@ -184,15 +187,15 @@ std::string first_warning(const verdict& health, const survey& responses) {
 }
 
 /// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
-/// network path. Members that have gone since the survey are ignored.
-void add_disagreements(verdict& health, const survey& responses) {
-  member_names differing(responses.differing.begin(), responses.differing.end());
+/// network path. Members that have gone since the health query are ignored.
+void add_disagreements(health_report& health, const health_query_result& results) {
+  member_names differing(results.differing.begin(), results.differing.end());
   std::erase_if(differing, [&](const auto& name) { return !health.members.find(name); });
   add_members_fault(health, "differing", differing,
                     " disagrees with this member about the ring or member list",
                     " disagree with this member about the ring or member list",
-                    responses.is_changing ? "the cluster is still changing" : "");
-  const auto& path = responses.blocked;
+                    results.is_changing ? "the cluster is still changing" : "");
+  const auto& path = results.blocked;
   if (!path || !health.members.find(path->from) || !health.members.find(path->to)) return;
   add_fault(health, "blocked", {path->to, path->from},
             path->protocol + " is blocked between " + base::quoted(path->from) + " and " +
@@ -200,7 +203,7 @@ void add_disagreements(verdict& health, const survey& responses) {
 }
 
 /// Writes the headline and the summary.
-void write_summary(verdict& health, const survey& responses) {
+void write_summary(health_report& health, const health_query_result& results) {
   const std::string count = std::to_string(health.members.size());
   std::string& text = health.summary;
   if (!health.faults.empty()) {
@@ -227,7 +230,7 @@ void write_summary(verdict& health, const survey& responses) {
     if (each.phase != member_phase::serving) not_serving[each.phase].push_back(each.name);
   for (const auto& [phase, names] : not_serving)
     text += " Not serving: " + base::name_list(names) + " (" + std::string(to_string(phase)) + ").";
-  for (const std::string& sentence : responses.balancers)
+  for (const std::string& sentence : results.balancers)
     text += ' ' + sentence;
   for (const std::string& sentence : health.advice)
     text += ' ' + sentence;
@@ -235,20 +238,20 @@ void write_summary(verdict& health, const survey& responses) {
 
 }  // namespace
 
-verdict judge(cluster& local, const survey& responses, const member_list& members,
-              absence_rule counted) {
+health_report evaluate_health(cluster& local, const health_query_result& results,
+                              const member_list& members, absence_rule counted) {
   const options& settings = monitor(local).settings();
-  verdict health;
+  health_report health;
   health.members = members;
   health.ring = default_ring_of(local);
   const ring_snapshot ring = routing(local, health.ring).snapshot();
   health.fingerprint = fingerprint_text(ring.fingerprint());
   health.advice = advise_on_rings(settings.placement, members);
 
-  add_split(health, local, responses);
+  add_split(health, local, results);
   const std::string isolation = extension(local).reason_to_distrust_ring();
   const bool is_out_of_touch = !isolation.empty() && isolation != "alone";
-  const std::string join_problem = base::in_one_line(responses.join_problem);
+  const std::string join_problem = base::in_one_line(results.join_problem);
   if (is_out_of_touch) {
     const bool is_isolated = monitor(local).connectivity() == connectivity::isolated;
     add_fault(health, "out_of_touch", {local.name()}, "this member is " + isolation,
@@ -257,18 +260,19 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
       health.faults.back().text += ". " + advice_when_isolated(local.name(), members);
   }
 
-  auto absent = absent_by_state(local, responses, counted);
+  auto absent = absent_by_state(local, results, counted);
   health.left = absent[member_state::left];
   add_members_fault(health, "failed", absent[member_state::failed], " has failed", " have failed");
-  member_names silent;
-  for (const std::string& name : responses.silent)
-    if (members.find(name) && !health.unhealthy.contains(name)) silent.push_back(name);
-  add_members_fault(health, "unresponsive", silent, " is not responding", " are not responding");
-  add_self_reported_faults(health, local, responses);
-  add_disagreements(health, responses);
+  member_names unresponsive;
+  for (const std::string& name : results.unresponsive)
+    if (members.find(name) && !health.unhealthy.contains(name)) unresponsive.push_back(name);
+  add_members_fault(health, "unresponsive", unresponsive, " is not responding",
+                    " are not responding");
+  add_self_reported_faults(health, local, results);
+  add_disagreements(health, results);
 
   // Report this member as alone if its member list has no other member. connectivity::alone would
-  // be the wrong test: a seed that others have just joined keeps that state until a peer answers
+  // be the wrong test: a seed that others have just joined keeps that state until a peer acks
   // its first probe.
   if (!is_out_of_touch && members.size() < 2)
     add_fault(health, "alone", {local.name()}, "this member is alone", join_problem);
@@ -286,19 +290,19 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
                   " members required by bootstrap_expect are present");
   }
   if (ring.size() == 0) add_fault(health, "no_owners", {}, "no member owns keys");
-  if (health.faults.empty() && responses.members.empty())
+  if (health.faults.empty() && results.members.empty())
     add_fault(health, "unasked", {}, "waiting for the first health reports from members");
   for (const member& each : members) {
-    if (each.name != local.name() && !has_spoken(responses, each) &&
+    if (each.name != local.name() && !has_reported_health(results, each) &&
         !health.unhealthy.contains(each.name))
       health.unheard.push_back(each.name);
   }
-  health.warning = first_warning(health, responses);
-  write_summary(health, responses);
+  health.warning = first_warning(health, results);
+  write_summary(health, results);
   return health;
 }
 
-member_names verdict::members_with(std::string_view cause) const {
+member_names health_report::members_with(std::string_view cause) const {
   member_names names;
   for (const fault& each : faults)
     if (each.cause == cause) names.insert(names.end(), each.members.begin(), each.members.end());

@@ -1,5 +1,5 @@
-// Whether the cluster and each of its members are healthy, and why not. judge() alone decides that.
-// `lifering status`, `lifering why`, the page and the metrics only show its result.
+// Whether the cluster and each of its members are healthy, and why not. evaluate_health() alone
+// decides that. `lifering status`, `lifering why`, the page and the metrics only show its result.
 #pragma once
 
 #include <chrono>
@@ -21,18 +21,18 @@ struct fault {
 
 /// The health of the cluster. The cluster is healthy if there is no fault, and a member is healthy
 /// if no fault names it.
-struct verdict {
+struct health_report {
   std::vector<fault> faults;  ///< Likely causes come before their effects.
   /// For each unhealthy member, the cause of its first fault.
   std::map<std::string, std::string> unhealthy;
-  std::string headline;  ///< The verdict in a few words.
+  std::string headline;  ///< The overall result in a few words.
   /// Sentences that list all faults, followed by notes for the operator.
   std::string summary;
 
-  /// The members whose health was judged.
+  /// The members whose health was evaluated.
   member_list members;
-  /// The members that have said nothing about their health, although that is no fault: they were
-  /// not asked, have joined or restarted since, or have a version that can't tell.
+  /// The members that have not reported their health, although that is not a fault: they were not
+  /// queried, have joined or restarted since, or have a version that can't report it.
   member_names unheard;
   member_names left;        ///< The members that have left recently and have not been replaced.
   std::string ring;         ///< The name of the default ring.
@@ -45,11 +45,12 @@ struct verdict {
   member_names members_with(std::string_view cause) const;
 };
 
-/// Decides which faults there are, from this member's current state and its peers' answers to a
-/// survey. `members` is the survey's member list or a later one. Sends nothing, and takes time
-/// linear in the number of members.
-verdict judge(cluster& local, const survey& responses, const member_list& members,
-              absence_rule counted = absence_rule::recently_failed);
+/// Decides which faults there are, from this member's current state and its peers' responses to a
+/// health query. `members` is the health query's member list or a later one. Sends nothing, and
+/// takes time linear in the number of members.
+health_report evaluate_health(cluster& local, const health_query_result& results,
+                              const member_list& members,
+                              absence_rule counted = absence_rule::recently_failed);
 
 /// What the operator of an isolated member should do, in sentences without the final period.
 std::string advice_when_isolated(const std::string& own_name, const member_list& members);

@@ -12,15 +12,15 @@ void write_path(reachability path, pb::Reachability& out) {
   out.set_tcp(path.tcp);
 }
 
-std::string encode_whole(const survey_answer& answer) {
+std::string encode_untruncated(const health_response& resp) {
   pb::SurveyAnswer out;
-  out.set_view_checksum(answer.view_checksum);
-  out.set_condition(answer.condition.encode());
-  for (const std::uint32_t id : answer.absent_ids)
+  out.set_view_checksum(resp.view_checksum);
+  out.set_condition(resp.condition.encode());
+  for (const std::uint32_t id : resp.absent_ids)
     out.add_absent_ids(id);
-  if (answer.other_side_at) out.set_other_side_at(answer.other_side_at->to_string());
-  write_path(answer.next_member, *out.mutable_next_member());
-  out.set_balancer_status(answer.balancer_status);
+  if (resp.other_side_at) out.set_other_side_at(resp.other_side_at->to_string());
+  write_path(resp.next_member, *out.mutable_next_member());
+  out.set_balancer_status(resp.balancer_status);
   return out.SerializeAsString();
 }
 
@@ -32,16 +32,16 @@ std::string encode(reachability path) {
   return out.SerializeAsString();
 }
 
-std::string encode(survey_answer answer, std::size_t max_size) {
-  std::string bytes = encode_whole(answer);
-  for (std::string* text : {&answer.condition.component_reports, &answer.balancer_status}) {
+std::string encode(health_response resp, std::size_t max_size) {
+  std::string bytes = encode_untruncated(resp);
+  for (std::string* text : {&resp.condition.component_reports, &resp.balancer_status}) {
     if (bytes.size() <= max_size) break;
     text->resize(text->size() - std::min(text->size(), bytes.size() - max_size));
-    bytes = encode_whole(answer);
+    bytes = encode_untruncated(resp);
   }
-  while (bytes.size() > max_size && !answer.absent_ids.empty()) {
-    answer.absent_ids.pop_back();
-    bytes = encode_whole(answer);
+  while (bytes.size() > max_size && !resp.absent_ids.empty()) {
+    resp.absent_ids.pop_back();
+    bytes = encode_untruncated(resp);
   }
   return bytes;
 }
@@ -54,17 +54,17 @@ std::optional<reachability> decode_reachability(std::string_view bytes) {
   return reachability{in.udp(), in.tcp()};
 }
 
-std::optional<survey_answer> decode_survey_answer(std::string_view bytes) {
+std::optional<health_response> decode_health_response(std::string_view bytes) {
   pb::SurveyAnswer in;
   if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
   auto condition = member_condition::decode(in.condition());
   if (!condition) return std::nullopt;
-  return survey_answer{.view_checksum = in.view_checksum(),
-                       .condition = *std::move(condition),
-                       .absent_ids = {in.absent_ids().begin(), in.absent_ids().end()},
-                       .other_side_at = endpoint::parse(in.other_side_at()),
-                       .next_member = {in.next_member().udp(), in.next_member().tcp()},
-                       .balancer_status = in.balancer_status()};
+  return health_response{.view_checksum = in.view_checksum(),
+                         .condition = *std::move(condition),
+                         .absent_ids = {in.absent_ids().begin(), in.absent_ids().end()},
+                         .other_side_at = endpoint::parse(in.other_side_at()),
+                         .next_member = {in.next_member().udp(), in.next_member().tcp()},
+                         .balancer_status = in.balancer_status()};
 }
 
 }  // namespace lifering::control

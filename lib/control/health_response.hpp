@@ -1,4 +1,4 @@
-// What members answer in a survey, and its encoding by health_query.proto.
+// A member's response to a health query, and its encoding by health_query.proto.
 #pragma once
 
 #include <cstddef>
@@ -20,8 +20,8 @@ struct reachability {
   friend bool operator==(const reachability&, const reachability&) = default;
 };
 
-/// One member's answer to a survey. Only members with lifering::control give one.
-struct survey_answer {
+/// One member's response to a health query. Only members with lifering::control send one.
+struct health_response {
   std::uint32_t view_checksum = 0;  ///< A checksum of the member's list of members.
   member_condition condition{};
   /// The failed and left members that it still expects back, each as its absent_member_id().
@@ -33,16 +33,16 @@ struct survey_answer {
   reachability next_member{};
   std::string balancer_status{};  ///< What its balancer reports, if it has one.
 
-  friend bool operator==(const survey_answer&, const survey_answer&) = default;
+  friend bool operator==(const health_response&, const health_response&) = default;
 };
 
 std::string encode(reachability path);
 /// Shortens the components' reports, the balancer's status and at last `absent_ids`, to stay within
 /// `max_size`.
-std::string encode(survey_answer answer, std::size_t max_size);
+std::string encode(health_response resp, std::size_t max_size);
 
 // These return nothing for malformed bytes.
 std::optional<reachability> decode_reachability(std::string_view bytes);
-std::optional<survey_answer> decode_survey_answer(std::string_view bytes);
+std::optional<health_response> decode_health_response(std::string_view bytes);
 
 }  // namespace lifering::control

@@ -8,7 +8,7 @@ std::string serialize(const json& value) {
   return value.dump(-1, ' ', false, json::error_handler_t::replace);
 }
 
-json parse_answer(const std::string& text) {
+json parse_response(const std::string& text) {
   return json::parse(text, [](int depth, json::parse_event_t, json&) {
     constexpr int max_depth = 16;
     if (depth > max_depth) throw std::length_error("the JSON is nested too deeply");
@@ -16,13 +16,13 @@ json parse_answer(const std::string& text) {
   });
 }
 
-response reply(const json& body, int status) {
+response json_response(const json& body, int status) {
   return {.status = status, .body = serialize(body) + '\n'};
 }
 
-response error_reply(int status, const std::string& explanation, json fields) {
+response error_response(int status, const std::string& explanation, json fields) {
   fields["error"] = explanation;
-  return reply(fields, status);
+  return json_response(fields, status);
 }
 
 }  // namespace lifering::control

@@ -15,7 +15,7 @@
 // `install` carries the new key encrypted under one that is derived from the old key. So the many
 // buffers through which a query passes never hold a key, and a core dump shows none.
 //
-// A member writes each change to its key file before it answers, and members that are one step
+// A member writes each change to its key file before it responds, and members that are one step
 // apart can read each other's packets. So a member may restart at any time without being locked
 // out.
 //
@@ -96,8 +96,8 @@ std::string install(keyring& keys, std::string_view argument) {
 
 /// Carries out one step of a rotation on this member. `argument` is the new key for `install`, and
 /// its id for the later steps. Throws std::runtime_error with the reason if the step fails.
-void take_step(keyring& keys, std::string_view step, std::string_view argument,
-               std::string& new_key_id) {
+void run_step(keyring& keys, std::string_view step, std::string_view argument,
+              std::string& new_key_id) {
   // A rotation needs the mode `require`. In the other modes anybody could have forged the request,
   // and the query with the new key would cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)
@@ -136,7 +136,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
   keys.save().or_throw();
 }
 
-/// One member's answer to a query about its encryption keys.
+/// One member's response to a query about its encryption keys.
 struct key_report {
   std::vector<std::string> ids{};  ///< The ids of the member's keys. It encrypts with the first.
   std::string mode{};
@@ -144,8 +144,8 @@ struct key_report {
 };
 using key_reports = std::map<std::string, key_report>;
 
-key_report parse_key_report(const std::string& answer) try {
-  const auto fields = parse_answer(answer);
+key_report parse_key_report(const std::string& bytes) try {
+  const auto fields = parse_response(bytes);
   return {fields.at("ids").get<std::vector<std::string>>(), fields.at("mode").get<std::string>(),
           base::in_one_line(fields.at("problem").get<std::string>())};
 } catch (const std::exception&) {
@@ -155,13 +155,13 @@ key_report parse_key_report(const std::string& answer) try {
 /// Sends a step of a key rotation, or the command "list", to all present members, and returns their
 /// responses. If a member declines or doesn't respond, its report's `problem` says so.
 key_reports send_step_to_all(cluster& local, std::string step, std::chrono::milliseconds timeout) {
-  const auto replies = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
+  const auto outcome = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
   key_reports reports;
-  for (const auto& [name, answer] : replies.responses)
-    reports[name] = parse_key_report(answer);
-  for (const auto& name : replies.declined)
+  for (const auto& [name, bytes] : outcome.responses)
+    reports[name] = parse_key_report(bytes);
+  for (const auto& name : outcome.declined)
     reports[name].problem = "key management requires a control address, but none is configured";
-  for (const auto& name : replies.unresponsive)
+  for (const auto& name : outcome.unresponsive)
     reports[name].problem = "no response";
   return reports;
 }
@@ -192,17 +192,19 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
-/// Describes the absent members of which only peers have a record, and which judge() can't name.
-std::vector<std::string> unknown_absences(const cluster& local, const survey& responses) {
+/// Describes the absent members of which only peers have a record, and which evaluate_health()
+/// can't name.
+std::vector<std::string> unknown_absences(const cluster& local,
+                                          const health_query_result& results) {
   std::set<std::uint32_t> known;
   for (const member& each : monitor(local).tombstones())
     known.insert(absent_member_id(each));
-  for (const member& each : responses.members)
+  for (const member& each : results.members)
     known.insert(absent_member_id(each));
   std::vector<std::string> absent;
-  for (const auto& [name, answer] : responses.answers) {
+  for (const auto& [name, resp] : results.responses) {
     std::size_t count = 0;
-    for (const std::uint32_t id : answer.absent_ids)
+    for (const std::uint32_t id : resp.absent_ids)
       if (known.insert(id).second) ++count;
     if (count == 0) continue;
     absent.push_back(std::to_string(count) + (count == 1 ? " member" : " members") +
@@ -225,7 +227,7 @@ std::vector<std::string> absent_seeds(const cluster& local, const member_list& m
   auto seeds = extension(local).seeds();
   for (const std::string& seed : monitor(local).settings().seeds) {
     if (const auto literal = endpoint::parse(seed, default_port)) seeds[seed] = {*literal};
-    if (!seeds.contains(seed)) add_absent(seed);  // No name server has answered for it.
+    if (!seeds.contains(seed)) add_absent(seed);  // The name has not been resolved.
   }
   for (const auto& [seed, addresses] : seeds) {
     for (const endpoint& address : addresses) {
@@ -248,15 +250,15 @@ std::vector<std::string> absent_seeds(const cluster& local, const member_list& m
 /// Describes everything that may be a member which would miss a key rotation. A failed member
 /// counts until the operator forces it to leave, even if it has been replaced, because it may be
 /// running on the other side of a network partition. A member that has left recently may return.
-std::vector<std::string> absences(const cluster& local, const survey& responses,
-                                  const verdict& health) {
+std::vector<std::string> absences(const cluster& local, const health_query_result& results,
+                                  const health_report& health) {
   std::vector<std::string> absent;
   for (const std::string& name : health.members_with("failed"))
     absent.push_back(base::quoted(name) + " (failed)");
   for (const std::string& name : health.left)
     absent.push_back(base::quoted(name) + " (left)");
-  std::ranges::copy(unknown_absences(local, responses), std::back_inserter(absent));
-  std::ranges::copy(absent_seeds(local, responses.members), std::back_inserter(absent));
+  std::ranges::copy(unknown_absences(local, results), std::back_inserter(absent));
+  std::ranges::copy(absent_seeds(local, results.members), std::back_inserter(absent));
   for (const fault& each : health.faults)
     if (each.cause == "bootstrap" || each.cause == "alone") absent.push_back(each.text);
   return absent;
@@ -264,9 +266,11 @@ std::vector<std::string> absences(const cluster& local, const survey& responses,
 
 /// Throws unless the cluster is healthy and no member is absent, because a member that misses a key
 /// rotation is locked out permanently. `is_forced` overrides the absences, but no other fault.
-void require_whole_cluster(cluster& local, bool is_forced) {
-  const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
-  const verdict health = judge(local, responses, responses.members, absence_rule::ever_failed);
+void require_complete_cluster(cluster& local, bool is_forced) {
+  const health_query_result results =
+      run_health_query(local, {}, health_query_depth::with_all_absent);
+  const health_report health =
+      evaluate_health(local, results, results.members, absence_rule::ever_failed);
   // Some faults are harmless for a key rotation: those of the keys' owners and of the application,
   // and that somebody is locked out already, as the holder of a leaked key should be. Any other
   // fault may hide a member that would miss the new key. For example, a degraded component may know
@@ -286,7 +290,7 @@ void require_whole_cluster(cluster& local, bool is_forced) {
   }
   if (is_forced) return;
   std::string absent;
-  for (const std::string& each : absences(local, responses, health))
+  for (const std::string& each : absences(local, results, health))
     absent += (absent.empty() ? "" : ", ") + each;
   if (absent.empty()) return;
   throw http_error(
@@ -297,7 +301,7 @@ void require_whole_cluster(cluster& local, bool is_forced) {
 
 }  // namespace
 
-void peer_service::answer_keys(const incoming_query& query) {
+void peer_service::handle_keys_query(const incoming_query& query) {
   keyring no_keys;
   auto& keys = monitor(cluster_).settings().keys ? *monitor(cluster_).settings().keys : no_keys;
   const std::string_view payload = query.payload;
@@ -314,18 +318,19 @@ void peer_service::answer_keys(const incoming_query& query) {
       if (!lock)
         throw std::runtime_error(
             "timed out waiting for an earlier write to the key file; check the member's disk");
-      take_step(keys, step, payload.substr(std::min(step.size() + 1, payload.size())), new_key_id_);
+      run_step(keys, step, payload.substr(std::min(step.size() + 1, payload.size())), new_key_id_);
     }
   } catch (const std::runtime_error& error) {
     problem = error.what();
   }
   query.respond(
-      reply({{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}}).body);
+      json_response({{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}})
+          .body);
 }
 
 /// GET /keys: lists the ids of every member's encryption keys.
-response get_keys(context& shared, const request& asked) {
-  accept_only(asked, {});
+response get_keys(context& shared, const request& req) {
+  accept_only(req, {});
   auto reports = send_step_to_all(shared.cluster, "list", query_timeout(shared.cluster));
   for (const member& each : monitor(shared.cluster).tombstones())
     if (each.state == member_state::failed) reports[each.name].problem = "failed";
@@ -336,15 +341,15 @@ response get_keys(context& shared, const request& asked) {
                        {"encryption", report.mode},
                        {"keys", report.ids},
                        {"problem", report.problem}});
-  return reply({{"members", std::move(members)}});
+  return json_response({{"members", std::move(members)}});
 }
 
 /// POST /keys/rotate: replaces the encryption key on all members.
-response post_rotate(context& shared, const request& asked) {
-  accept_only(asked, {"force"});
-  // The timeout is longer than usual, because each member writes its key file before it answers.
+response post_rotate(context& shared, const request& req) {
+  accept_only(req, {"force"});
+  // The timeout is longer than usual, because each member writes its key file before it responds.
   const auto timeout = 3 * query_timeout(shared.cluster);
-  require_whole_cluster(shared.cluster, bool_parameter(asked, "force"));
+  require_complete_cluster(shared.cluster, bool_parameter(req, "force"));
   auto initial_reports = send_step_to_all(shared.cluster, "check", timeout);
   mark_missing_keys(initial_reports);
   require_no_problem(initial_reports, 409, "Nothing was changed");
@@ -377,7 +382,7 @@ response post_rotate(context& shared, const request& asked) {
   std::vector<std::string> left;
   for (const auto& each : monitor(shared.cluster).tombstones())
     left.push_back(each.name);
-  return reply({{"key", id}, {"members", initial_reports.size()}, {"left", left}});
+  return json_response({{"key", id}, {"members", initial_reports.size()}, {"left", left}});
 }
 
 }  // namespace lifering::control

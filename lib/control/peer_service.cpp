@@ -9,16 +9,16 @@ namespace lifering::control {
 
 peer_service::peer_service(cluster& member) : cluster_(member) {
   extension(cluster_).attach(*this);
-  const auto serve = [this](const char* name, auto answer) {
-    extension(cluster_).on_operator_query(*this, name, std::bind_front(answer, this));
+  const auto serve = [this](const char* name, auto method) {
+    extension(cluster_).on_operator_query(*this, name, std::bind_front(method, this));
   };
   try {
-    serve(topic::view, &peer_service::answer_view);
-    serve(topic::confirmed, &peer_service::answer_confirmed);
-    serve(topic::phase, &peer_service::answer_phase);
-    serve(topic::keys, &peer_service::answer_keys);
-    serve(topic::reach, &peer_service::answer_reach);
-    serve(topic::rejections, &peer_service::answer_rejections);
+    serve(topic::view, &peer_service::handle_view_query);
+    serve(topic::confirmed, &peer_service::handle_confirmed_query);
+    serve(topic::phase, &peer_service::handle_phase_query);
+    serve(topic::keys, &peer_service::handle_keys_query);
+    serve(topic::reach, &peer_service::handle_reach_query);
+    serve(topic::rejections, &peer_service::handle_rejections_query);
   } catch (...) {  // No thread could be started.
     extension(cluster_).detach(*this);
     throw;
@@ -32,7 +32,7 @@ peer_service::~peer_service() {
 // Without encryption, queries for which this returns true are accepted only over TCP, because the
 // sender of a datagram can be forged. Two topics need an explanation:
 // - topic::confirmed changes nothing, but is included because it makes us ping all peers.
-// - topic::keys is left out, because without encryption all changes of keys are refused anyway.
+// - topic::keys is left out, because without encryption all changes of keys are rejected anyway.
 bool peer_service::changes_member(std::string_view query_topic, std::string_view payload) const {
   return query_topic == topic::phase || query_topic == topic::confirmed ||
          (query_topic == topic::balancer && payload != "status");

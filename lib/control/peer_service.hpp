@@ -1,4 +1,4 @@
-// The queries that members send each other to answer /status, /keys, /why and /phase.
+// The queries that members send each other to handle /status, /keys, /why and /phase.
 #pragma once
 
 #include <atomic>
@@ -16,7 +16,7 @@
 namespace lifering::control {
 
 /// The topics of the queries between members. All but `balancer` are documented at the function of
-/// peer_service that answers them, such as answer_view() for `view`.
+/// peer_service that handles them, such as handle_view_query() for `view`.
 namespace topic {
 inline constexpr char view[] = "lifering.view";
 inline constexpr char confirmed[] = "lifering.confirmed";
@@ -24,14 +24,14 @@ inline constexpr char phase[] = "lifering.phase";
 inline constexpr char keys[] = "lifering.keys";
 inline constexpr char reach[] = "lifering.reach";
 inline constexpr char rejections[] = "lifering.rejections";
-/// Answered by lifering::balancer, and not by peer_service.
+/// Handled by lifering::balancer, and not by peer_service.
 inline constexpr char balancer[] = "lifering.balancer.operator";
 }  // namespace topic
 
-/// Answers the queries of other members for as long as it exists, concurrently, and
-/// on threads that the application can't block. Each answer_ function is defined in the source file
+/// Handles the queries of other members for as long as it exists, concurrently, and
+/// on threads that the application can't block. Each handle_ function is defined in the source file
 /// of the route that sends the query.
-class peer_service : part {
+class peer_service : component {
  public:
   explicit peer_service(cluster& member);
   ~peer_service() override;
@@ -43,21 +43,22 @@ class peer_service : part {
   /// that could be forged.
   bool changes_member(std::string_view query_topic, std::string_view payload) const override;
   /// Reports this member's health, and a checksum of its member list.
-  void answer_view(const incoming_query& query);
-  /// Answers once all peers have applied this member's latest change, or the time is up.
-  void answer_confirmed(const incoming_query& query);
+  void handle_view_query(const incoming_query& query);
+  /// Responds once all peers have applied this member's latest change, or the time is up.
+  void handle_confirmed_query(const incoming_query& query);
   /// Drains this member, or lets it serve again, as the query demands.
-  void answer_phase(const incoming_query& query);
-  /// Carries out a step of a key rotation, if asked to, and lists the ids of our encryption keys.
-  void answer_keys(const incoming_query& query);
+  void handle_phase_query(const incoming_query& query);
+  /// Carries out a step of a key rotation, if the query contains one, and lists the ids of our
+  /// encryption keys.
+  void handle_keys_query(const incoming_query& query);
   /// Reports whether we reach the named member over UDP and over TCP.
-  void answer_reach(const incoming_query& query);
-  /// Lists the senders whose packets or joins we have refused recently.
-  void answer_rejections(const incoming_query& query);
+  void handle_reach_query(const incoming_query& query);
+  /// Lists the senders whose packets or joins we have rejected recently.
+  void handle_rejections_query(const incoming_query& query);
   /// Tests UDP and TCP to the named member. Returns nothing if it is unknown or can't be tested
   /// now.
   std::optional<reachability> try_to_reach(const std::string& name) const;
-  /// Logs which member has asked us to make the change that `description` names.
+  /// Logs which member has requested the change in `description`.
   void log_change(const incoming_query& query, const std::string& description) const;
 
   cluster& cluster_;
@@ -74,8 +75,8 @@ class peer_service : part {
 /// rate-limited.
 std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t members);
 
-/// How long to wait for the answers to a query to that many members, or to all: long enough to
-/// resend it about twenty times to one that does not answer. That is 2 s with the default options.
+/// How long to wait for the responses to a query to that many members, or to all: long enough to
+/// resend it about twenty times to one that does not respond. That is 2 s with the default options.
 std::chrono::milliseconds query_timeout(const cluster& local, std::size_t members);
 std::chrono::milliseconds query_timeout(const cluster& local);
 

@@ -7,18 +7,18 @@ namespace lifering::control {
 namespace {
 
 /// Waits until every member has applied the latest changes of the members in `changed`, and then
-/// responds with `answer`. If `answer` has a field "key", that key's new owner is added to it.
-response reply_when_confirmed(cluster& local, const request& asked, const member_names& changed,
-                              json answer) {
+/// responds with `body`. If `body` has a field "key", that key's new owner is added to it.
+response respond_when_confirmed(cluster& local, const request& req, const member_names& changed,
+                                json body) {
   std::string problem;
   for (const std::string& name : changed)
-    if (problem.empty()) problem = await_confirmation(local, name, timeout_parameter(asked));
-  if (answer.contains("key")) {
-    const auto owner = routing(local, answer.value("ring", "")).owner(answer.value("key", ""));
-    answer["owner"] = owner ? json(owner->name) : json();
+    if (problem.empty()) problem = await_confirmation(local, name, timeout_parameter(req));
+  if (body.contains("key")) {
+    const auto owner = routing(local, body.value("ring", "")).owner(body.value("key", ""));
+    body["owner"] = owner ? json(owner->name) : json();
   }
-  if (problem.empty()) return reply(answer);
-  return error_reply(503, "the change was applied, but " + problem, answer);
+  if (problem.empty()) return json_response(body);
+  return error_response(503, "the change was applied, but " + problem, body);
 }
 
 /// JSON has no form for bytes that are not UTF-8, so a key with such bytes is escaped as \xHH.
@@ -45,8 +45,8 @@ std::string default_ring_of(const cluster& member) {
   return configured.empty() ? extension(member).default_ring() : configured;
 }
 
-std::string ring_parameter(const context& shared, const request& asked) {
-  const std::string ring = optional_parameter(asked, "ring");
+std::string ring_parameter(const context& shared, const request& req) {
+  const std::string ring = optional_parameter(req, "ring");
   if (ring.empty()) return default_ring_of(shared.cluster);
   const auto offered = offered_services(shared.cluster);
   if (offered.contains(ring)) return ring;
@@ -63,13 +63,13 @@ std::string address_for_clients(const member& server, const std::string& ring) {
   return server.claims_on(ring).segment_bits == 0 ? named->second : server.service;
 }
 
-response get_pins(context& shared, const request& asked) {
-  std::set<std::string> rings{ring_parameter(shared, asked)};
+response get_pins(context& shared, const request& req) {
+  std::set<std::string> rings{ring_parameter(shared, req)};
   member_names dedicated;
   for (const member& each : shared.cluster.members()) {
     if (each.claims_on().dedicated) dedicated.push_back(each.name);
     for (const auto& [ring, claims] : each.claims) {
-      const bool is_listed = !asked.query.contains("ring") && each.services.contains(ring);
+      const bool is_listed = !req.query.contains("ring") && each.services.contains(ring);
       if (is_listed && !claims.pins.empty()) rings.insert(ring);
     }
   }
@@ -83,13 +83,13 @@ response get_pins(context& shared, const request& asked) {
                       {"owner", pin.owner.empty() ? json() : json(pin.owner)}});
     }
   }
-  return reply({{"pins", std::move(rows)}, {"dedicated", dedicated}});
+  return json_response({{"pins", std::move(rows)}, {"dedicated", dedicated}});
 }
 
 /// GET /held: lists the keys that this member holds by a lease.
-response get_held(context& shared, const request& asked) {
+response get_held(context& shared, const request& req) {
   constexpr std::uint64_t max_limit = 1'000'000;
-  const auto limit = static_cast<std::size_t>(number_parameter(asked, "limit", 100, max_limit));
+  const auto limit = static_cast<std::size_t>(number_parameter(req, "limit", 100, max_limit));
   auto groups = json::array();
   for (const held_keys& service : extension(shared.cluster).list_held_keys(limit)) {
     auto rows = json::array();
@@ -103,57 +103,57 @@ response get_held(context& shared, const request& asked) {
     groups.push_back(
         {{"name", service.service}, {"total", service.total}, {"keys", std::move(rows)}});
   }
-  return reply({{"groups", std::move(groups)}});
+  return json_response({{"groups", std::move(groups)}});
 }
 
-response post_pin(context& shared, const request& asked) {
-  accept_only(asked, {"key", "member", "ring", "timeout_ms"});
-  const auto ring = ring_parameter(shared, asked);
-  const auto& key = parameter(asked, "key");
-  const auto& name = parameter(asked, "member");
-  routing(shared.cluster, ring).pin(key, name, timeout_parameter(asked)).or_throw();
-  return reply_when_confirmed(shared.cluster, asked, {name}, {{"key", key}, {"ring", ring}});
+response post_pin(context& shared, const request& req) {
+  accept_only(req, {"key", "member", "ring", "timeout_ms"});
+  const auto ring = ring_parameter(shared, req);
+  const auto& key = parameter(req, "key");
+  const auto& name = parameter(req, "member");
+  routing(shared.cluster, ring).pin(key, name, timeout_parameter(req)).or_throw();
+  return respond_when_confirmed(shared.cluster, req, {name}, {{"key", key}, {"ring", ring}});
 }
 
-response post_unpin(context& shared, const request& asked) {
-  accept_only(asked, {"key", "ring", "timeout_ms"});
-  const auto ring = ring_parameter(shared, asked);
-  const auto& key = parameter(asked, "key");
+response post_unpin(context& shared, const request& req) {
+  accept_only(req, {"key", "ring", "timeout_ms"});
+  const auto ring = ring_parameter(shared, req);
+  const auto& key = parameter(req, "key");
   const routing pins(shared.cluster, ring);
   member_names pinned_to;
   for (const pin_status& pin : pins.pins())
     if (pin.key == key) pinned_to.push_back(pin.member);
-  pins.unpin(key, timeout_parameter(asked)).or_throw();
-  return reply_when_confirmed(shared.cluster, asked, pinned_to,
-                              {{"key", key}, {"ring", ring}, {"was_pinned", !pinned_to.empty()}});
+  pins.unpin(key, timeout_parameter(req)).or_throw();
+  return respond_when_confirmed(shared.cluster, req, pinned_to,
+                                {{"key", key}, {"ring", ring}, {"was_pinned", !pinned_to.empty()}});
 }
 
 /// POST /dedicate: lets a member take only the keys that are pinned to it, or undoes that.
-response post_dedicate(context& shared, const request& asked) {
-  accept_only(asked, {"member", "off", "timeout_ms"});
-  const auto& name = parameter(asked, "member");
-  const bool dedicated = !bool_parameter(asked, "off");
-  routing(shared.cluster).dedicate(name, dedicated, timeout_parameter(asked)).or_throw();
-  return reply_when_confirmed(shared.cluster, asked, {name},
-                              {{"member", name}, {"dedicated", dedicated}});
+response post_dedicate(context& shared, const request& req) {
+  accept_only(req, {"member", "off", "timeout_ms"});
+  const auto& name = parameter(req, "member");
+  const bool dedicated = !bool_parameter(req, "off");
+  routing(shared.cluster).dedicate(name, dedicated, timeout_parameter(req)).or_throw();
+  return respond_when_confirmed(shared.cluster, req, {name},
+                                {{"member", name}, {"dedicated", dedicated}});
 }
 
 /// POST /balancer/pause and /balancer/resume: passes the command on to the balancers of all
-/// members. Each balancer answers by itself, so this also works for members without a control
-/// address.
-response post_balancer_command(context& shared, const request& asked) {
-  const std::string command = asked.path.substr(asked.path.rfind('/') + 1);
-  accept_only(asked, {});
+/// members. Each balancer handles the query itself, so this also works for members without a
+/// control address.
+response post_balancer_command(context& shared, const request& req) {
+  const std::string command = req.path.substr(req.path.rfind('/') + 1);
+  accept_only(req, {});
   const question query{topic::balancer, command};
-  const auto replies =
+  const auto outcome =
       messenger(shared.cluster).query(query, query_timeout(shared.cluster)).or_throw();
-  if (replies.responses.empty() && replies.unresponsive.empty())
+  if (outcome.responses.empty() && outcome.unresponsive.empty())
     throw http_error(409, "no member is running a lifering::balancer");
-  json answer{{"members", replies.responses.size()}, {"unresponsive", replies.unresponsive}};
-  if (replies.unresponsive.empty()) return reply(answer);
-  answer["error"] = base::name_list(replies.unresponsive) + " did not respond to the balancer " +
-                    command + " command. Run the command again when all members are reachable";
-  return reply(answer, 503);
+  json body{{"members", outcome.responses.size()}, {"unresponsive", outcome.unresponsive}};
+  if (outcome.unresponsive.empty()) return json_response(body);
+  body["error"] = base::name_list(outcome.unresponsive) + " did not respond to the balancer " +
+                  command + " command. Run the command again when all members are reachable";
+  return json_response(body, 503);
 }
 
 }  // namespace lifering::control

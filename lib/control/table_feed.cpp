@@ -22,8 +22,8 @@ constexpr unsigned flag_delta = 2;
 /// The most members in a table, whose format stores a member's number in 16 bits.
 constexpr std::size_t max_table_members = 0xffff;
 
-/// The tables of at most this many service rings are cached at once. Each takes 1.3 MB with the
-/// default placement.
+/// The tables of at most this many service rings are cached at the same time. Each takes 1.3 MB
+/// with the default placement.
 constexpr std::size_t max_cached_rings = 64;
 /// A table that no client has requested or waited for within this time may be dropped from the
 /// cache.
@@ -104,34 +104,35 @@ bool is_in_minority(cluster& local, const member_list& members, const std::strin
   return reachable.size() != lost.size() ? reachable.size() < lost.size() : lost < reachable;
 }
 
-/// An encoded_table that answers every request with this HTTP error.
+/// An encoded_table that responds to every request with this HTTP error.
 std::shared_ptr<const encoded_table> error_table(int status, const std::string& explanation) {
-  return std::make_shared<encoded_table>(encoded_table{.whole = error_reply(status, explanation)});
+  return std::make_shared<encoded_table>(
+      encoded_table{.whole = error_response(status, explanation)});
 }
 
 }  // namespace
 
-const response* encoded_table::response_to(const table_request& asked) const {
-  if (tag != 0 && asked.after == tag) return nullptr;
-  const bool delta_applies = asked.accepts_delta && asked.after == previous_tag;
+const response* encoded_table::response_to(const table_request& req) const {
+  if (tag != 0 && req.after == tag) return nullptr;
+  const bool delta_applies = req.accepts_delta && req.after == previous_tag;
   return delta_applies && !delta.body.empty() ? &delta : &whole;
 }
 
-table_request table_feed::parse_request(const request& asked) const {
-  if (const auto format = optional_parameter(asked, "format"); !format.empty() && format != "1")
+table_request table_feed::parse_request(const request& req) const {
+  if (const auto format = optional_parameter(req, "format"); !format.empty() && format != "1")
     throw http_error(400, "unsupported ring table format " + base::quoted(format) + ": expected 1");
   const auto& own_cluster = monitor(cluster_).settings().cluster;
-  if (const auto wanted = optional_parameter(asked, "cluster");
+  if (const auto wanted = optional_parameter(req, "cluster");
       !wanted.empty() && wanted != own_cluster) {
     throw http_error(409, "this member belongs to the cluster " + base::quoted(own_cluster) +
                               ", not to " + base::quoted(wanted));
   }
-  const std::chrono::milliseconds timeout(number_parameter(asked, "timeout_ms", 5000, 30'000));
-  table_request result{.ring = optional_parameter(asked, "ring"),
-                       .accepts_delta = bool_parameter(asked, "changes"),
+  const std::chrono::milliseconds timeout(number_parameter(req, "timeout_ms", 5000, 30'000));
+  table_request result{.ring = optional_parameter(req, "ring"),
+                       .accepts_delta = bool_parameter(req, "changes"),
                        .deadline = std::chrono::steady_clock::now() + timeout};
   if (result.ring.empty()) result.ring = default_ring_of(cluster_);
-  const auto after = optional_parameter(asked, "after");
+  const auto after = optional_parameter(req, "after");
   const auto* const end = after.data() + after.size();
   if (after.empty() ||
       (after.size() == 16 && std::from_chars(after.data(), end, result.after, 16).ptr == end))
@@ -179,7 +180,7 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
       std::to_address(latest.members.begin()) == std::to_address(members.begin());
   if (is_unchanged && latest.requested_at < latest.checked_at + minority_check_interval)
     return latest.encoded;
-  // The minority flag warns clients that we may be cut off from most of the cluster, so that
+  // The minority flag warns clients that we may be partitioned from most of the cluster, so that
   // another member may have a better table. An empty ring sets the flag too, because that is what a
   // new member has if it can't reach the serving members.
   const bool minority = alone || ring.empty() || is_in_minority(cluster_, members, name);
@@ -229,13 +230,13 @@ void cached_table::encode(const cached_table& previous, std::string_view cluster
   // header.
   const auto type = "application/octet-stream; cluster=" + base::percent_encoded(cluster_id);
   const auto make_response = [&](unsigned flags, const std::string& owner_fields) {
-    response answer{.content_type = type, .body = "LRT1"};
-    base::append_big_endian(answer.body, table.tag, 8);
-    base::append_big_endian(answer.body, ring.fingerprint(), 8);
-    base::append_big_endian(answer.body, flags | (minority ? flag_minority : 0U), 1);
-    answer.body.append(common).append(owner_fields);
-    base::append_big_endian(answer.body, crc32(answer.body), 4);
-    return answer;
+    response resp{.content_type = type, .body = "LRT1"};
+    base::append_big_endian(resp.body, table.tag, 8);
+    base::append_big_endian(resp.body, ring.fingerprint(), 8);
+    base::append_big_endian(resp.body, flags | (minority ? flag_minority : 0U), 1);
+    resp.body.append(common).append(owner_fields);
+    base::append_big_endian(resp.body, crc32(resp.body), 4);
+    return resp;
   };
 
   const auto bits = ring.placement().segments;
@@ -270,12 +271,12 @@ void cached_table::encode(const cached_table& previous, std::string_view cluster
 /// GET /ring/table, blocking its thread until there is a new table. This is used only when the
 /// application serves our routes from its own HTTP server. The built-in server suspends the
 /// connection instead.
-response get_table(context& shared, const request& asked) {
+response get_table(context& shared, const request& req) {
   constexpr std::chrono::milliseconds poll_interval{100};
-  const auto wanted = shared.tables.parse_request(asked);
+  const auto wanted = shared.tables.parse_request(req);
   for (auto position = shared.events.newest();; shared.events.read(position, poll_interval)) {
     const auto encoded = shared.tables.current(wanted.ring);
-    if (const auto* answer = encoded->response_to(wanted)) return *answer;
+    if (const auto* resp = encoded->response_to(wanted)) return *resp;
     if (std::chrono::steady_clock::now() >= wanted.deadline) return {.status = 204};
   }
 }

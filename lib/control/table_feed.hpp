@@ -22,7 +22,7 @@ struct table_request {
   /// The tag (a hash, like an ETag) of the table that the client already has, or 0.
   std::uint64_t after = 0;
   bool accepts_delta = false;  ///< Whether the client accepts a delta instead of a whole table.
-  /// If no new table has appeared by this time, the request is answered with "no change".
+  /// If no new table has appeared by this time, the response is "no change".
   std::chrono::steady_clock::time_point deadline{};
 };
 
@@ -30,7 +30,7 @@ struct table_request {
 struct encoded_table {
   /// The response to that request. Null if the client already has this table, and should wait for
   /// the next one.
-  const response* response_to(const table_request& asked) const;
+  const response* response_to(const table_request& req) const;
 
   std::uint64_t tag = 0;  ///< Identifies the table. 0 if `whole` is an error response.
   response whole{};       ///< The response with the complete table.
@@ -49,7 +49,7 @@ struct cached_table {
   member_list members{};
   /// Whether we may be on the smaller side of a network partition. The table tells clients so.
   bool minority = false;
-  /// When a client last asked for this table. Idle tables are evicted from the cache.
+  /// When a client last requested this table. Idle tables are evicted from the cache.
   std::chrono::steady_clock::time_point requested_at{};
   std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
   /// For each segment, the position of its owner among the ring's nodes, from 1. 0 means no owner.
@@ -57,14 +57,14 @@ struct cached_table {
   std::shared_ptr<const encoded_table> encoded{};
 };
 
-/// Encodes the tables of a member's rings when somebody asks for them. Thread-safe.
+/// Encodes the tables of a member's rings on demand. Thread-safe.
 class table_feed {
  public:
   explicit table_feed(cluster& member) : cluster_(member) {}
 
   /// Parses the parameters of a request. Throws http_error for a request that this member can't
   /// serve.
-  table_request parse_request(const request& asked) const;
+  table_request parse_request(const request& req) const;
 
   /// Returns the encoded table of a ring, or an error response. The table is encoded again if the
   /// ring or the member list differs from that of the last call, which takes some milliseconds. We

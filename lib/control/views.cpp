@@ -125,16 +125,16 @@ response get_page(context&, const request&) {
   return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};
 }
 
-response get_members(context& shared, const request& asked) {
+response get_members(context& shared, const request& req) {
   const member_row_writer writer{shared};
   auto rows = json::array();
-  for (const auto& each : listed_members(shared, bool_parameter(asked, "all")))
+  for (const auto& each : listed_members(shared, bool_parameter(req, "all")))
     rows.push_back(writer.row(each));
-  return reply(writer.listing(std::move(rows)));
+  return json_response(writer.listing(std::move(rows)));
 }
 
-response get_ring(context& shared, const request& asked) {
-  const std::string name = ring_parameter(shared, asked);
+response get_ring(context& shared, const request& req) {
+  const std::string name = ring_parameter(shared, req);
   ring_shares shares = shares_of(shared, name);
   json::object_t by_name;
   for (const member& each : shares.members) {
@@ -142,31 +142,31 @@ response get_ring(context& shared, const request& asked) {
     by_name.emplace_back(each.name,
                          json{shares.current[each.name], shares.if_all_served[each.name]});
   }
-  return reply({{"fingerprint", fingerprint_text(shares.ring.fingerprint())},
-                {"placement", shares.ring.placement().text()},
-                {"shares", std::move(by_name)}});
+  return json_response({{"fingerprint", fingerprint_text(shares.ring.fingerprint())},
+                        {"placement", shares.ring.placement().text()},
+                        {"shares", std::move(by_name)}});
 }
 
 /// GET /overview: the members, their shares and the cluster's health, for the status page.
-response get_overview(context& shared, const request& asked) {
+response get_overview(context& shared, const request& req) {
   constexpr std::size_t max_rows = 200;
-  const std::string ring = ring_parameter(shared, asked);
-  // We wait up to 3.5 s for the members' answers about their health, which is long enough to notice
-  // one that doesn't answer. The status page turns this wait off after its first request.
-  const bool waits = !asked.query.contains("wait") || bool_parameter(asked, "wait");
-  const verdict health = shared.health.latest_verdict(health_monitor::scope::all,
-                                                      std::chrono::milliseconds(waits ? 3500 : 0));
+  const std::string ring = ring_parameter(shared, req);
+  // We wait up to 3.5 s for the members' responses about their health, which is long enough to
+  // notice one that doesn't respond. The status page turns this wait off after its first request.
+  const bool waits = !req.query.contains("wait") || bool_parameter(req, "wait");
+  const health_report health = shared.health.latest_report(
+      health_monitor::scope::all, std::chrono::milliseconds(waits ? 3500 : 0));
   const auto fault_of = [&health](const member& each) {
     const auto cause = health.unhealthy.find(each.name);
     return cause == health.unhealthy.end() ? "" : cause->second;
   };
   ring_shares shares = shares_of(shared, ring);
   const member_row_writer writer{shared};
-  const std::string search = optional_parameter(asked, "find");
+  const std::string search = optional_parameter(req, "find");
   std::size_t matches = 0;
   std::multimap<int, const member*> by_urgency;
   for (const member& each : shares.members) {
-    if (asked.query.contains("ring") && !is_on_ring(each, parameter(asked, "ring"))) continue;
+    if (req.query.contains("ring") && !is_on_ring(each, parameter(req, "ring"))) continue;
     const bool is_match = !search.empty() && (each.name.find(search) != std::string::npos ||
                                               each.address.to_string().starts_with(search));
     const bool is_listed_match = is_match && ++matches <= max_rows / 2;
@@ -198,46 +198,46 @@ response get_overview(context& shared, const request& asked) {
     group& similar = groups[{listed->state, listed->phase, listed->zone, fault_of(*listed)}];
     similar = {similar.count + 1, similar.share + share, similar.full_share + full_share};
   }
-  json answer = writer.listing(std::move(rows));
-  answer.update(verdict_fields(health));
-  answer.update({{"ring", ring},
-                 {"fingerprint", fingerprint_text(shares.ring.fingerprint())},
-                 {"rings", offered_services(shared.cluster)},
-                 {"matches", matches},
-                 {"others", json::array()}});
+  json body = writer.listing(std::move(rows));
+  body.update(health_fields(health));
+  body.update({{"ring", ring},
+               {"fingerprint", fingerprint_text(shares.ring.fingerprint())},
+               {"rings", offered_services(shared.cluster)},
+               {"matches", matches},
+               {"others", json::array()}});
   for (const auto& [traits, similar] : groups) {
     const auto& [state, phase, zone, cause] = traits;
-    answer["others"].push_back({{"count", similar.count},
-                                {"state", to_string(state)},
-                                {"phase", to_string(phase)},
-                                {"zone", zone},
-                                {"fault", cause},
-                                {"share", similar.share},
-                                {"full_share", similar.full_share}});
+    body["others"].push_back({{"count", similar.count},
+                              {"state", to_string(state)},
+                              {"phase", to_string(phase)},
+                              {"zone", zone},
+                              {"fault", cause},
+                              {"share", similar.share},
+                              {"full_share", similar.full_share}});
   }
-  return reply(answer);
+  return json_response(body);
 }
 
-response get_owner(context& shared, const request& asked) {
+response get_owner(context& shared, const request& req) {
   constexpr std::uint64_t max_owners = 1024;
-  const auto& key = parameter(asked, "key");
-  const auto count = static_cast<std::size_t>(number_parameter(asked, "n", 3, max_owners));
-  json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
-  const auto ring = ring_parameter(shared, asked);
+  const auto& key = parameter(req, "key");
+  const auto count = static_cast<std::size_t>(number_parameter(req, "n", 3, max_owners));
+  json body{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
+  const auto ring = ring_parameter(shared, req);
   const auto owners = routing(shared.cluster, ring).owners(key, count);
   for (const auto& each : owners)
-    answer["owners"].push_back(each.name);
+    body["owners"].push_back(each.name);
   if (!owners.empty()) {
-    answer["owner"] = owners.front().name;
-    answer["service"] = address_for_clients(owners.front(), ring);
+    body["owner"] = owners.front().name;
+    body["service"] = address_for_clients(owners.front(), ring);
   }
-  return reply(answer);
+  return json_response(body);
 }
 
-response get_events(context& shared, const request& asked) {
+response get_events(context& shared, const request& req) {
   const auto newest = shared.events.newest();
   auto position =
-      newest - std::min(newest, number_parameter(asked, "last", 200, event_history::max_events));
+      newest - std::min(newest, number_parameter(req, "last", 200, event_history::max_events));
   return {.content_type = "text/event-stream",
           .body = "retry: 1000\n\n",
           .more = [&events = shared.events, position](std::chrono::milliseconds wait) mutable {
@@ -245,12 +245,12 @@ response get_events(context& shared, const request& asked) {
           }};
 }
 
-response get_metrics(context& shared, const request& asked) {
-  // Wait at most 250 ms for fresh answers from the members about their health. They take longer
-  // only if a member or a network path is down, and then we use the previous answers instead of
+response get_metrics(context& shared, const request& req) {
+  // Wait at most 250 ms for fresh responses from the members about their health. They take longer
+  // only if a member or a network path is down, and then we use the previous responses instead of
   // delaying the scrape.
-  const std::chrono::milliseconds max_wait(bool_parameter(asked, "wait") ? 250 : 0);
-  const verdict health = shared.health.latest_verdict(health_monitor::scope::sample, max_wait);
+  const std::chrono::milliseconds max_wait(bool_parameter(req, "wait") ? 250 : 0);
+  const health_report health = shared.health.latest_report(health_monitor::scope::sample, max_wait);
   std::vector<metric> all = monitor(shared.cluster).stats();
   const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
@@ -280,13 +280,14 @@ response get_services(context& shared, const request&) {
     rows.push_back(
         {{"name", each.name}, {"help", each.help}, {"labels", labels}, {"value", each.value}});
   }
-  return reply({{"metrics", std::move(rows)}});
+  return json_response({{"metrics", std::move(rows)}});
 }
 
 /// GET /ready: the readiness probe.
 response get_ready(context& shared, const request&) {
   const readiness now = shared.cluster.readiness();
-  return now ? reply({{"ready", true}}) : reply({{"ready", false}, {"error", now.reason}}, 503);
+  return now ? json_response({{"ready", true}})
+             : json_response({{"ready", false}, {"error", now.reason}}, 503);
 }
 
 }  // namespace lifering::control

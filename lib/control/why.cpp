@@ -1,8 +1,8 @@
 // GET /why: collects evidence about one process, the target. diagnosis.cpp draws the conclusions.
 //
-// To inspect an address means to ask over both UDP and TCP which process is listening there. This
-// member inspects the target's address, and asks two other members, the checking peers, to do the
-// same. If the target is a member, it is asked to inspect us too. A process that has never been
+// To inspect an address means to check over both UDP and TCP which process is listening there. This
+// member inspects the target's address, and has two other members, the checking peers, do the
+// same. If the target is a member, it inspects us too. A process that has never been
 // admitted has no known address, so we look for it among the senders that any member has recently
 // rejected.
 #include <algorithm>
@@ -16,12 +16,12 @@
 namespace lifering::control {
 namespace {
 
-/// How many other members we ask to test their own network path to the examined process.
+/// How many other members test their own network path to the examined process.
 constexpr std::size_t max_checking_peers = 2;
 /// One response describes at most this many senders whose packets could not be decoded.
 constexpr std::size_t max_unknown_senders = 4;
 
-/// A member's report that it has refused a packet or a join from some process.
+/// A member's report that it has rejected a packet or a join from some process.
 struct reported_rejection {
   rejection rejected;
   std::string reporter;
@@ -33,15 +33,15 @@ struct reported_rejection {
   }
 };
 
-/// Asks all members whom they have rejected recently. Rejections in which the port of the sender is
+/// Queries all members for their recent rejections. Rejections in which the port of the sender is
 /// known come first, and within each group the newest come first.
 std::vector<reported_rejection> collect_rejections(cluster& local, const std::string& target) {
   std::vector<reported_rejection> all;
-  const auto replies =
+  const auto outcome =
       messenger(local).query({topic::rejections, target}, query_timeout(local) / 2).or_throw();
-  for (const auto& [reporter, answer] : replies.responses) {
+  for (const auto& [reporter, bytes] : outcome.responses) {
     try {
-      for (const auto& row : parse_answer(answer)) {
+      for (const auto& row : parse_response(bytes)) {
         const auto address = endpoint::parse(row.at(1).get<std::string>());
         if (!address) continue;
         const auto reason = static_cast<errc>(row.at(0).get<int>());
@@ -49,7 +49,7 @@ std::vector<reported_rejection> collect_rejections(cluster& local, const std::st
         all.push_back({{reason, *address, {}, row.at(2).get<std::string>()}, reporter, age});
       }
     } catch (const std::exception&) {
-      // One malformed answer must not hide the others.
+      // One malformed response must not hide the others.
     }
   }
   std::ranges::sort(all, {}, [](const auto& each) {
@@ -66,7 +66,7 @@ std::optional<member> find_known(const cluster& local, Value member::*field, con
     if (each.*field == value) return each;
   for (const auto& each : monitor(local).tombstones())
     if (each.*field == value) return each;
-  // Check this member itself too, since it is in neither list while its peers refuse to admit it.
+  // Check this member itself too, since it is in neither list while its peers reject its join.
   if (auto self = local.self(); self.*field == value) return self;
   return std::nullopt;
 }
@@ -77,12 +77,12 @@ std::optional<endpoint> resolve_target(const std::string& text, const cluster& l
   const std::uint16_t own_port = local.self().address.port;
   if (const auto address = endpoint::parse(text, own_port)) return address;
   if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
-  const auto found = look_up(local, text, own_port);
+  const auto found = resolve_host_name(local, text, own_port);
   return found.empty() ? std::nullopt : std::optional(found.front());
 }
 
 /// Returns the network path to or from the examined process on which UDP or TCP has failed. The
-/// caller asks the health monitor to test this path, because the monitor's routine tests cover only
+/// caller has the health monitor test this path, because the monitor's routine tests cover only
 /// a few paths and would probably miss it.
 std::optional<blocked_path> path_that_failed(const process_evidence& evidence) {
   if (diagnose(evidence).empty()) return std::nullopt;
@@ -93,7 +93,7 @@ std::optional<blocked_path> path_that_failed(const process_evidence& evidence) {
   return {{evidence.inspected.name, evidence.self.name}};
 }
 
-/// Answers one request for /why.
+/// Handles one request for /why.
 class investigation {
  public:
   investigation(context& shared, const std::string& target)
@@ -124,15 +124,15 @@ class investigation {
     return found;
   }
 
-  /// Asks the members in `peers` whether they reach the member `name`.
-  reachability_by_member ask_peers(const std::string& name, member_names peers) {
+  /// Queries whether the members in `peers` can reach the member `name`.
+  reachability_by_member query_peers(const std::string& name, member_names peers) {
     reachability_by_member all;
     if (peers.empty()) return all;
     const question query{topic::reach, name, std::move(peers)};
-    const auto replies =
+    const auto outcome =
         messenger(cluster_).query(query, query_timeout(cluster_) * 3 / 2).or_throw();
-    for (const auto& [reporter, answer] : replies.responses)
-      if (const auto reach = decode_reachability(answer)) all[reporter] = *reach;
+    for (const auto& [reporter, bytes] : outcome.responses)
+      if (const auto reach = decode_reachability(bytes)) all[reporter] = *reach;
     return all;
   }
 
@@ -159,29 +159,28 @@ class investigation {
     if (listed_member) {
       auto peers = checking_peers_for(listed_member->name);
       if (listed_member->present()) peers.push_back(listed_member->name);
-      evidence.peers_to_target = ask_peers(listed_member->name, std::move(peers));
+      evidence.peers_to_target = query_peers(listed_member->name, std::move(peers));
       if (const auto from_target = evidence.peers_to_target.extract(listed_member->name))
         evidence.target_to_us = from_target.mapped();
     }
     const auto& inspected = evidence.inspected = await_inspection(std::move(pending));
-    if (!evidence.has_answered()) return evidence;
+    if (!evidence.has_responded()) return evidence;
     const auto members = cluster_.members();
     if (const auto* namesake = members.find(inspected.name)) evidence.member_with_name = *namesake;
     if (inspected.advertised != address) {
-      evidence.answers_as_advertised =
+      evidence.responds_as_advertised =
           is_inspectable(inspected.advertised) &&
           await_inspection(extension(cluster_).inspect(inspected.advertised)).name ==
               inspected.name;
     }
-    evidence.peers_to_us = ask_peers(evidence.self.name, checking_peers_for(inspected.name));
+    evidence.peers_to_us = query_peers(evidence.self.name, checking_peers_for(inspected.name));
     if (!evidence.member_with_name) return evidence;
     const auto path = path_that_failed(evidence);
-    evidence.health =
-        health_.survey_now(health_monitor::scope::sample, inspected.name, path).health;
+    evidence.health = health_.query_now(health_monitor::scope::sample, inspected.name, path).health;
     return evidence;
   }
 
-  /// Adds a finding for a process that a member has refused. We first contact that process to see
+  /// Adds a finding for a process that a member has rejected. We first contact that process to see
   /// whether it still has the fault. If so, the finding goes to the front of the list, and
   /// otherwise, since the fault may have been repaired, to the end.
   void add_rejection(const reported_rejection& report, const std::string& remark) {
@@ -197,8 +196,8 @@ class investigation {
     findings_.insert(is_confirmed ? findings_.begin() + next_index_++ : findings_.end(), result);
   }
 
-  /// Finds the first report of a refused packet or join for which `is_relevant` is true, and adds a
-  /// finding for it. Returns whether there was such a report.
+  /// Finds the first report of a rejected packet or join for which `is_relevant` is true, and adds
+  /// a finding for it. Returns whether there was such a report.
   bool add_first_rejection(const auto& is_relevant) {
     const auto report = std::ranges::find_if(rejections_, is_relevant);
     if (report != rejections_.end()) add_rejection(*report, "");
@@ -231,23 +230,23 @@ class investigation {
 
   void explain_member(const member& known) {
     const auto evidence = examine(known.address, known);
-    const bool is_displaced = evidence.has_answered() && evidence.inspected.name != known.name;
+    const bool is_displaced = evidence.has_responded() && evidence.inspected.name != known.name;
     findings_ = is_displaced ? std::vector{address_taken_finding(known, evidence.inspected.name)}
                              : diagnose(evidence);
     // The member is no longer at its old address. It may have been restarted on another host and be
-    // unable to rejoin, so we look for its name among the processes that members have refused.
-    if (is_displaced || evidence.is_silent()) {
+    // unable to rejoin, so we look for its name among the processes that members have rejected.
+    if (is_displaced || evidence.is_unreachable()) {
       add_first_rejection([&](const auto& each) {
         return each.rejected.name == known.name && each.rejected.reason != errc::name_in_use &&
                !each.is_at(known.address);
       });
-      // Also list the refused processes whose names we couldn't read. They come last, since they
+      // Also list the rejected processes whose names we couldn't read. They come last, since they
       // may have nothing to do with this member.
       next_index_ = std::ssize(findings_);
       add_unknown_senders();
     } else if (findings_.empty()) {
       add_first_rejection([&](const auto& each) {
-        // The member is healthy, but we still report a second process that was refused for using
+        // The member is healthy, but we still report a second process that was rejected for using
         // the same name. We skip that process if it has since joined under another name.
         const auto is_same_process = [&each](const member& present) {
           return each.is_at(present.address) &&
@@ -266,10 +265,10 @@ class investigation {
     if (findings_.empty()) add_healthy(evidence);
     const auto report =
         std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
-    if (!evidence.is_silent() || report == rejections_.end()) return;
-    // The process doesn't answer, but a member has refused it earlier, so we report that too. If it
-    // was refused for a duplicate name and its port is now closed, the refusal is listed first: a
-    // process exits after such a refusal, so that is the cause.
+    if (!evidence.is_unreachable() || report == rejections_.end()) return;
+    // The process doesn't respond, but a member has rejected it earlier, so we report that too. If
+    // it was rejected for a duplicate name and its port is now closed, the rejection is listed
+    // first: a process exits after such a rejection, so that is the cause.
     const bool is_cause =
         report->rejected.reason == errc::name_in_use && evidence.inspected.udp == errc::unreachable;
     findings_.insert(is_cause ? findings_.begin() : findings_.end(),
@@ -290,8 +289,8 @@ class investigation {
 
 }  // namespace
 
-std::vector<endpoint> look_up(const cluster& local, const std::string& host,
-                              std::uint16_t default_port) {
+std::vector<endpoint> resolve_host_name(const cluster& local, const std::string& host,
+                                        std::uint16_t default_port) {
   const auto colon = host.find(':');
   std::uint16_t port = default_port;
   if (colon != host.npos && !base::parse_number(std::string_view(host).substr(colon + 1), port))
@@ -313,10 +312,10 @@ std::vector<endpoint> look_up(const cluster& local, const std::string& host,
   return pending.get().addresses;
 }
 
-/// Tests whether we reach the member that the query names over UDP and TCP, and answers with the
+/// Tests whether we reach the member that the query names over UDP and TCP, and responds with the
 /// result. If the query names this member, tests the path to the query's sender instead. The query
 /// carries a name and not an address, so that a forged query can't make us contact arbitrary hosts.
-void peer_service::answer_reach(const incoming_query& query) {
+void peer_service::handle_reach_query(const incoming_query& query) {
   if (auto reach = try_to_reach(query.payload == cluster_.name() ? query.from : query.payload))
     query.respond(encode(*reach));
 }
@@ -329,10 +328,10 @@ std::optional<reachability> peer_service::try_to_reach(const std::string& name) 
   return found.value.name == name ? reachability_of(found.value) : reachability{};
 }
 
-/// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].
-/// The answer has a size limit, so the rejections of the name in the query come first, and rows
+/// Responds with our recent rejections, as a JSON array of [reason, address, name, age in seconds].
+/// The response has a size limit, so the rejections of the name in the query come first, and rows
 /// that do not fit are left out.
-void peer_service::answer_rejections(const incoming_query& query) {
+void peer_service::handle_rejections_query(const incoming_query& query) {
   auto all = extension(cluster_).rejections();
   std::ranges::reverse(all);
   std::stable_partition(all.begin(), all.end(),
@@ -341,21 +340,21 @@ void peer_service::answer_rejections(const incoming_query& query) {
   for (const auto& each : all) {
     const auto age =
         std::chrono::floor<std::chrono::seconds>(std::chrono::steady_clock::now() - each.time);
-    // Report only refusals of the last 30 s. A refused process keeps retrying, so an older refusal
-    // means that the problem is over. A process with a duplicate name exits after one attempt, so
-    // its refusal is reported for 300 s.
+    // Report only rejections of the last 30 s. A rejected process keeps retrying, so an older
+    // rejection means that the problem is over. A process with a duplicate name exits after one
+    // attempt, so its rejection is reported for 300 s.
     if (age.count() <= (each.reason == errc::name_in_use ? 300 : 30))
       rows.push_back({each.reason.value(), each.address.to_string(), each.name, age.count()});
   }
-  while (!rows.empty() && reply(rows).body.size() > query.max_response_size)
+  while (!rows.empty() && json_response(rows).body.size() > query.max_response_size)
     rows.erase(rows.size() - 1);
-  query.respond(reply(rows).body);
+  query.respond(json_response(rows).body);
 }
 
 /// GET /why: explains why a process is not a healthy member.
-response get_why(context& shared, const request& asked) {
-  accept_only(asked, {"target"});
-  const auto& target = parameter(asked, "target");
+response get_why(context& shared, const request& req) {
+  accept_only(req, {"target"});
+  const auto& target = parameter(req, "target");
   if (target.empty() || target.size() > 255)
     throw http_error(
         400, "invalid target " + base::quoted(target) + ": expected a member name or HOST:PORT");
@@ -364,9 +363,9 @@ response get_why(context& shared, const request& asked) {
   for (const auto& each : all)
     findings.push_back(
         {{"cause", each.cause}, {"side", each.side}, {"explanation", each.explanation}});
-  return reply({{"target", target},
-                {"well", all.front().cause == "none"},
-                {"findings", std::move(findings)}});
+  return json_response({{"target", target},
+                        {"well", all.front().cause == "none"},
+                        {"findings", std::move(findings)}});
 }
 
 }  // namespace lifering::control

@@ -26,7 +26,7 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
     out = *given.address;
     return std::nullopt;
   }
-  // The timeout leaves enough time to get past name servers that don't answer.
+  // The timeout leaves enough time to get past name servers that don't respond.
   constexpr std::chrono::seconds timeout{60};
   name_lookup lookup({.host = given.host, .port = given.port}, {name_server});
   lookup.begin();

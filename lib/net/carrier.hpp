@@ -33,7 +33,7 @@ class datagram_handler {
   /// The network reports that nothing listens at `peer`. For an ICMP error, `quote` is the start of
   /// our datagram as the error returned it; the handler uses it to detect forged errors. `quote` is
   /// absent if the report comes from the application's transport.
-  virtual void datagram_refused(const endpoint& peer,
+  virtual void peer_port_closed(const endpoint& peer,
                                 std::optional<std::span<const std::uint8_t>> quote) = 0;
 
   /// A datagram could not be sent because of a problem of our own host, such as no route or no
@@ -59,7 +59,7 @@ class datagram_port {
   /// iteration of the event loop.
   virtual void receive_pending() = 0;
 
-  /// Whether the send buffer is filling up. The driver then stops answering unknown senders, to
+  /// Whether the send buffer is filling up. The driver then stops responding to unknown senders, to
   /// keep room for the traffic between members.
   virtual bool is_congested() { return false; }
 

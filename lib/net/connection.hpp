@@ -49,8 +49,8 @@ class connection {
   /// error.
   virtual std::size_t try_write(std::span<const std::uint8_t>) { return 0; }
 
-  /// Asks the system to buffer only about `bytes` for sending, and to fail the connection if they
-  /// stay unacknowledged for `timeout`, and to send keepalives. Call it after a long-lived
+  /// Configures the socket to buffer only about `bytes` for sending, and to fail the connection if
+  /// they stay unacknowledged for `timeout`, and to send keepalives. Call it after a long-lived
   /// connection is established.
   virtual void tune_for_pool(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
 

@@ -23,12 +23,13 @@ struct counters {
                                  "Total number of incoming TCP connections accepted from peers."};
   base::counter streams_failed{"streams_failed",
                                "Total number of TCP connections that failed or timed out."};
-  base::counter streams_refused_limit{"streams_refused",
-                                      "Total number of TCP connections rejected because the "
-                                      "connection limit (limits.streams) was reached."};
-  base::counter streams_refused_source{"streams_refused_source",
+  base::counter streams_rejected_limit{"streams_refused",
                                        "Total number of TCP connections rejected because the "
-                                       "per-source limit (limits.streams_per_source) was reached."};
+                                       "connection limit (limits.streams) was reached."};
+  base::counter streams_rejected_source{
+      "streams_refused_source",
+      "Total number of TCP connections rejected because the "
+      "per-source limit (limits.streams_per_source) was reached."};
   base::counter accept_errors{"accept_errors",
                               "Total number of failures to accept a TCP connection due to a lack "
                               "of file descriptors or memory."};
@@ -60,7 +61,7 @@ struct counters {
 
   base::counter send_errors{
       "send_errors", "Total number of UDP datagrams that the operating system failed to send."};
-  base::counter refused{"refused", "Total number of ICMP port unreachable errors received."};
+  base::counter port_closed{"refused", "Total number of ICMP port unreachable errors received."};
   base::counter unreachable{"unreachable",
                             "Total number of ICMP host unreachable errors received."};
 };

@@ -7,10 +7,12 @@
 namespace lifering::net {
 
 /// One outgoing connection. It is owned jointly by the pool and by its pending operations.
-class datagram_pool::link final : public connection_user,
-                                  public std::enable_shared_from_this<link> {
+class datagram_pool::pooled_connection final
+    : public connection_user,
+      public std::enable_shared_from_this<pooled_connection> {
  public:
-  link(datagram_pool& pool, const endpoint& peer, std::unique_ptr<connection> unconnected)
+  pooled_connection(datagram_pool& pool, const endpoint& peer,
+                    std::unique_ptr<connection> unconnected)
       : pool_(pool), peer_(peer), connection_(std::move(unconnected)), queued_(pool.greeting_) {}
 
   void connect(bool uses_one_socket) {
@@ -39,11 +41,11 @@ class datagram_pool::link final : public connection_user,
     }
   }
 
-  /// Removes this link from the pool, which may destroy it.
+  /// Removes this connection from the pool, which may destroy it.
   void close() {
     if (std::exchange(phase_, phase::closed) == phase::closed) return;
     connection_->close();
-    pool_.links_.erase(endpoint(peer_));
+    pool_.connections_.erase(endpoint(peer_));
   }
 
   bool is_connecting() const noexcept { return phase_ == phase::connecting; }
@@ -73,8 +75,8 @@ class datagram_pool::link final : public connection_user,
     close();
     const carrier::settings& with = pool_.settings_;
     if (error == std::errc::connection_refused) {
-      ++with.count.refused;
-      with.datagrams->datagram_refused(peer_, std::nullopt);
+      ++with.count.port_closed;
+      with.datagrams->peer_port_closed(peer_, std::nullopt);
     } else if (error == std::errc::host_unreachable) {
       ++with.count.unreachable;
     } else {
@@ -123,10 +125,10 @@ void datagram_pool::set_greeting(std::vector<std::uint8_t> greeting) {
 }
 
 void datagram_pool::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
-  const auto found = links_.find(to);
-  link* const path = found != links_.end() ? found->second.get() : connect(to);
-  if (path == nullptr) return;
-  if (path->send(bytes)) {
+  const auto found = connections_.find(to);
+  pooled_connection* const pooled = found != connections_.end() ? found->second.get() : connect(to);
+  if (pooled == nullptr) return;
+  if (pooled->send(bytes)) {
     ++settings_.count.datagrams_sent;
     settings_.count.bytes_sent += bytes.size();
   } else {
@@ -134,18 +136,19 @@ void datagram_pool::send(const endpoint& to, std::span<const std::uint8_t> bytes
   }
 }
 
-datagram_pool::link* datagram_pool::connect(const endpoint& to) {
-  const auto connecting = static_cast<std::size_t>(
-      std::ranges::count_if(links_, [](const auto& each) { return each.second->is_connecting(); }));
+datagram_pool::pooled_connection* datagram_pool::connect(const endpoint& to) {
+  const auto connecting = static_cast<std::size_t>(std::ranges::count_if(
+      connections_, [](const auto& each) { return each.second->is_connecting(); }));
   const bool has_many_connecting = connecting >= many_connecting;
-  if (links_.size() == max_connections) make_room(has_many_connecting);
+  if (connections_.size() == max_connections) make_room(has_many_connecting);
   std::error_code error;
   auto made = carrier_.make_connection(to, error);
   if (!made) {
     settings_.report_send_error(to, io::to_standard(error));
     return nullptr;
   }
-  const auto& added = links_[to] = std::make_shared<link>(*this, to, std::move(made));
+  const auto& added = connections_[to] =
+      std::make_shared<pooled_connection>(*this, to, std::move(made));
   added->connect(has_many_connecting);
   return added.get();
 }
@@ -154,32 +157,34 @@ void datagram_pool::make_room(bool spares_established) {
   const auto rank = [spares_established](const auto& each) {
     return std::pair(spares_established && !each.second->is_connecting(), each.second->last_used());
   };
-  std::ranges::min_element(links_, {}, rank)->second->close();
+  std::ranges::min_element(connections_, {}, rank)->second->close();
 }
 
 std::size_t datagram_pool::queued() const noexcept {
   std::size_t total = 0;
-  for (const auto& [peer, each] : links_)
+  for (const auto& [peer, each] : connections_)
     total += each->backlog();
   return total;
 }
 
 void datagram_pool::ping_sent(const endpoint& peer) {
-  if (const auto found = links_.find(peer); found != links_.end()) found->second->ping_sent();
+  if (const auto found = connections_.find(peer); found != connections_.end())
+    found->second->ping_sent();
 }
 
 void datagram_pool::ack_received(const endpoint& peer) {
-  if (const auto found = links_.find(peer); found != links_.end()) found->second->ack_received();
+  if (const auto found = connections_.find(peer); found != connections_.end())
+    found->second->ack_received();
 }
 
 void datagram_pool::postpone(clock::duration delay) {
-  for (const auto& [peer, each] : links_)
+  for (const auto& [peer, each] : connections_)
     each->postpone(delay);
 }
 
 void datagram_pool::expire(clock::time_point now) {
-  for (auto next = links_.begin(); next != links_.end();) {
-    link& each = *next++->second;
+  for (auto next = connections_.begin(); next != connections_.end();) {
+    pooled_connection& each = *next++->second;
     if (each.expiry() <= now) each.close();
   }
 }

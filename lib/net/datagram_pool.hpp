@@ -64,18 +64,18 @@ class datagram_pool final : public datagram_port {
   void close();
 
  private:
-  class link;
+  class pooled_connection;
 
-  /// Returns a new link that has begun to connect, or null if no socket could be opened.
-  link* connect(const endpoint& to);
-  /// Closes the least recently used link.
+  /// Returns a new connection that has begun to connect, or null if no socket could be opened.
+  pooled_connection* connect(const endpoint& to);
+  /// Closes the least recently used connection.
   void make_room(bool spares_established);
 
   carrier& carrier_;
   const carrier::settings settings_;
   const std::chrono::milliseconds stall_timeout_;
   std::vector<std::uint8_t> greeting_;
-  std::map<endpoint, std::shared_ptr<link>> links_;
+  std::map<endpoint, std::shared_ptr<pooled_connection>> connections_;
 };
 
 }  // namespace lifering::net

@@ -22,7 +22,7 @@ namespace {
 constexpr std::size_t min_receive_size = 9216;
 
 /// If the timer fires at least this late, our thread was probably stalled. We then read the waiting
-/// datagrams before we handle timeouts, so that we don't suspect a member that has answered.
+/// datagrams before we handle timeouts, so that we don't suspect a member that has responded.
 constexpr base::duration stall_threshold = std::chrono::milliseconds(2);
 
 /// If the protocol's next deadline becomes later by less than this, we don't reset the timer.
@@ -326,7 +326,7 @@ bool driver::check_allowed(const endpoint& peer) {
   return false;
 }
 
-/// Counts a packet that the codec has refused, and logs it if the sender's cluster id, version,
+/// Counts a packet that the codec has rejected, and logs it if the sender's cluster id, version,
 /// transport or key differs from ours. Returns the error for the stream, if the packet came on one.
 /// `is_listening_port` is false if `from` has the ephemeral source port of a TCP connection.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
@@ -417,7 +417,7 @@ void driver::keep_if_trusted(stream& via, const swim::packet& received) {
   // A member's packet may be a copy of one that it sent to another peer, so it vouches only for
   // that member's address. A newcomer has no known address yet.
   const bool is_verified = codec_.last_receipt().verified;
-  swim::view_row known;
+  swim::view_entry known;
   const bool is_trusted = protocol_->is_member_at(received.from.name, from)
                               ? is_verified || !codec_.requires_encryption()
                               : is_verified && !protocol_->find_member(received.from.name, known);
@@ -435,10 +435,10 @@ void driver::keep_if_trusted(stream& via, const swim::packet& received) {
   if (std::holds_alternative<swim::ack>(received.body)) pool_->ack_received(from);
 }
 
-void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) {
+void driver::peer_port_closed(const endpoint& peer, std::optional<wire::bytes_view> quote) {
   if (has_sidecar_) return;
   if (!quote || sent_datagrams_.contains(peer, *quote)) {
-    deferred_.emplace_back(swim::peer_refused{peer});
+    deferred_.emplace_back(swim::port_closed{peer});
     return;
   }
   ++count_.dropped_unknown_icmp;
@@ -505,8 +505,9 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
 }
 
 /// Decides whether we may send a datagram to an address at which no member runs, and counts a
-/// refusal. Such an address may be forged, so we refuse while the send buffer is filling up. A host
-/// that has a TCP connection to us is exempt, because the connection proves that it exists.
+/// withheld one. Such an address may be forged, so we send nothing to it while the send buffer is
+/// filling up. A host that has a TCP connection to us is exempt, because the connection proves that
+/// it exists.
 bool driver::check_send_to_non_member(const endpoint& to) {
   const bool has_room = !datagrams().is_congested() || streams_->has_accepted_from(host_of(to));
   if (!has_room) ++count_.replies_withheld;
@@ -556,14 +557,14 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
     return greeting_received(from, *claimed);
   const base::scratch<swim::packet> packet;
   const auto error = codec_.decode_frame(frame, *packet);
-  if (error != wire::decode_error::none) return frame_refused(from, error, frame);
+  if (error != wire::decode_error::none) return frame_rejected(from, error, frame);
   using step = wire::stream_handshake::step;
   switch (from.handshake().receive(codec_, *packet)) {
     case step::deliver:
       return apply(swim::stream_received{from.id(), *packet});
     case step::ignore:
       return;
-    case step::answer:
+    case step::send_challenge:
       ++count_.challenges_sent;
       return send_handshake(from, from.handshake().challenge());
     case step::established:
@@ -577,7 +578,7 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
     case step::retry:
       apply(swim::stream_ended{from.id(), {}});
       break;
-    case step::refuse:
+    case step::reject:
       // On a stream that we have accepted, this may be only the replay of a recording.
       if (!swim::is_accepted(from.id()))
         rejections_.add_over_tcp(errc::wrong_key, from.peer(), true);
@@ -612,7 +613,7 @@ void driver::stream_rejected(stream& ended, const std::string& reason) {
   apply(swim::stream_ended{ended.id(), errc::wrong_transport, detail});
 }
 
-void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) {
+void driver::frame_rejected(stream& from, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
   const auto code = report_dropped(error, bytes, from.peer(), !swim::is_accepted(from.id()));
   const bool is_mismatch = code == errc::wrong_key || code == errc::wrong_transport;

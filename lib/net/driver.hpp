@@ -158,7 +158,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// The carry_out() overloads each perform one kind of I/O that the protocol has requested.
   void carry_out(const swim::resolve_seed& effect);
   void seed_resolved(const std::string& seed, std::vector<endpoint> found, std::error_code error);
-  /// Whether the allow list permits traffic with `peer`. If not, counts and logs the refusal.
+  /// Whether the allow list permits traffic with `peer`. If not, counts and logs the rejection.
   bool check_allowed(const endpoint& peer);
   /// Counts a packet that could not be decoded, and logs it if it shows a configuration mismatch.
   std::error_code report_dropped(wire::decode_error error, wire::bytes_view bytes,
@@ -174,13 +174,13 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// was made with our encryption key or, if none is required, comes from a member.
   void keep_if_trusted(stream& via, const swim::packet& received);
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
-  void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) override;
+  void peer_port_closed(const endpoint& peer, std::optional<wire::bytes_view> quote) override;
   void datagram_failed(const endpoint& to, std::error_code error) override;
   void carry_out(const swim::send_datagram& effect);
   /// Probes the member at `peer` after an ICMP error that we can't prove to be genuine.
   void probe_after_unchecked_icmp(const endpoint& peer);
   void send_datagram(const endpoint& to, wire::bytes_view bytes);
-  /// Answers an unknown sender with at most `reply_budget_` bytes.
+  /// Responds to an unknown sender with at most `reply_budget_` bytes.
   void send_reply(const endpoint& to, const swim::packet& reply);
   /// Returns false, and counts a withheld reply, if the send buffer must be kept free for members.
   bool check_send_to_non_member(const endpoint& to);
@@ -193,7 +193,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void frame_received(stream& from, wire::bytes_view frame) override;
   /// Makes `from` a stream that carries datagrams, unless the address in its greeting is invalid.
   void greeting_received(stream& from, const endpoint& claimed);
-  void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) override;
+  void frame_rejected(stream& from, wire::decode_error error, wire::bytes_view bytes) override;
   void stream_rejected(stream& ended, const std::string& reason) override;
   void stream_ended(swim::stream_id id, std::error_code error) override;
   /// Whether an alive or suspected member runs on the host `source`.

@@ -20,8 +20,8 @@ namespace {
 /// How often we check whether our advertised address is still right.
 constexpr std::chrono::seconds refresh_interval{1};
 
-/// When we choose our advertised address, we ask the routing table for a route to at most this many
-/// members. If the network is down, trying all members would only waste time.
+/// When we choose our advertised address, we query the routing table for a route to at most this
+/// many members. If the network is down, trying all members would only waste time.
 constexpr int max_routes_tried = 4;
 
 /// Whether other hosts could use this address. Loopback and link-local addresses mean something
@@ -119,7 +119,7 @@ bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_
 /// is preferred, because members that are bound to 0.0.0.0 can't reach IPv6. If the host has no
 /// address at all, our address stays unchanged.
 void own_address::guess() {
-  // Find the default route by asking for a route to addresses that are reserved for documentation.
+  // Find the default route by looking up a route to addresses that are reserved for documentation.
   // No more specific route exists for them.
   for (const char* outside : {"203.0.113.1:9", "[2001:db8::1]:9"}) {
     if (adopt(source_towards(*endpoint::parse(outside)), chosen_by::guess,

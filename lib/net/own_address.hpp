@@ -2,10 +2,10 @@
 // packets.
 //
 // If `advertise` or `bind` names an IP address, we use it and never change it. If we are bound to
-// all interfaces, we ask the routing table which source address it would use to reach a present
-// member. If there is none, we ask the same for a seed, and then for a failed member. If there is
-// no route to any of them, we guess. The choice is checked regularly, because the host's address
-// can change.
+// all interfaces, we look up in the routing table which source address it would use to reach a
+// present member. If there is none, we do the same for a seed, and then for a failed member. If
+// there is no route to any of them, we guess. The choice is checked regularly, because the host's
+// address can change.
 #pragma once
 
 #include <lifering/cluster/endpoint.hpp>
@@ -39,7 +39,7 @@ class own_address {
   /// Remembers one address of a seed that we are about to contact, if there is a route to it.
   /// refresh() can then advertise the local end of that route. A stored seed is not replaced for a
   /// second. `is_from_last_run` says that `addresses` are peers from before a restart; they are
-  /// stored only if nothing is stored yet, and a real seed replaces them at once.
+  /// stored only if nothing is stored yet, and a real seed replaces them immediately.
   void remember_seed(std::span<const endpoint> addresses, base::time_point now,
                      bool is_from_last_run = false);
 

@@ -10,7 +10,7 @@
 namespace lifering::net {
 namespace {
 
-/// Maps the system's errors for an unreachable or silent peer to our own codes.
+/// Maps the system's errors for an unreachable or unresponsive peer to our own codes.
 std::error_code to_protocol_error(std::error_code error) {
   // Our own codes compare equal to standard conditions too, but must not be mapped.
   if (error.category() == error_category()) return error;
@@ -95,7 +95,7 @@ void stream::deliver_frames(std::size_t size) {
     set_.handler_.frame_received(*this, frame);
   }
   if (handler_is_listening() && reader_.error() != wire::decode_error::none) {
-    set_.handler_.frame_refused(*this, reader_.error(), reader_.refused());
+    set_.handler_.frame_rejected(*this, reader_.error(), reader_.rejected_bytes());
   }
   set_.handler_.batch_ended();
 }
@@ -171,10 +171,10 @@ void stream::fail(std::error_code error) {
   }
   error = io::to_standard(error);
   // If a stream that we opened is reset before any data has arrived, report a normal close. That is
-  // how a peer with too many streams turns us away, so the protocol should retry instead of
+  // how a peer with too many streams rejects us, so the protocol should retry instead of
   // suspecting the peer.
-  const bool is_refusal = error == std::errc::connection_reset || error == std::errc::broken_pipe;
-  if (is_refusal && !has_received_data_ && !swim::is_accepted(id_)) error = {};
+  const bool is_reset = error == std::errc::connection_reset || error == std::errc::broken_pipe;
+  if (is_reset && !has_received_data_ && !swim::is_accepted(id_)) error = {};
   if (error) ++set_.count_.streams_failed;
   set_.handler_.stream_ended(id_, to_protocol_error(error));
   set_.handler_.batch_ended();

@@ -1,5 +1,5 @@
-// A member's further TCP port, on which a component talks to its peers. The cache and the tenants
-// have one each, with the same rules for its address and for who may connect.
+// A member's further TCP port, on which a component communicates with its peers. The cache and the
+// tenants have one each, with the same rules for its address and for who may connect.
 #pragma once
 
 #include <asio/io_context.hpp>
@@ -30,7 +30,7 @@ class stream_port {
   struct handlers {
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
     /// We have closed a connection whose source is outside of `options::allow`.
-    std::function<void(const std::string& warning)> turned_away;
+    std::function<void(const std::string& warning)> rejected;
     std::function<void(std::error_code)> accept_failed;
   };
 
@@ -50,9 +50,9 @@ class stream_port {
     const auto accepted = [this](std::unique_ptr<connection> made, const endpoint& from) {
       if (allow_.allows(from)) return handlers_.accepted(std::move(made), from);
       const std::string address = from.to_string();
-      handlers_.turned_away("connections from " + address.substr(0, address.rfind(':')) +
-                            " are rejected by the allow list (--allow). If this is the address of "
-                            "a sidecar proxy, exclude lifering's ports from the service mesh");
+      handlers_.rejected("connections from " + address.substr(0, address.rfind(':')) +
+                         " are rejected by the allow list (--allow). If this is the address of "
+                         "a sidecar proxy, exclude lifering's ports from the service mesh");
     };
     const carrier::settings with{
         strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};

@@ -26,7 +26,7 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
   if (streams_.size() < settings_.max_streams) {
     made = carrier_.make_connection(to, error);
   } else {
-    ++count_.streams_refused_limit;
+    ++count_.streams_rejected_limit;
   }
   const auto added = std::make_shared<stream>(*this, id, std::move(made), to);
   streams_.emplace(id, added);
@@ -44,12 +44,12 @@ void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) 
   const std::size_t max = settings_.max_streams;
   const bool is_full = accepted_count_ >= max * 3 / 4 || streams_.size() >= max;
   if (is_full || (accepted_count_ >= max * 5 / 8 && !handler_.has_member_at(source))) {
-    ++count_.streams_refused_limit;
+    ++count_.streams_rejected_limit;
     return;
   }
   const auto known = accepted_from_.find(source);
   if (known != accepted_from_.end() && known->second >= settings_.max_per_source) {
-    ++count_.streams_refused_source;
+    ++count_.streams_rejected_source;
     return;
   }
   ++accepted_from_[source];

@@ -29,8 +29,8 @@ class stream_handler {
   virtual std::size_t max_frame(stream& peer_stream) = 0;
   virtual void frame_received(stream& from, wire::bytes_view frame) = 0;
   /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
-  virtual void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) = 0;
-  /// The stream has ended. The error is errc::unreachable if the connection was refused, and
+  virtual void frame_rejected(stream& from, wire::decode_error error, wire::bytes_view bytes) = 0;
+  /// The stream has ended. The error is errc::unreachable if the peer's port is closed, and
   /// std::errc::host_unreachable if there was no route.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
   /// The stream has ended because the transport rejected it; see transport_stream::rejection().
@@ -55,7 +55,7 @@ class stream_set {
   static constexpr std::size_t max_queued = std::size_t{64} << 20;
 
   struct settings {
-    std::size_t max_streams = 0;        ///< The most streams that may be open at once.
+    std::size_t max_streams = 0;        ///< The most streams that may be open concurrently.
     std::size_t max_per_source = 0;     ///< The most open incoming streams from one host.
     base::duration incoming_timeout{};  ///< How long an accepted stream may stay open.
   };

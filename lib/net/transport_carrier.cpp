@@ -30,7 +30,7 @@ struct arrival {
   endpoint peer;
   std::vector<std::uint8_t> bytes{};
   std::shared_ptr<transport_stream> stream{};
-  bool is_refusal = false;
+  bool is_port_closed = false;
 };
 
 /// A bounded, thread-safe queue from the transport's threads to the strand.
@@ -46,7 +46,7 @@ class transport_inbox final : public transport::listener,
   void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) override {
     put({.peer = from, .bytes = {bytes.begin(), bytes.end()}});
   }
-  void peer_refused(const endpoint& peer) override { put({.peer = peer, .is_refusal = true}); }
+  void peer_refused(const endpoint& peer) override { put({.peer = peer, .is_port_closed = true}); }
   void stream_accepted(const endpoint& from, std::shared_ptr<transport_stream> made) override {
     if (made) put({.peer = from, .stream = std::move(made)});
   }
@@ -292,9 +292,9 @@ class transport_carrier final : public carrier, private datagram_port {
       return settings_.accepted(std::move(made), item.peer);
     }
     if (settings_.datagrams == nullptr) return;
-    if (item.is_refusal) {
-      ++settings_.count.refused;
-      return settings_.datagrams->datagram_refused(item.peer, std::nullopt);
+    if (item.is_port_closed) {
+      ++settings_.count.port_closed;
+      return settings_.datagrams->peer_port_closed(item.peer, std::nullopt);
     }
     ++settings_.count.datagrams_received;
     settings_.count.bytes_received += item.bytes.size();

@@ -1,4 +1,4 @@
-# lifering::ownership, which holds a key on one member at a time: a library of its own on top of lifering::lifering.
+# lifering::ownership, which holds a key on one member at a time: a separate library on top of lifering::lifering.
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
 lifering_layer(ownership_machine
@@ -9,7 +9,7 @@ lifering_layer(ownership SOURCES ownership.cpp driver.cpp stores/file.cpp LINKS 
 lifering_companion(ownership)
 target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine>)
 
-# A store that has a dependency is a library of its own, and is built where that is found.
+# A store that has a dependency is a separate library, and is built where that is found.
 lifering_require(LIFERING_POSTGRES "Skipping lifering::postgres: requires libpq 14 or later" PostgreSQL::PostgreSQL)
 if(LIFERING_POSTGRES)
   lifering_layer(postgres SOURCES stores/postgres.cpp ../tenants/stores/postgres.cpp LINKS PostgreSQL::PostgreSQL)

@@ -14,14 +14,14 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// The most calls of enter() that may be pending at once.
+/// The most calls of enter() that may be pending concurrently.
 constexpr std::size_t max_waiting_requests = 65536;
-/// The timeout of the message that tells a peer that the lease store has changed.
+/// The timeout of the message that notifies a peer that the lease store has changed.
 constexpr milliseconds notification_timeout{500};
-/// The payload of the query whether a member holds shards, and of a positive answer. A query
+/// The payload of the query whether a member holds shards, and of a positive response. A query
 /// without a payload is a notification of a change in the store.
 constexpr const char* holds_shards_text = "holds";
-constexpr const char* lease_ran_out_text = "the lease expired before the handler could run";
+constexpr const char* lease_expired_text = "the lease expired before the handler could run";
 /// For how long we try to release our keys if the member or this object ends without a leave().
 constexpr milliseconds default_release_time = default_leave_timeout * 3 / 4;
 /// How often the gossip thread checks the cluster without being woken by an event. It must, because
@@ -45,7 +45,8 @@ void sleep_until(std::condition_variable& wakeup, base::unique_lock& lock, time_
   wakeup.wait_for(lock, std::min<duration>(deadline - boot_time(), std::chrono::minutes{1}));
 }
 
-/// If the member is isolated, the time since it last heard a peer. The call may block briefly.
+/// If the member is isolated, the time since it last received a packet from a peer. The call may
+/// block briefly.
 std::optional<milliseconds> time_in_isolation(const cluster& member) {
   std::optional<milliseconds> shortest;
   if (monitor(member).connectivity() != connectivity::isolated) return shortest;
@@ -55,10 +56,10 @@ std::optional<milliseconds> time_in_isolation(const cluster& member) {
   return shortest;
 }
 
-/// For how long a member must be cut off from the majority before it gives its shards away. It is
-/// long enough that a network outage which gossip tolerates moves no shards.
-duration cut_off_after(const protocol_options& gossip) {
-  return std::max<duration>(leases::settings().cut_off_after,
+/// For how long a member must be partitioned from the majority before it hands off its shards. It
+/// is long enough that a network outage which gossip tolerates moves no shards.
+duration partition_timeout_for(const protocol_options& gossip) {
+  return std::max<duration>(leases::settings().partition_timeout,
                             gossip.tolerated_outage + 3 * gossip.probe_interval);
 }
 
@@ -72,7 +73,7 @@ std::size_t max_workers_for(const ownership_handlers& given) {
 
 log_level level_of(notice::kind type) {
   using enum notice::kind;
-  if (type == lease_acquired || type == store_is_back || type == store_is_slow ||
+  if (type == lease_acquired || type == store_recovered || type == store_is_slow ||
       type == has_revoked)
     return log_level::info;
   // Runbook: "lost acknowledged writes", "Not accepting keys"
@@ -86,8 +87,8 @@ log_level level_of(notice::kind type) {
 
 }  // namespace
 
-shell::shell(cluster& members, std::shared_ptr<lease_store> store, ownership_handlers handlers,
-             const ownership_options& settings)
+ownership_driver::ownership_driver(cluster& members, std::shared_ptr<lease_store> store,
+                                   ownership_handlers handlers, const ownership_options& settings)
     : cluster_(members),
       store_(std::move(store)),
       handlers_(std::move(handlers)),
@@ -98,7 +99,7 @@ shell::shell(cluster& members, std::shared_ptr<lease_store> store, ownership_han
       leases_({.member = member_,
                .lease = settings.lease,
                .shard_bits = settings.shard_bits,
-               .cut_off_after = cut_off_after(monitor(members).settings().protocol)},
+               .partition_timeout = partition_timeout_for(monitor(members).settings().protocol)},
               base::rng(base::random_seed()), base::wall_clock_ms()),
       keys_({settings.shard_bits, settings.lease, settings.release_timeout,
              settings.handler_timeout, settings.idle_timeout, settings.max_threads},
@@ -110,17 +111,17 @@ shell::shell(cluster& members, std::shared_ptr<lease_store> store, ownership_han
 
 // --- Running the state machines ---
 
-void shell::drive(auto change) {
+void ownership_driver::drive(auto change) {
   base::unique_lock lock(mutex_);
   if (is_stopped_) return;
   const time_point now = boot_time();
   const std::uint64_t lost_before = keys_.statistics().lost;
   change(now);
   time_point deadline = keys_.advance(now);
-  deadline = std::min(deadline, answer_balance_waits(now));
+  deadline = std::min(deadline, complete_balance_waits(now));
   if (deadline < std::exchange(keys_deadline_, deadline)) deadline_wakeup_.notify_one();
   if (leases_.has_new_input()) store_wakeup_.notify_one();
-  // Report lost keys at once, so that a leave in progress doesn't end as a success.
+  // Report lost keys immediately, so that a leave in progress doesn't end as a success.
   if (keys_.statistics().lost != lost_before) report(now);
   state_changed_.notify_all();
 
@@ -128,7 +129,7 @@ void shell::drive(auto change) {
   log(leases_.out().notices, now);
   log(effects.notices, now);
   std::vector<receiver> receivers;
-  for (const auto& [id, answer] : effects.answers)
+  for (const auto& [id, response] : effects.responses)
     receivers.push_back(std::move(waiting_enters_.extract(id).mapped()));
   lock.unlock();
 
@@ -150,14 +151,14 @@ void shell::drive(auto change) {
   }
   if (!without_release.empty()) release_together(std::move(without_release));
   for (std::size_t i = 0; i < receivers.size(); ++i) {
-    result<enter_result>& answer = effects.answers[i].second;
-    result<entry> entered{{answer.error, std::move(answer.message)}, {}};
-    access::fill(entered.value, std::move(answer.value));
+    result<enter_result>& response = effects.responses[i].second;
+    result<entry> entered{{response.error, std::move(response.message)}, {}};
+    access::fill(entered.value, std::move(response.value));
     receivers[i]->complete(std::move(entered));
   }
 }
 
-void shell::log(std::vector<notice>& notices, time_point now) {
+void ownership_driver::log(std::vector<notice>& notices, time_point now) {
   for (const notice& each : notices)
     log_(each.type, level_of(each.type), now, [&] { return settings_.name + ": " + each.text; });
   notices.clear();
@@ -165,7 +166,7 @@ void shell::log(std::vector<notice>& notices, time_point now) {
 
 // --- Starting and stopping ---
 
-void shell::start() {
+void ownership_driver::start() {
   const member self = cluster_.self();
   if (self.services.contains(settings_.name) || self.services.contains(topic_)) {
     throw_if(problem{errc::name_in_use, "this member already has a service named " +
@@ -188,7 +189,7 @@ void shell::start() {
     // stopped, and read_view() below handles that by leaving the group.
     const result<> claimed = host.set_segment_bits(settings_.name, settings_.shard_bits);
     if (claimed.error == errc::too_many_claims) claimed.or_throw();
-    const auto answer = [this](const incoming_query& query) {
+    const auto handle_query = [this](const incoming_query& query) {
       bool holds = false;
       drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
         if (query.payload.empty()) leases_.notified();
@@ -196,7 +197,7 @@ void shell::start() {
       });
       query.respond(holds ? holds_shards_text : "");
     };
-    listeners_ = {messenger(cluster_).on_query(topic_, answer),
+    listeners_ = {messenger(cluster_).on_query(topic_, handle_query),
                   cluster_.on_event([this](const event&) { wake_gossip(); })};
     drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
       read_view(now);
@@ -212,7 +213,7 @@ void shell::start() {
   }
 }
 
-void shell::stop() {
+void ownership_driver::stop() {
   on_leave(default_release_time);
   base::unique_lock lock(mutex_);
   // Wait until our shards are released, our record is erased, and the handlers have ended. The
@@ -245,7 +246,7 @@ void shell::stop() {
 
 // --- The application's calls ---
 
-request_id shell::begin_call(auto& done) {
+request_id ownership_driver::begin_call(auto& done) {
   const request_id id = ++last_request_id_;
   done.on_cancel([weak = weak_from_this(), id] {
     if (const auto self = weak.lock()) self->cancel(id);
@@ -253,7 +254,7 @@ request_id shell::begin_call(auto& done) {
   return id;
 }
 
-void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
+void ownership_driver::enter(std::string_view key, milliseconds timeout, receiver done) {
   bool is_full = false;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     is_full = waiting_enters_.size() >= max_waiting_requests;
@@ -270,20 +271,20 @@ void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
   }
 }
 
-void shell::cancel(request_id id) {
+void ownership_driver::cancel(request_id id) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    keys_.refuse(id, {errc::canceled, "the request was canceled"}, now);
+    keys_.reject(id, {errc::canceled, "the request was canceled"}, now);
     balance_waits_.erase(id);
   });
 }
 
-void shell::set_kept_active(std::string_view key, bool is_kept) {
+void ownership_driver::set_kept_active(std::string_view key, bool is_kept) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     is_kept ? keys_.keep_active(key, now) : keys_.deactivate(key, now);
   });
 }
 
-void shell::abstain(bool abstains) {
+void ownership_driver::abstain(bool abstains) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     if (std::exchange(abstains_, abstains) == abstains) return;
     last_members_ = {};
@@ -291,7 +292,7 @@ void shell::abstain(bool abstains) {
   });
 }
 
-void shell::wait_balanced(milliseconds timeout, balance_receiver done) {
+void ownership_driver::wait_balanced(milliseconds timeout, balance_receiver done) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     read_view(now);  // The caller may just have changed its phase or weight.
     const request_id id = begin_call(*done);
@@ -302,7 +303,7 @@ void shell::wait_balanced(milliseconds timeout, balance_receiver done) {
   if (done) done->complete({errc::stopped, has_left_text});
 }
 
-time_point shell::answer_balance_waits(time_point now) {
+time_point ownership_driver::complete_balance_waits(time_point now) {
   time_point next = base::never;
   if (balance_waits_.empty()) return next;
   const bool is_balanced = leases_.is_balanced(now);
@@ -324,7 +325,7 @@ time_point shell::answer_balance_waits(time_point now) {
   return next;
 }
 
-ownership_status shell::status() {
+ownership_status ownership_driver::status() {
   const base::unique_lock lock(mutex_);
   return describe(boot_time());
 }
@@ -334,7 +335,7 @@ ownership_status shell::status() {
 /// One call of a handler, which ends when this object is destroyed. The calling thread owns a
 /// reference until the handler returns, and the completion owns one until it is called or
 /// destroyed.
-struct shell::handler_call {
+struct ownership_driver::handler_call {
   ~handler_call() {
     const auto self = owner.lock();
     if (!self) return;
@@ -353,13 +354,13 @@ struct shell::handler_call {
     std::atomic<bool> is_reported{false};
   };
 
-  std::weak_ptr<shell> owner;
+  std::weak_ptr<ownership_driver> owner;
   tenure_data_ptr data;
   result<> returned;
   result<> reported{errc::canceled, "the handler did not call its completion callback"};
 };
 
-void shell::call_handler(handler_kind kind, tenure_data_ptr data) {
+void ownership_driver::call_handler(handler_kind kind, tenure_data_ptr data) {
   workers_.post([self = shared_from_this(), kind, data = std::move(data)] {
     const ownership_handlers& all = self->handlers_;
     const std::array handlers{&all.acquire, &all.release, &all.start, &all.stop};
@@ -368,12 +369,12 @@ void shell::call_handler(handler_kind kind, tenure_data_ptr data) {
     call->owner = self;
     call->data = data;
     if (kind == handler_kind::stop) data->stop().request_stop();
-    // Check the lease again, since this process may have been frozen after the call was queued.
+    // Check the lease again, since this process may have been paused after the call was queued.
     const bool uses_state = kind == handler_kind::acquire || kind == handler_kind::release;
     const auto done = std::make_shared<handler_call::shared_completion>();
     done->call = call;
     if (uses_state && !data->is_valid(boot_time()))
-      return done->report({errc::canceled, lease_ran_out_text});
+      return done->report({errc::canceled, lease_expired_text});
     if (!function) return done->report({});
     call->returned = base::run_catching([&] {
       function(access::make_tenure(data),
@@ -383,19 +384,19 @@ void shell::call_handler(handler_kind kind, tenure_data_ptr data) {
   });
 }
 
-void shell::release_together(std::vector<tenure_data_ptr> all) {
+void ownership_driver::release_together(std::vector<tenure_data_ptr> all) {
   workers_.post([self = shared_from_this(), all = std::move(all)] {
     self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
       for (const tenure_data_ptr& each : all) {
         self->keys_.handler_finished(
-            *each, each->is_valid(now) ? result<>{} : result<>{errc::canceled, lease_ran_out_text},
+            *each, each->is_valid(now) ? result<>{} : result<>{errc::canceled, lease_expired_text},
             now);
       }
     });
   });
 }
 
-void shell::run_deadlines() {
+void ownership_driver::run_deadlines() {
   base::unique_lock lock(mutex_);
   while (!is_stopped_) {
     if (boot_time() < keys_deadline_) {
@@ -410,7 +411,7 @@ void shell::run_deadlines() {
 
 // --- The store ---
 
-void shell::run_store_calls() {
+void ownership_driver::run_store_calls() {
   base::unique_lock lock(mutex_);
   while (!is_stopped_) {
     const auto request = leases_.next_request(boot_time(), base::wall_clock_ms());
@@ -425,7 +426,7 @@ void shell::run_store_calls() {
     drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
       is_calling_store_ = false;
       leases_.handle_reply(reply, now);
-      has_news_for_gossip_ = true;
+      must_run_gossip_ = true;
       gossip_wakeup_.notify_one();
     });
     lock.lock();
@@ -433,36 +434,36 @@ void shell::run_store_calls() {
 }
 
 /// Throws the store's errors.
-store_reply shell::perform(const store_request& request) {
+store_reply ownership_driver::perform(const store_request& request) {
   using enum store_request::kind;
-  const store_reply refusal{.type = store_reply::kind::refused};
+  const store_reply rejection{.type = store_reply::kind::rejected};
   const auto& [type, keys, record, timeout] = request;
   if (type == list) return {.records = base::value_or_throw(store_->list(group_, timeout))};
   if (type == get) return {.records = base::value_or_throw(store_->get(group_, keys, timeout))};
   if (type == erase) {
     auto erased = store_->erase(group_, record.key, record.version, timeout);
-    return base::value_or_throw(std::move(erased)) ? store_reply{} : refusal;
+    return base::value_or_throw(std::move(erased)) ? store_reply{} : rejection;
   }
   const auto version = base::value_or_throw(store_->write(group_, record, timeout)).value_or("");
-  return version.empty() ? refusal : store_reply{.version = version};
+  return version.empty() ? rejection : store_reply{.version = version};
 }
 
 // --- Gossip ---
 
-void shell::wake_gossip() {
+void ownership_driver::wake_gossip() {
   const base::unique_lock lock(mutex_);
-  has_news_for_gossip_ = true;
+  must_run_gossip_ = true;
   gossip_wakeup_.notify_one();
 }
 
-// This runs on a thread of its own, because cluster::update() waits for the protocol's thread.
-void shell::run_gossip() {
+// This runs on a dedicated thread, because cluster::update() waits for the protocol's thread.
+void ownership_driver::run_gossip() {
   for (bool is_last = false; !is_last;) {
-    const auto silence = time_in_isolation(cluster_);
+    const auto isolated_for = time_in_isolation(cluster_);
     drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-      has_news_for_gossip_ = false;
+      must_run_gossip_ = false;
       read_view(now);
-      if (silence) leases_.set_isolated_since(now - *silence);
+      if (isolated_for) leases_.set_isolated_since(now - *isolated_for);
     });
     base::unique_lock lock(mutex_);
     is_last = is_stopped_;
@@ -477,37 +478,37 @@ void shell::run_gossip() {
     // us at the address in member::service.
     entries[settings_.name] = "holder";
     if (!leases_.is_in_ring()) entries.erase(settings_.name);
-    const std::vector<std::string> to_ask = std::exchange(leases_.out().to_ask, {});
+    const std::vector<std::string> to_query = std::exchange(leases_.out().to_query, {});
     const milliseconds timeout = 2 * leases_.timeout();
     lock.unlock();
 
-    for (const std::string& name : to_ask)
-      ask_if_member_holds_shards(name, timeout);
+    for (const std::string& name : to_query)
+      send_holder_query(name, timeout);
     publish(std::move(entries));
     lock.lock();
     gossip_wakeup_.wait_for(lock, gossip_poll_interval, [this]() LIFERING_REQUIRES(mutex_) {
-      return has_news_for_gossip_ || is_stopped_;
+      return must_run_gossip_ || is_stopped_;
     });
   }
 }
 
-// Asks that member whether it holds shards. Each member gets a query of its own, so that a silent
-// one doesn't delay the others' answers.
-void shell::ask_if_member_holds_shards(const std::string& name, milliseconds timeout) {
-  const auto take_answer = [weak = weak_from_this()](const result<query_result>& outcome) {
+// Queries whether that member holds shards. Each member gets a separate query, so that an
+// unresponsive one doesn't delay the responses of the others.
+void ownership_driver::send_holder_query(const std::string& name, milliseconds timeout) {
+  const auto handle_response = [weak = weak_from_this()](const result<query_result>& outcome) {
     const auto self = weak.lock();
-    const auto& answers = outcome.value.responses;
-    if (!self || answers.empty() || answers.begin()->second != holds_shards_text) return;
+    const auto& responses = outcome.value.responses;
+    if (!self || responses.empty() || responses.begin()->second != holds_shards_text) return;
     self->drive([&](time_point now)
-                    LIFERING_NO_THREAD_SAFETY_ANALYSIS { self->leases_.holder_answered(now); });
+                    LIFERING_NO_THREAD_SAFETY_ANALYSIS { self->leases_.holder_confirmed(now); });
   };
   // A query that can't be sent is treated like one that is lost.
   static_cast<void>(base::run_catching([&] {
-    messenger(cluster_).query({topic_, holds_shards_text, {name}}, timeout, take_answer);
+    messenger(cluster_).query({topic_, holds_shards_text, {name}}, timeout, handle_response);
   }));
 }
 
-void shell::read_view(time_point now) {
+void ownership_driver::read_view(time_point now) {
   if (!monitor(cluster_).running()) leases_.leave(now, default_release_time);
   const member_list members = cluster_.members();
   const bool is_isolated = monitor(cluster_).connectivity() == connectivity::isolated;
@@ -534,7 +535,7 @@ void shell::read_view(time_point now) {
 }
 
 /// Replaces our entries in member::services.
-void shell::publish(service_map entries) {
+void ownership_driver::publish(service_map entries) {
   if (entries == published_) return;
   service_map change = entries;
   for (const auto& [name, value] : published_)
@@ -553,7 +554,7 @@ void shell::publish(service_map entries) {
 
 // --- Reports ---
 
-void shell::report(time_point now) {
+void ownership_driver::report(time_point now) {
   const ownership_status state = describe(now);
   is_ready_ = is_ready_ || state.serving;
   component_report made{
@@ -561,7 +562,7 @@ void shell::report(time_point now) {
       .waiting_for = state.waiting_for,
       .summary = std::to_string(state.active_keys) + " active keys, " +
                  std::to_string(state.shards_moving) + " shards moving",
-      .degraded = leases_.is_degraded() || !keys_.trouble(now).empty(),
+      .degraded = leases_.is_degraded() || !keys_.error_message(now).empty(),
       .holds_lease = state.serving && state.shards > 0,
       .moves_are_slow = leases_.is_store_slow()};
   if (!state.error_message.empty()) made.summary += ", " + state.error_message;
@@ -572,7 +573,7 @@ void shell::report(time_point now) {
                              : state.balanced && state.stuck_keys == 0;
   if (is_stable) made.settled_in = phase_;
   if (const std::uint64_t lost = keys_.statistics().lost_in_leave; lost > 0) {
-    made.handed_over = {
+    made.handoff_result = {
         errc::keys_lost,
         base::quoted(settings_.name) + " lost " + std::to_string(lost) +
             " keys that could not be released during shutdown; see the log for the cause"};
@@ -580,7 +581,7 @@ void shell::report(time_point now) {
   extension(cluster_).report(*this, std::move(made));
 }
 
-ownership_status shell::describe(time_point now) const {
+ownership_status ownership_driver::describe(time_point now) const {
   const session_table& sessions = leases_.sessions();
   const key_machine::counters& keys = keys_.statistics();
   ownership_status state{.serving = leases_.may_take(now),
@@ -588,7 +589,7 @@ ownership_status shell::describe(time_point now) const {
                          .active_keys = keys.active,
                          .stuck_keys = keys_.stuck_keys().size(),
                          .shards = leases_.held().size(),
-                         .error_message = leases_.trouble(now),
+                         .error_message = leases_.error_message(now),
                          .acquired = keys.acquired,
                          .released = keys.released,
                          .lost = keys.lost,
@@ -598,14 +599,14 @@ ownership_status shell::describe(time_point now) const {
                          .store_rollbacks = leases_.statistics().rollbacks};
   for (const auto& [key, each] : sessions.all())
     state.members += sessions.has_our_shard_bits(each);
-  const auto add_trouble = [&state](const std::string& text) {
+  const auto add_error = [&state](const std::string& text) {
     state.error_message += (state.error_message.empty() || text.empty() ? "" : ", and ") + text;
   };
   if (const auto& stuck = keys_.stuck_keys(); !stuck.empty())
-    add_trouble("the key " + base::quoted(*stuck.begin()) + " is stuck in a handler");
+    add_error("the key " + base::quoted(*stuck.begin()) + " is stuck in a handler");
   if (const auto unreleased = keys_.unreleased_keys(); !unreleased.empty())
-    add_trouble("release handler failed for " + base::name_list(unreleased));
-  add_trouble(keys_.trouble(now));
+    add_error("release handler failed for " + base::name_list(unreleased));
+  add_error(keys_.error_message(now));
 
   std::set<std::string_view> awaited_members;
   const shard_set& assigned = sessions.assigned_to_us();
@@ -623,19 +624,19 @@ ownership_status shell::describe(time_point now) const {
   return state;
 }
 
-void shell::on_leave(milliseconds timeout) {
+void ownership_driver::on_leave(milliseconds timeout) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     leases_.leave(now, timeout);
     report(now);
   });
 }
 
-std::optional<held_keys> shell::list_keys(std::size_t limit) {
+std::optional<held_keys> ownership_driver::list_keys(std::size_t limit) {
   const base::unique_lock lock(mutex_);
   return held_keys{settings_.name, keys_.statistics().active, keys_.list_keys(limit, boot_time())};
 }
 
-void shell::add_metrics(std::vector<metric>& all) {
+void ownership_driver::add_metrics(std::vector<metric>& all) {
   const ownership_status now = status();
   const auto add = [&](const char* name, const char* help, bool counter, std::uint64_t value) {
     all.push_back({std::string("ownership_") + name,

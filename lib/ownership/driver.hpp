@@ -32,28 +32,28 @@ struct access {
     made.held_ = std::move(data);
     return made;
   }
-  /// Moves the state machine's answer into the `entry` that the application gets.
+  /// Moves the state machine's response into the `entry` that the application gets.
   static void fill(entry& into, enter_result&& given) {
     into.guard.tenure_.held_ = std::move(given.tenure);
     into.guard.tenure_.is_of_guard_ = true;
     into.guard.tenure_.is_of_late_guard_ = given.is_late;
     into.holder = std::move(given.holder);
   }
-  static const auto& shell_of(ownership& keys) { return keys.shell_; }
+  static const auto& driver_of(ownership& keys) { return keys.driver_; }
   static const auto& function_of(const key_handler& handler) { return handler.function_; }
 };
 
 /// Runs the state machines of one `ownership` object. A handler or a store call may still hang
 /// after stop(). Its thread then keeps this object alive, and no longer touches the cluster.
-class shell : part, public std::enable_shared_from_this<shell> {
+class ownership_driver : component, public std::enable_shared_from_this<ownership_driver> {
  public:
   /// The completion of a call of enter().
   using receiver = std::shared_ptr<async_detail::completion<result<entry>>>;
   /// The completion of a call of wait_balanced().
   using balance_receiver = std::shared_ptr<async_detail::completion<result<>>>;
 
-  shell(cluster& members, std::shared_ptr<lease_store> store, ownership_handlers handlers,
-        const ownership_options& settings);
+  ownership_driver(cluster& members, std::shared_ptr<lease_store> store,
+                   ownership_handlers handlers, const ownership_options& settings);
 
   void start();
   /// Leaves the group, and ends the threads.
@@ -74,7 +74,8 @@ class shell : part, public std::enable_shared_from_this<shell> {
   bool is_served_here(std::string_view key) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
     return keys_.is_served_here(key);
   }
-  /// Asks to use the key. `done` gets a guard if we hold the key, or else the member that does.
+  /// Requests access to the key. `done` gets a guard if we hold the key, or else the member that
+  /// does.
   void enter(std::string_view key, milliseconds timeout, receiver done);
   /// Holds the key even while it is idle if `is_kept`, and otherwise releases it.
   void set_kept_active(std::string_view key, bool is_kept);
@@ -98,10 +99,10 @@ class shell : part, public std::enable_shared_from_this<shell> {
   void cancel(request_id id);
   /// Completes the calls of wait_balanced() that are done, and returns the next deadline of the
   /// rest.
-  time_point answer_balance_waits(time_point now) LIFERING_REQUIRES(mutex_);
+  time_point complete_balance_waits(time_point now) LIFERING_REQUIRES(mutex_);
   void log(std::vector<notice>& notices, time_point now) LIFERING_REQUIRES(mutex_);
 
-  /// The loop of the thread that makes the calls of the lease store that `leases_` asks for.
+  /// The loop of the thread that makes the calls of the lease store that `leases_` requests.
   void run_store_calls();
   store_reply perform(const store_request& request);
   /// The loop of the thread that advances the key state machine whenever its next deadline comes.
@@ -110,12 +111,12 @@ class shell : part, public std::enable_shared_from_this<shell> {
   /// The loop of the thread that exchanges state with the cluster.
   void run_gossip();
   void wake_gossip();
-  void ask_if_member_holds_shards(const std::string& name, milliseconds timeout);
+  void send_holder_query(const std::string& name, milliseconds timeout);
   /// Passes the cluster's current member list to `leases_`.
   void read_view(time_point now) LIFERING_REQUIRES(mutex_);
   /// Replaces our entries in member::services, which gossip spreads.
   void publish(service_map entries);
-  /// Tells the cluster whether this component is ready and healthy.
+  /// Reports to the cluster whether this component is ready and healthy.
   void report(time_point now) LIFERING_REQUIRES(mutex_);
   ownership_status describe(time_point now) const LIFERING_REQUIRES(mutex_);
 
@@ -151,10 +152,11 @@ class shell : part, public std::enable_shared_from_this<shell> {
   member_phase phase_ LIFERING_GUARDED_BY(mutex_) = member_phase::joining;
   bool is_isolated_ LIFERING_GUARDED_BY(mutex_) = false;
   bool abstains_ LIFERING_GUARDED_BY(mutex_) = false;  ///< See ownership::abstain().
-  /// Whether we report this component as ready. It is set for good once we may first take shards.
+  /// Whether we report this component as ready. It is set permanently once we may first acquire
+  /// shards.
   bool is_ready_ LIFERING_GUARDED_BY(mutex_) = false;
   /// The gossip thread must run again, because a store call has ended or the cluster had an event.
-  bool has_news_for_gossip_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool must_run_gossip_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_calling_store_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::condition_variable store_wakeup_;

@@ -6,7 +6,7 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// The counter in fencing tokens is raised to at least the wall clock's milliseconds. A clock
+/// The counter in fencing tokens is increased to at least the wall clock's milliseconds. A clock
 /// beyond this value (the year 2109) is ignored, since it would use up the counter's range.
 constexpr wall_time max_plausible_wall_time = wall_time{1} << 42;
 constexpr std::size_t max_crashes_remembered = 32;

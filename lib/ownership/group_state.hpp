@@ -1,5 +1,5 @@
 // Our copy of the group record, which is the one record that all members write, and our next write
-// to it. Every write raises its term, the counter in fencing tokens (rule 3 in leases.hpp).
+// to it. Every write increases its term, the counter in fencing tokens (rule 3 in leases.hpp).
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,7 @@ namespace lifering::ownership_detail {
 /// Our copy of the record that all members share, and the write to it that we plan.
 class group_state {
  public:
-  /// The store call that the group record needs next. `read` follows a write that was refused
+  /// The store call that the group record needs next. `read` follows a write that was rejected
   /// because another member wrote first.
   enum class need : std::uint8_t { nothing, write, read };
 
@@ -34,7 +34,7 @@ class group_state {
 
   /// Returns the write that plan() has prepared.
   lease_record write(wall_time now);
-  /// Reports that the write has succeeded, or that it was refused if `version` is empty.
+  /// Reports that the write has succeeded, or that it was rejected if `version` is empty.
   void written(const std::string& version);
   /// Reports that the write has ended with an error.
   void fail() { is_failing_ = true; }

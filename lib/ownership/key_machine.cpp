@@ -16,7 +16,7 @@ using namespace std::chrono_literals;
 constexpr duration min_start_pause = 50ms;
 constexpr duration max_start_pause = 2s;
 /// For how long the status mentions a handler that has failed.
-constexpr duration trouble_shown_for = 5s;
+constexpr duration error_shown_for = 5s;
 
 /// The range of the backoff after `release` has failed. The key serves requests in the meantime.
 constexpr duration min_release_pause = 1s;
@@ -104,11 +104,11 @@ bool key_machine::is_served_here(std::string_view key) {
   return shard.is_served() && !shard.holder;
 }
 
-void key_machine::refuse(request_id id, const result<>& reason, time_point now) {
+void key_machine::reject(request_id id, const result<>& reason, time_point now) {
   const auto found = requests_.find(id);
   if (found == requests_.end()) return;
   key_state& key = *found->second.key;
-  answer(id, {reason, {}});
+  respond(id, {reason, {}});
   advance_key(key, now);
 }
 
@@ -149,7 +149,7 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
         end_tenure(key);
         break;
       }
-      if (tenure.status != tenure_status::lost && ++counters_.acquired == 1) trouble_ = {};
+      if (tenure.status != tenure_status::lost && ++counters_.acquired == 1) recent_error_ = {};
       if (data.is_live) {
         call_handler(key, stage::starting, now);
       } else {
@@ -209,7 +209,7 @@ time_point key_machine::advance(time_point now) {
   // Expire requests last, so that even one with a timeout of 0 first triggers `acquire` above.
   while (first_time_in(request_deadlines_) <= now) {
     const request_id id = request_deadlines_.begin()->second;
-    refuse(id, reason_of_timeout(*requests_.at(id).key, now), now);
+    reject(id, reason_of_timeout(*requests_.at(id).key, now), now);
   }
 
   return earliest_after(
@@ -236,7 +236,7 @@ void key_machine::follow_lease(time_point now) {
     // compute the destinations again.
     followed_revision_.reset();
     if (counters_.active > 0 && !leases_.held().empty()) {
-      log(notice::kind::lease_ran_out, "This member's lease expired. Paused " +
+      log(notice::kind::lease_expired, "This member's lease expired. Paused " +
                                            std::to_string(counters_.active) +
                                            " keys until the lease is renewed.");
     }
@@ -320,8 +320,8 @@ void key_machine::abandon_unreleased_keys(time_point now) {
           " keys were not released before the shutdown deadline. Their in-memory state is lost.");
 }
 
-// Starts handing shards over, but only as many at a time as it takes to keep the `release` handlers
-// busy. The other shards go on serving requests.
+// Starts handing off shards, but only as many at a time as it takes to keep the `release` handlers
+// busy. The other shards continue serving requests.
 void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   std::size_t draining = 0;  // The number of keys in shards that have just begun to drain.
   const auto count = [&](const shard_state& shard) {
@@ -332,7 +332,7 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   };
   const lane& releases = lanes_[release_lane];
   // Hung `release` calls count as waiting work, so that we start no more moves while the
-  // application's database hangs. With a deadline, as in a leave, the moves must go on anyway.
+  // application's database hangs. With a deadline, as in a leave, the moves must continue anyway.
   const std::size_t hung_calls = has_deadline() ? 0 : releases.hung_count;
   const std::size_t capacity = free_capacity(release_lane, now);
   const std::size_t max_keys =
@@ -445,7 +445,7 @@ time_point key_machine::drain(shard_id id, time_point now) {
 // Makes a draining shard alternate between blocking new requests and admitting them. Blocking all
 // the time could deadlock: a running request in shard A may wait for a new request to shard B, and
 // one in B for a new request to A. The periods are random, so one of the shards soon admits
-// requests while the other blocks. After half of the drain time, the shard blocks for good.
+// requests while the other blocks. After half of the drain time, the shard blocks permanently.
 void key_machine::toggle_gate(shard_state& shard, time_point now) {
   const time_point half_time = shard.since + drain_time_limit(shard.since) / 2;
   const duration period = first_gate_period * (1U << std::min(shard.gate_toggles / 2, 4U));
@@ -490,7 +490,7 @@ key_machine::key_state& key_machine::find_or_add(std::string_view key) {
 void key_machine::advance_key(key_state& key, time_point now) {
   shard_state& shard = shards_[key.shard];
   if (key.tenure) advance_tenure(key, now);
-  answer_requests(key, now);
+  respond_to_requests(key, now);
   if (const auto due = due_queue(key, now)) {
     const auto [id, rank] = *due;
     if (!std::exchange(key.is_queued[id][rank], true)) lanes_[id].queues[rank].push_back(&key);
@@ -567,7 +567,7 @@ void key_machine::request_stop(tenure_state& tenure) {
   out_.stops.push_back(tenure.data->stop());
 }
 
-/// Tells the requests still running on the key that they may no longer use it, by making their
+/// Signals to the requests still running on the key that they may no longer use it, by making their
 /// guards invalid. Called when all requests have ended, or when we have waited long enough.
 void key_machine::invalidate_guards(key_state& key) {
   tenure_data& data = *key.tenure->data;
@@ -609,7 +609,7 @@ void key_machine::mark_lost(key_state& key, time_point now) {
   tenure.status = tenure_status::lost;
   tenure.data->is_live = false;
   note_tenure_gone(key.shard);
-  // Delay the handover of the shard, so that the application's background job for this key can stop
+  // Delay the handoff of the shard, so that the application's background job for this key can stop
   // before another member starts the same job.
   if (tenure.stage != stage::paused) shards_[key.shard].no_move_before = now + settings_.lease / 8;
   if (tenure.stage == stage::acquiring) return;
@@ -680,18 +680,18 @@ void key_machine::call_handler(key_state& key, stage next, time_point now) {
 /// Called when `acquire` or `start` has failed.
 void key_machine::note_start_failure(key_state& key, const result<>& error, time_point now) {
   key.start_backoff.note_failure(now, min_start_pause, max_start_pause);
-  // Waiting requests get the handler's error, unless we had asked the handler to stop. In that case
-  // we have probably caused the error ourselves, so the requests wait for the next attempt.
+  // Waiting requests get the handler's error, unless we had requested the handler to stop. In that
+  // case we have probably caused the error ourselves, so the requests wait for the next attempt.
   key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
   // Two kinds of failure are not reported to operators: one that we have probably caused, and one
-  // that may come from a client's bad key, because `acquire` has worked before and only a request
-  // asked for this key.
+  // that may come from a client's bad key, because `acquire` has worked before and only a client's
+  // request needs this key.
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
   const char* const prefix =
       counters_.acquired > 0
           ? "start handler failed for key "
           : "this member has not yet acquired any keys: acquire handler failed for key ";
-  trouble_ = {prefix + base::quoted(*key.name) + ": " + error.message, now + trouble_shown_for};
+  recent_error_ = {prefix + base::quoted(*key.name) + ": " + error.message, now + error_shown_for};
 }
 
 void key_machine::release_failed(key_state& key, const result<>& error, time_point now) {
@@ -709,8 +709,8 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   retry.note_failure(now, std::max(took, min_release_pause), max_release_pause);
   if (shard.phase == shard_phase::closing) defer_move(key, now);
   if (shard.phase == shard_phase::open)
-    trouble_ = {"release handler failed for " + base::quoted(*key.name) + ": " + error.message,
-                retry.until + trouble_shown_for};
+    recent_error_ = {"release handler failed for " + base::quoted(*key.name) + ": " + error.message,
+                     retry.until + error_shown_for};
 }
 
 void key_machine::release_succeeded(key_state& key, time_point now) {
@@ -722,7 +722,7 @@ void key_machine::release_succeeded(key_state& key, time_point now) {
   if (shard.phase == shard_phase::closing) shard.since = now;
   if (shard.phase != shard_phase::open)
     shard.slowest_release = std::max(shard.slowest_release, took);
-  // If this key was holding up its shard's move, resume the move at once, before a request can
+  // If this key was holding up its shard's move, resume the move immediately, before a request can
   // acquire the key again.
   const bool resumes = shard.phase == shard_phase::deferred &&
                        (shard.unreleased_key == &key || took >= settings_.release_timeout);
@@ -732,7 +732,7 @@ void key_machine::release_succeeded(key_state& key, time_point now) {
   if (resumes) begin_move(id, now);
 }
 
-// --- The lanes: queues that limit how many handlers run at once ---
+// --- The lanes: queues that limit how many handlers run concurrently ---
 
 /// The queue in which the key should wait for its next handler call, or nothing if no call is due.
 auto key_machine::due_queue(const key_state& key, time_point now) const
@@ -852,7 +852,7 @@ bool key_machine::has_calls() const {
 
 // --- Requests ---
 
-void key_machine::answer_requests(key_state& key, time_point now) {
+void key_machine::respond_to_requests(key_state& key, time_point now) {
   if (key.requests.empty()) return;
   const shard_state& shard = shards_[key.shard];
   if (key.open_tenure && !shard.is_gate_closed) return admit_all(key);
@@ -861,28 +861,28 @@ void key_machine::answer_requests(key_state& key, time_point now) {
   while (path.to && !key.requests.empty()) {
     const request_id oldest = *key.requests.begin();
     if (path.needs_fresh_list && requests_.at(oldest).arrived_at > leases_.listed_at()) break;
-    answer(oldest, {{}, {.holder = path.to}});
+    respond(oldest, {{}, {.holder = path.to}});
   }
   if (path.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
-    answer_all(key, {{errc::stopped, has_left_text}, {}});
+    respond_to_all(key, {{errc::stopped, has_left_text}, {}});
   } else if (shard.is_served() && is_stuck(key)) {
-    answer_all(key, {{errc::timed_out, describe_stuck(key, now)}, {}});
+    respond_to_all(key, {{errc::timed_out, describe_stuck(key, now)}, {}});
   } else if (shard.is_served() && !key.start_error && now < key.start_backoff.until) {
-    answer_all(key, {key.start_error, {}});
+    respond_to_all(key, {key.start_error, {}});
   }
 }
 
-void key_machine::answer(request_id id, result<enter_result> given) {
+void key_machine::respond(request_id id, result<enter_result> given) {
   const waiting_request request = requests_.extract(id).mapped();
   request.key->requests.erase(id);
   request_deadlines_.erase({request.deadline, id});
-  out_.answers.emplace_back(id, std::move(given));
+  out_.responses.emplace_back(id, std::move(given));
 }
 
-void key_machine::answer_all(key_state& key, const result<enter_result>& given) {
+void key_machine::respond_to_all(key_state& key, const result<enter_result>& given) {
   while (!key.requests.empty())
-    answer(*key.requests.begin(), given);
+    respond(*key.requests.begin(), given);
 }
 
 void key_machine::admit_all(key_state& key) {
@@ -894,12 +894,12 @@ void key_machine::admit_all(key_state& key) {
   const bool is_late = shards_[key.shard].phase == shard_phase::draining;
   key.tenure->data->are_guards_valid = true;
   key.tenure->data->add_guards(key.requests.size(), is_late);
-  answer_all(key, {{}, {.tenure = key.tenure->data, .is_late = is_late}});
+  respond_to_all(key, {{}, {.tenure = key.tenure->data, .is_late = is_late}});
 }
 
 result<> key_machine::reason_of_timeout(const key_state& key, time_point now) const {
-  const std::string trouble = leases_.trouble(now);
-  const std::string cause = trouble.empty() ? "" : "; " + trouble;
+  const std::string error = leases_.error_message(now);
+  const std::string cause = error.empty() ? "" : "; " + error;
   if (!has_lease_) return {errc::unreachable, "this member has no lease" + cause};
   if (shards_[key.shard].is_served())
     return {errc::timed_out, "timed out waiting for the key to be acquired or released"};
@@ -942,19 +942,19 @@ std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) 
 
   constexpr std::array stage_names{"acquiring", "starting",  "active", "draining",
                                    "stopping",  "releasing", "paused"};
-  std::vector<held_key> rows;
+  std::vector<held_key> listed;
   for (const key_state* key : keys) {
     const tenure_state& tenure = *key->tenure;
     const char* shown_as = stage_names.at(static_cast<std::size_t>(tenure.stage));
     if (tenure.stage == stage::active && !is_active(*key)) shown_as = "draining";
     if (tenure.stage == stage::active && is_unreleased(*key)) shown_as = "unreleased";
-    rows.push_back({.key = *key->name,
-                    .stage = shown_as,
-                    .age = std::chrono::duration_cast<milliseconds>(now - tenure.since),
-                    .guards = tenure.data->guards,
-                    .is_stuck = is_stuck(*key)});
+    listed.push_back({.key = *key->name,
+                      .stage = shown_as,
+                      .age = std::chrono::duration_cast<milliseconds>(now - tenure.since),
+                      .guards = tenure.data->guards,
+                      .is_stuck = is_stuck(*key)});
   }
-  return rows;
+  return listed;
 }
 
 }  // namespace lifering::ownership_detail

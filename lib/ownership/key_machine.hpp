@@ -1,6 +1,6 @@
 // The state machine of the keys. It decides when each key is acquired, started, stopped, released
-// and lost, and answers the requests for it. The class `leases` tells it which shards this member
-// holds. Neither of the two uses a socket, a clock or a thread.
+// and lost, and responds to the requests for it. The class `leases` tells it which shards this
+// member holds. Neither of the two uses a socket, a clock or a thread.
 //
 // A tenure goes through these stages. A star marks the stages in which a handler runs.
 //
@@ -8,7 +8,7 @@
 //                        ^                                     | may stay      | fails
 //                        +------------- paused <---------------+---------------+
 //
-// A key also goes to `stopping` if `start` fails, if the lease runs out, and if the key is lost. A
+// A key also goes to `stopping` if `start` fails, if the lease expires, and if the key is lost. A
 // paused key goes directly to `releasing` when it has to be released, and ends if it is lost.
 //
 // Invariant: a tenure is valid only while `leases` holds its shard in the same term, and the lease
@@ -48,7 +48,7 @@ enum class handler_kind : std::uint8_t { acquire, release, start, stop };
 
 using request_id = std::uint64_t;
 
-/// The answer to a request for a key. If we hold the key, `tenure` is set, and the request is
+/// The response to a request for a key. If we hold the key, `tenure` is set, and the request is
 /// already counted in tenure_data::guards. Otherwise `holder` is the member to forward it to.
 struct enter_result {
   tenure_data_ptr tenure{};
@@ -62,7 +62,7 @@ struct enter_result {
 class key_machine {
  public:
   /// The low bits of a fencing token, which count how often a key of the shard was acquired. The
-  /// high bits are the shard's term, a number that rises whenever a member acquires the shard.
+  /// high bits are the shard's term, a number that increases whenever a member acquires the shard.
   static constexpr unsigned tenure_bits = 20;
 
   struct settings {
@@ -88,7 +88,7 @@ class key_machine {
     std::vector<std::stop_source> stops;
     /// The data of lost keys. Destroy it on a thread that may run the application's destructors.
     std::vector<tenure_data_ptr> dropped;
-    std::vector<std::pair<request_id, result<enter_result>>> answers;
+    std::vector<std::pair<request_id, result<enter_result>>> responses;
     std::vector<notice> notices;
   };
 
@@ -103,8 +103,9 @@ class key_machine {
 
   key_machine(const settings& given, leases& shards, base::rng random);
 
-  /// Answers a request at once, if its key is active here, or if another member holds its shard and
-  /// that shard is not moving. Otherwise the result is empty. `now()` is called only if needed.
+  /// Responds to a request immediately, if its key is active here, or if another member holds its
+  /// shard and that shard is not moving. Otherwise the result is empty. `now()` is called only if
+  /// needed.
   template <class Clock>
   enter_result try_enter(std::string_view key, Clock now);
   /// Whether we hold the key's shard, and are not handing it off.
@@ -112,10 +113,10 @@ class key_machine {
 
   // Inputs. Call advance() after them.
 
-  /// Queues a request for the key. The answer appears in `effects::answers`.
+  /// Queues a request for the key. The response appears in `effects::responses`.
   void enter(request_id id, std::string_view key, time_point now, time_point deadline);
-  /// Answers the request with an error, unless it has been answered.
-  void refuse(request_id id, const result<>& reason, time_point now);
+  /// Responds to the request with an error, unless it already has a response.
+  void reject(request_id id, const result<>& reason, time_point now);
   /// Acquires the key without a request, and keeps it even while it is idle.
   void keep_active(std::string_view key, time_point now);
   /// Undoes keep_active(), and releases the key.
@@ -138,7 +139,9 @@ class key_machine {
   std::vector<std::string> unreleased_keys() const;
   /// Describes a recent failure of `acquire`, `start` or `release` for the operator, or is empty.
   /// Failures that postpone a move are reported by unreleased_keys() instead.
-  std::string trouble(time_point now) const { return now < trouble_.second ? trouble_.first : ""; }
+  std::string error_message(time_point now) const {
+    return now < recent_error_.second ? recent_error_.first : "";
+  }
   /// Lists at most `limit` keys: first the stuck and the unreleased ones, then those that are
   /// changing their stage, then the active ones. Within each kind the oldest comes first.
   std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
@@ -147,19 +150,19 @@ class key_machine {
   struct key_state;
   using keys_by_time = std::multimap<time_point, key_state*>;
 
-  /// Where a held key is in its life cycle; the top of this file shows the transitions. A
+  /// Where a held key is in its lifecycle; the top of this file shows the transitions. A
   /// `draining` key takes no new requests, and waits for the running ones. A `paused` key has its
   /// state in memory, but the application's background job for it is stopped.
   enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
 
-  /// Whether we have asked the application to stop its work on a held key, or have lost the key.
-  /// After a stop request, the key is served again only once the handlers `stop` and `start` have
-  /// run.
+  /// Whether we have requested the application to stop its work on a held key, or have lost the
+  /// key. After a stop request, the key is served again only once the handlers `stop` and `start`
+  /// have run.
   enum class tenure_status : std::uint8_t { normal, stop_requested, lost };
 
-  /// A *lane* is a queue of keys that limits how many of them run their handlers at once. A key
-  /// leaves its lane when it becomes `active` or `paused`. Each lane has its own limit, so handlers
-  /// that hang in one lane don't delay the others.
+  /// A *lane* is a queue of keys that limits how many of them run their handlers concurrently. A
+  /// key leaves its lane when it becomes `active` or `paused`. Each lane has its own limit, so
+  /// handlers that hang in one lane don't delay the others.
   enum lane_id : std::uint8_t {
     stop_lane,     ///< Calls `stop` for a key that is not being released.
     restart_lane,  ///< Calls `start` for a paused key.
@@ -249,7 +252,7 @@ class key_machine {
     /// choice of keys can make it slow.) The index is the low bits of the key's hash, and the size
     /// is 0 or a power of two.
     std::vector<key_state*> lookup_cache;
-    /// The other member that holds the shard, if requests can be forwarded to it at once.
+    /// The other member that holds the shard, if requests can be forwarded to it immediately.
     std::shared_ptr<const member> holder;
     bool is_gate_closed = true;  ///< While this is set, the shard admits no new requests.
     shard_phase phase = shard_phase::not_held;
@@ -283,7 +286,7 @@ class key_machine {
   // The lease and the shards.
   /// When our keys become invalid: a little before the lease ends, so that `stop` has time to run.
   time_point valid_until() const { return leases_.lease_end() - settings_.lease / 16; }
-  /// Pauses all keys when our lease has run out, and resumes them when it is renewed.
+  /// Pauses all keys when our lease has expired, and resumes them when it is renewed.
   void follow_lease(time_point now);
   /// Opens the shards that we have acquired, and marks the keys of lost shards as lost.
   void follow_shards(time_point now);
@@ -298,10 +301,10 @@ class key_machine {
   /// Whether there is a deadline for giving up all our shards, as during a leave.
   bool has_deadline() const { return release_deadline() != base::never; }
   void abandon_unreleased_keys(time_point now);
-  /// Starts handing shards over, as many at a time as keep the `release` handlers busy.
+  /// Starts handing off shards, as many at a time as keep the `release` handlers busy.
   void begin_moves(const shard_set& shards_to_move, time_point now);
   void begin_move(shard_id id, time_point now);
-  /// Does what is due for a shard that we are handing over, and returns when to call it again.
+  /// Does what is due for a shard that we are handing off, and returns when to call it again.
   time_point advance_move(shard_id id, const shard_set& shards_to_move, time_point now);
   /// For how long a move that began at `since` waits for running requests to end.
   duration drain_time_limit(time_point since) const;
@@ -313,7 +316,7 @@ class key_machine {
   /// Postpones the move of the key's shard, because this key can't be released.
   void defer_move(key_state& key, time_point now);
 
-  // The life cycle of a single key.
+  // The lifecycle of a single key.
   key_state& find_or_add(std::string_view key);
   /// Does all that is due for the key, and erases it if it is no longer needed.
   void advance_key(key_state& key, time_point now);
@@ -325,9 +328,9 @@ class key_machine {
   bool needs_release(const key_state& key, time_point now) const;
   /// Lets the key admit new requests, or stops that.
   void set_open(key_state& key, bool is_open);
-  /// Asks the application, through the tenure's stop source, to stop its work on the key.
+  /// Signals the application, through the tenure's stop source, to stop its work on the key.
   void request_stop(tenure_state& tenure);
-  /// Tells the requests still running on the key that they may no longer use it.
+  /// Signals to the requests still running on the key that they may no longer use it.
   void invalidate_guards(key_state& key);
   /// Whether a handler of the key is running past its deadline.
   bool is_stuck(const key_state& key) const { return stuck_keys_.contains(*key.name); }
@@ -351,7 +354,7 @@ class key_machine {
   void release_failed(key_state& key, const result<>& error, time_point now);
   void release_succeeded(key_state& key, time_point now);
 
-  // The lanes: queues that limit how many handlers run at once.
+  // The lanes: queues that limit how many handlers run concurrently.
   /// The queue in which the key should wait for its next handler call, if one is due.
   std::optional<std::pair<lane_id, priority>> due_queue(const key_state& key, time_point now) const;
   /// How many more handler calls the queue `id` may start now without exceeding its limit.
@@ -367,9 +370,9 @@ class key_machine {
   void leave_lane(tenure_state& tenure, stage next, time_point now);
 
   // Requests.
-  void answer_requests(key_state& key, time_point now);
-  void answer(request_id id, result<enter_result> given);
-  void answer_all(key_state& key, const result<enter_result>& given);
+  void respond_to_requests(key_state& key, time_point now);
+  void respond(request_id id, result<enter_result> given);
+  void respond_to_all(key_state& key, const result<enter_result>& given);
   /// Lets all requests that wait for the key proceed. The key stays on this member until they end.
   void admit_all(key_state& key);
   result<> reason_of_timeout(const key_state& key, time_point now) const;
@@ -398,8 +401,8 @@ class key_machine {
   release_pace pace_;
   std::size_t running_calls_ = 0;  ///< The handler calls that are running, including stuck ones.
   std::set<std::string, std::less<>> stuck_keys_;  ///< The keys whose handlers are overdue.
-  /// The text for trouble(), and until when it is shown.
-  std::pair<std::string, time_point> trouble_;
+  /// The text for error_message(), and until when it is shown.
+  std::pair<std::string, time_point> recent_error_;
   std::map<request_id, waiting_request> requests_;
   std::set<std::pair<time_point, request_id>> request_deadlines_;
 };

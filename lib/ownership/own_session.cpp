@@ -53,9 +53,9 @@ void own_session::acknowledge(const std::string& version, time_point sent, time_
   acknowledged_ = sent_;
   version_ = version;
   is_acknowledged_ = true;
-  was_refused_ = may_be_revoked_ = false;
+  was_rejected_ = may_be_revoked_ = false;
   written_at_ = now;
-  slowest_answer_ -= slowest_answer_ / 8;
+  slowest_success_ -= slowest_success_ / 8;
   if (!lists_fail) slowest_failure_ = {};
   // Rely on the shorter of two lease durations: the one just written, and the one that we will
   // write next. The next write may take effect without our getting a reply, and other members would
@@ -66,17 +66,17 @@ void own_session::acknowledge(const std::string& version, time_point sent, time_
   renew_at_ = std::max(sent + duration(used_lease_) / 3, now + duration(base_lease_) / 24);
 }
 
-bool own_session::refuse() {
+bool own_session::note_rejection() {
   is_version_unknown_ = true;
-  return std::exchange(was_refused_, true);
+  return std::exchange(was_rejected_, true);
 }
 
-void own_session::note_request(duration took, bool was_answered) {
-  // A successful call normally counts in `slowest_answer_`. The exception is the read after a
+void own_session::note_request(duration took, bool got_response) {
+  // A successful call normally counts in `slowest_success_`. The exception is the read after a
   // failed write, which may have been slow only because of an outage. It counts in
   // `slowest_failure_`, which is forgotten sooner.
-  duration& slowest = was_answered && !is_version_unknown_ ? slowest_answer_ : slowest_failure_;
-  // Cap the time at the timeout, since a longer one means that this process was frozen.
+  duration& slowest = got_response && !is_version_unknown_ ? slowest_success_ : slowest_failure_;
+  // Cap the time at the timeout, since a longer one means that this process was paused.
   slowest = std::max(slowest, std::min<duration>(took, timeout()));
 }
 
@@ -93,13 +93,13 @@ void own_session::end() {
   version_.clear();
   acknowledged_.offered = {};
   acknowledged_.requested.clear();
-  is_acknowledged_ = was_refused_ = is_version_unknown_ = false;
+  is_acknowledged_ = was_rejected_ = is_version_unknown_ = false;
   lease_end_ = {};
 }
 
-// The renewal is due at once if the lease duration needs to change. Either the store has become too
-// slow for the present duration, or our record states a far longer one than we need, which would
-// delay the takeover if we crashed.
+// The renewal is due immediately if the lease duration needs to change. Either the store has become
+// too slow for the present duration, or our record states a far longer one than we need, which
+// would delay the takeover if we crashed.
 time_point own_session::renew_at() const {
   const bool has_lease_changed =
       wanted_lease() > used_lease_ * 4 / 3 || acknowledged_.lease > 2 * wanted_lease();
@@ -108,7 +108,7 @@ time_point own_session::renew_at() const {
 
 milliseconds own_session::wanted_lease() const {
   const auto needed = std::chrono::ceil<milliseconds>(requests_per_lease *
-                                                      std::max(slowest_answer_, slowest_failure_));
+                                                      std::max(slowest_success_, slowest_failure_));
   return std::max(base_lease_,
                   std::min({needed, max_lengthening * base_lease_, max_lengthened_lease}));
 }

@@ -28,13 +28,13 @@ class own_session {
   lease_record write(offer offered, shard_set requested, std::uint64_t reached_count,
                      time_point now, wall_time wall, base::rng& random);
   /// Reports that the write sent at `sent` has succeeded, which extends our lease. It also forgets
-  /// how slow earlier failed calls were, unless `lists_fail` says that listings of the store still
-  /// fail, since they may need the longer timeout.
+  /// how slow earlier failed calls were, unless `lists_fail` indicates that listings of the store
+  /// still fail, since they may need the longer timeout.
   void acknowledge(const std::string& version, time_point sent, time_point now, bool lists_fail);
-  /// Reports that the write was refused. Returns whether the write before it was refused too.
-  bool refuse();
+  /// Reports that the write was rejected. Returns whether the write before it was rejected too.
+  bool note_rejection();
   /// Records how long a request of any kind took, and whether it ended without an error.
-  void note_request(duration took, bool was_answered);
+  void note_request(duration took, bool got_response);
   /// Reports a failed request of any kind. Returns whether may_be_revoked() has just become true.
   bool note_failure(time_point now);
   /// While this is set, our record may have a version that we don't know, so it must be read.
@@ -80,7 +80,7 @@ class own_session {
   session_record acknowledged_;  ///< Our record as of the last successful write.
   session_record sent_;          ///< Our record as of the last write that was sent.
   bool is_acknowledged_ = false;
-  bool was_refused_ = false;  ///< The store has refused a write since the last successful one.
+  bool was_rejected_ = false;  ///< The store has rejected a write since the last successful one.
   bool is_version_unknown_ = false;
   bool may_be_revoked_ = false;
   time_point began_at_{};  ///< When we sent the write that created our record.
@@ -89,7 +89,7 @@ class own_session {
   time_point lease_end_{};
   milliseconds used_lease_{};
   /// The slowest successful request. It decays with each acknowledged write.
-  duration slowest_answer_{};
+  duration slowest_success_{};
   /// The time of the slowest failed store call. It lengthens the lease, but only until the next
   /// successful write, so that the lease is soon back to normal after an outage.
   duration slowest_failure_{};

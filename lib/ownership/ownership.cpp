@@ -27,19 +27,19 @@ result<> bad_key_error(std::string_view key) {
 }
 
 /// Sets `entered` and returns true if the request needs no waiting.
-bool try_enter(shell& driver, std::string_view key, result<entry>& entered) {
+bool try_enter(ownership_driver& driver, std::string_view key, result<entry>& entered) {
   if (is_valid_key(key)) return driver.try_enter(key, entered.value);
   entered = {bad_key_error(key), {}};
   return true;
 }
 
-pending_call enter_and_call(shell& driver, std::string_view key, milliseconds timeout,
+pending_call enter_and_call(ownership_driver& driver, std::string_view key, milliseconds timeout,
                             callback<result<entry>>& done) {
   const auto& thread = extension(driver.members()).callbacks();
   if (result<entry> entered; try_enter(driver, key, entered))
-    return base::answer_now(thread, done, std::move(entered));
-  return base::answer_later(thread, done,
-                            [&](auto to) { driver.enter(key, timeout, std::move(to)); });
+    return base::complete_inline(thread, done, std::move(entered));
+  return base::complete_async(thread, done,
+                              [&](auto to) { driver.enter(key, timeout, std::move(to)); });
 }
 
 }  // namespace
@@ -111,83 +111,83 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
                      "the `start` handler requires a `stop` handler; without one, a job would keep "
                      "running after its key moves to another member"});
   }
-  shell_ = std::make_shared<ownership_detail::shell>(members, std::move(store), std::move(handlers),
-                                                     settings);
-  shell_->start();
+  driver_ = std::make_shared<ownership_detail::ownership_driver>(members, std::move(store),
+                                                                 std::move(handlers), settings);
+  driver_->start();
 }
 
 ownership::~ownership() {
   // In a forked child our threads don't exist and can't be joined, so the driver is leaked.
-  if (shell_->is_in_forked_child()) return;
-  shell_->stop();
-  extension(shell_->members()).callbacks()->flush();
+  if (driver_->is_in_forked_child()) return;
+  driver_->stop();
+  extension(driver_->members()).callbacks()->flush();
 }
 
 result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {
   result<entry> entered;
-  if (!ownership_detail::try_enter(*shell_, key, entered)) {
+  if (!ownership_detail::try_enter(*driver_, key, entered)) {
     entered = base::wait_for_result<result<entry>>(
-        [&](auto done) { shell_->enter(key, timeout, std::move(done)); });
+        [&](auto done) { driver_->enter(key, timeout, std::move(done)); });
   }
   return entered;
 }
 
 pending_call ownership::enter(std::string_view key, callback<result<entry>> done) {
-  return ownership_detail::enter_and_call(*shell_, key, default_wait, done);
+  return ownership_detail::enter_and_call(*driver_, key, default_wait, done);
 }
 
 pending_call ownership::enter(std::string_view key, std::chrono::milliseconds timeout,
                               callback<result<entry>> done) {
-  return ownership_detail::enter_and_call(*shell_, key, timeout, done);
+  return ownership_detail::enter_and_call(*driver_, key, timeout, done);
 }
 
 result<> ownership::keep_active(std::string_view key) {
   if (!ownership_detail::is_valid_key(key)) return ownership_detail::bad_key_error(key);
-  shell_->set_kept_active(key, true);
+  driver_->set_kept_active(key, true);
   return {};
 }
 
 result<> ownership::deactivate(std::string_view key) {
   if (!ownership_detail::is_valid_key(key)) return ownership_detail::bad_key_error(key);
-  shell_->set_kept_active(key, false);
+  driver_->set_kept_active(key, false);
   return {};
 }
 
 void ownership::abstain(bool abstains) {
-  shell_->abstain(abstains);
+  driver_->abstain(abstains);
 }
 
 result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {
   return base::wait_for_result<result<>>(
-      [&](auto done) { shell_->wait_balanced(timeout, std::move(done)); });
+      [&](auto done) { driver_->wait_balanced(timeout, std::move(done)); });
 }
 
 pending_call ownership::wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done) {
-  return base::answer_later(extension(shell_->members()).callbacks(), done,
-                            [&](auto to) { shell_->wait_balanced(timeout, std::move(to)); });
+  return base::complete_async(extension(driver_->members()).callbacks(), done,
+                              [&](auto to) { driver_->wait_balanced(timeout, std::move(to)); });
 }
 
 ownership_status ownership::status() const {
-  return shell_->status();
+  return driver_->status();
 }
 
 ownership_extension::ownership_extension(ownership& keys) noexcept
-    : shell_(ownership_detail::access::shell_of(keys)) {}
+    : driver_(ownership_detail::access::driver_of(keys)) {}
 
 entry ownership_extension::try_enter(std::string_view key) const {
   entry found;
-  shell_->try_enter(key, found);
+  driver_->try_enter(key, found);
   return found;
 }
 
 bool ownership_extension::is_served_here(std::string_view key) const {
-  return shell_->is_served_here(key);
+  return driver_->is_served_here(key);
 }
 
 void ownership_extension::enter(
     std::string_view key, std::chrono::milliseconds timeout,
     std::shared_ptr<async_detail::completion<result<entry>>> done) const {
-  shell_->enter(key, timeout, std::move(done));
+  driver_->enter(key, timeout, std::move(done));
 }
 
 }  // namespace lifering

@@ -12,9 +12,9 @@ namespace {
 
 /// The longest time for which a member that keeps crashing gets no shards after a restart.
 constexpr milliseconds max_probation = std::chrono::minutes{10};
-/// The most peers that we ask to confirm that they hold shards, if gossip says so but our store has
-/// no record of them. We ask several, since our link to one of them may be broken.
-constexpr std::size_t max_holders_asked = 3;
+/// The most peers that we query to confirm that they hold shards, if gossip reports that but our
+/// store has no record of them. We query several, since our link to one of them may be broken.
+constexpr std::size_t max_holders_queried = 3;
 
 /// A sort key that puts older members first. If members use different stores, all must follow the
 /// store of the first. Members that have fully joined come before new ones, whatever their clocks
@@ -30,9 +30,9 @@ std::uint64_t process_of(const peer& each) {
 }  // namespace
 
 reachability::reachability(std::string member, std::uint64_t process, wall_time since,
-                           duration cut_off_after)
+                           duration partition_timeout)
     : member_(std::move(member)),
-      cut_off_after_(cut_off_after),
+      partition_timeout_(partition_timeout),
       announced_{.process = process, .since = since} {}
 
 bool reachability::set_view(gossip_view view) {
@@ -118,7 +118,7 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
     const auto found = is_overdue.find(each.announced.process);
     const bool is_absent = found == is_overdue.end();
     sees_holder_without_lease_ |= is_absent || found->second;
-    if (is_absent && absent.size() < max_holders_asked) absent.push_back(each.contact->name);
+    if (is_absent && absent.size() < max_holders_queried) absent.push_back(each.contact->name);
     if (seniority(each.announced, each.contact->name) < oldest) {
       oldest = seniority(each.announced, each.contact->name);
       absent_oldest_holder = is_absent ? &each : nullptr;
@@ -144,7 +144,7 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
   // Whether we reach the oldest member, which is the first in the loop.
   std::optional<bool> reaches_oldest;
   reached_count_ = 1;
-  cut_off_delay_ = cut_off_after_;
+  effective_partition_timeout_ = partition_timeout_;
   for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.has_our_shard_bits(each) || each.record.age == milliseconds(0)) continue;
@@ -161,16 +161,17 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
     if (is_ours) continue;
     others.push_back(&each);
     reached_count_ += is_reached;
-    cut_off_delay_ = std::max<duration>(cut_off_delay_, each.record.lease);
+    effective_partition_timeout_ =
+        std::max<duration>(effective_partition_timeout_, each.record.lease);
   }
   // Check whether we reach a majority. If the group is split into equal halves, the half with the
   // oldest member counts as the majority, so that exactly one half keeps the shards.
   if (2 * reached_count_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {
-    // A member that is still joining counts as cut off at once. The usual delay avoids needless
-    // moves of keys, and this member has none.
-    minority_since_ = now - cut_off_delay_;
+    // A member that is still joining counts as partitioned immediately. The usual delay avoids
+    // needless moves of keys, and this member has none.
+    minority_since_ = now - effective_partition_timeout_;
   } else if (!minority_since_) {
     minority_since_ = now;
   }
@@ -179,21 +180,22 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
   });
 }
 
-void reachability::note_holder_answer(duration lease, time_point now) {
+void reachability::note_holder_confirmation(duration lease, time_point now) {
   if (absent_holders_.empty()) return;
   proves_copy_after_ = std::min(proves_copy_after_, now + lease);
   has_found_store_copy_ |= listed_at_ > proves_copy_after_;
 }
 
-bool reachability::is_cut_off(time_point now) const {
-  return minority_since_ && now >= *minority_since_ + cut_off_delay_ && has_better_connected_peer_;
+bool reachability::is_partitioned(time_point now) const {
+  return minority_since_ && now >= *minority_since_ + effective_partition_timeout_ &&
+         has_better_connected_peer_;
 }
 
 offer reachability::offered(duration age, time_point now, wall_time wall) const {
   if (view_.weight.owns_nothing()) return {};
   offer result{view_.weight, view_.claims};
   result.claims.segment_bits = 0;
-  result.is_cut_off = is_cut_off(now);
+  result.is_partitioned = is_partitioned(now);
   result.is_on_probation = crashes_ && crashes_->is_recent(wall) &&
                            age < std::min(2 * crashes_->longest_uptime, max_probation);
   return result;

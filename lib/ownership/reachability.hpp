@@ -1,4 +1,4 @@
-// Decides from gossip whether this member may take shards, and which peers it can reach.
+// Decides from gossip whether this member may acquire shards, and which peers it can reach.
 //
 // All that gossip contributes to ownership passes through here. None of it decides who may hold a
 // shard within one store, so a wrong view can only delay a move or cause a needless one.
@@ -28,7 +28,7 @@ struct peer {
   bool serves() const { return takes_requests() && contact->phase == member_phase::serving; }
 };
 
-/// What gossip says about this member and its peers at one moment.
+/// What gossip reports about this member and its peers at one moment.
 struct gossip_view {
   lifering::weight weight{0};  ///< This member's weight, or 0 unless its phase is `serving`.
   /// The keys that are pinned to this member, and the ring segments that the balancer has given it.
@@ -36,11 +36,13 @@ struct gossip_view {
   std::vector<peer> peers{};
 };
 
-/// Detects from gossip that this member is cut off, or that peers use a different lease store.
+/// Detects from gossip that this member is partitioned, or that peers use a different lease store.
 class reachability {
  public:
-  /// `cut_off_after` is for how long we must reach only a minority before we give our shards away.
-  reachability(std::string member, std::uint64_t process, wall_time since, duration cut_off_after);
+  /// `partition_timeout` is for how long we must reach only a minority before we hand off our
+  /// shards.
+  reachability(std::string member, std::uint64_t process, wall_time since,
+               duration partition_timeout);
 
   /// Returns whether a peer has come, gone or changed in a way that may move shards.
   bool set_view(gossip_view view);
@@ -50,35 +52,35 @@ class reachability {
   void reassess(const session_table& sessions, const std::optional<group_record>& group,
                 time_point listed_at, time_point now);
 
-  /// Reports that we have heard no peer since that time. Gossip notices isolation some seconds
-  /// late, so this moves back the time since which we count as being in a minority.
+  /// Reports that we have received nothing from any peer since that time. Gossip notices isolation
+  /// some seconds late, so this moves back the time since which we count as being in a minority.
   void set_isolated_since(time_point since) {
     if (minority_since_) minority_since_ = std::min(*minority_since_, since);
   }
 
-  /// Reports that one of absent_holders() has confirmed that it holds shards. If that goes on for
+  /// Reports that one of absent_holders() has confirmed that it holds shards. If that continues for
   /// longer than `lease`, the peer must be using another store. Call reassess() afterwards.
-  void note_holder_answer(duration lease, time_point now);
+  void note_holder_confirmation(duration lease, time_point now);
 
   /// Announces us as a full member of the group. Call it when our grace period has ended, and there
   /// is no conflict().
   void establish() { announced_.is_established = true; }
 
-  /// The share of the ring that we ask for in our record. `age` is how long that record has
+  /// The share of the ring that we request in our record. `age` is how long that record has
   /// existed.
   offer offered(duration age, time_point now, wall_time wall) const;
 
   /// Whether gossip has reached only a minority of the group for a long time, while some other
   /// member reaches more members than we do.
-  bool is_cut_off(time_point now) const;
+  bool is_partitioned(time_point now) const;
 
   /// Why we must not take part in this group, for the operator. Empty if we may.
   const std::string& conflict() const { return conflict_; }
-  /// Whether a peer says that it holds shards, but we don't see it renew a lease in our store.
+  /// Whether a peer announces that it holds shards, but we don't see it renew a lease in our store.
   bool sees_holder_without_lease() const { return sees_holder_without_lease_; }
-  /// The names of a few peers that say by gossip that they hold shards, but have no record in our
-  /// store. They are dead or use a copy of the store, so we have to ask them. The list is empty if
-  /// the oldest holder has a record, since our store is then the right one.
+  /// The names of a few peers that announce by gossip that they hold shards, but have no record in
+  /// our store. They are dead or use a copy of the store, so we have to query them. The list is
+  /// empty if the oldest holder has a record, since our store is then the right one.
   const std::vector<std::string>& absent_holders() const { return absent_holders_; }
   /// How many members we reach, including ourselves, if that is a minority; otherwise 0.
   std::uint64_t reached_count() const { return minority_since_ ? reached_count_ : 0; }
@@ -100,8 +102,8 @@ class reachability {
   void count_reached_sessions(const session_table& sessions, time_point now);
 
   const std::string member_;  ///< This member's name.
-  const duration cut_off_after_;
-  announcement announced_;  ///< What we tell the other members by gossip.
+  const duration partition_timeout_;
+  announcement announced_;  ///< What we announce to the other members by gossip.
   gossip_view view_;        ///< Its peers are sorted by announcement::process.
   std::vector<std::shared_ptr<const member>>
       serving_peers_;  ///< The peers that any_peer() chooses from.
@@ -110,7 +112,7 @@ class reachability {
   std::uint64_t former_store_id_ = 0;
   std::string conflict_;  ///< Why we must not take part in this group, or empty if we may.
   bool sees_holder_without_lease_ = false;
-  /// The peers that say that they hold shards, but have no record in our store.
+  /// The peers that announce that they hold shards, but have no record in our store.
   std::vector<std::string> absent_holders_;
   /// The time after which we conclude that a peer uses a separate copy of our lease store, if it
   /// still confirms that it holds shards but has no record in our store. This is one lease after
@@ -124,9 +126,9 @@ class reachability {
   std::uint64_t reached_count_ = 1;  ///< How many members we reach by gossip, including us.
   /// Since when we have reached only a minority of the group by gossip.
   std::optional<time_point> minority_since_;
-  /// For how long we must reach only a minority before we count as cut off. It is at least the
+  /// For how long we must reach only a minority before we count as partitioned. It is at least the
   /// longest lease of any peer, because a dead peer stays in the store for that long.
-  duration cut_off_delay_ = cut_off_after_;
+  duration effective_partition_timeout_ = partition_timeout_;
   /// Some peer reaches more members by gossip than we do.
   bool has_better_connected_peer_ = false;
 };

@@ -23,7 +23,8 @@ class release_pace {
   void note_success(base::duration took, base::time_point now) {
     if (took >= max_trivial) quickest_ = std::min(took, quickest_.value_or(took));
     // We sum the calls' durations instead of counting calls. Otherwise many quick calls that had
-    // nothing to save would raise the limit, and the slow calls would then overload the database.
+    // nothing to save would increase the limit, and the slow calls would then overload the
+    // database.
     recent_.push_back({now, std::min(took, period())});
     total_time_ += recent_.back().work;
     forget_old(now);
@@ -37,7 +38,7 @@ class release_pace {
   base::duration slowest() const { return slowest_; }
 
   struct limits {
-    std::size_t calls = 0;  ///< How many calls of `release` may run at once.
+    std::size_t calls = 0;  ///< How many calls of `release` may run concurrently.
     /// How many keys may be out of service, including those that are draining.
     std::size_t keys = 0;
   };

@@ -14,7 +14,7 @@ constexpr duration ended_remembered_for = std::chrono::hours{24};
 constexpr std::size_t max_ended_remembered = 4096;
 
 /// How many members are ranked as the holder and the successors of a shard. With this many, one of
-/// them nearly always stays even if a quarter of the group leaves at once.
+/// them nearly always stays even if a quarter of the group leaves simultaneously.
 constexpr std::size_t preference_list_size = 8;
 
 /// A 64-bit hash made of two CRCs. That is good enough, since no attacker chooses the text, and a
@@ -94,7 +94,7 @@ void session_table::assign_targets(const std::string& own_key) {
   }
   digest_ = digest_of(std::move(offers));
 
-  drop_unfit(candidates, 1, [](const offer& offered) { return offered.is_cut_off; });
+  drop_unfit(candidates, 1, [](const offer& offered) { return offered.is_partitioned; });
   // Leave members that keep crashing out of the ring, provided that at least half of the members
   // remain. If most members crash, the cause may be overload, and the few others would crash too.
   drop_unfit(candidates, (candidates.size() + 1) / 2,

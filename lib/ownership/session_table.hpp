@@ -25,7 +25,7 @@ struct session {
   std::string version;  ///< The record's version, which changes with every write.
   /// For an unreadable record, `shard_bits` is 0 and `lease` is `max_lease`.
   session_record record;
-  time_point unchanged_since{};  ///< When the first answer with this version arrived.
+  time_point unchanged_since{};  ///< When the first response with this version arrived.
   bool is_overdue = false;  ///< The version was still the same when a renewal should have arrived.
   /// We saw this session end before, so the store must have lost writes.
   bool has_reappeared = false;
@@ -40,24 +40,25 @@ class session_table {
     bool shows_rollback = false;   ///< A session that had ended exists again.
   };
 
-  /// Which member should hold one shard, and which members ask for it in their lease records.
+  /// Which member should hold one shard, and which members request it in their lease records.
   struct shard_location {
     /// The session that should hold the shard according to the ring. Null if none offers a weight.
     const session* target = nullptr;
     /// The member that the shard is moving away from: it still requests the shard, but is not
     /// `target`. Null if there is none, or if it is this member.
     const session* source = nullptr;
-    bool is_requested_by_target = false;  ///< Whether `target` asks for the shard in its record.
+    bool is_requested_by_target = false;  ///< Whether `target` requests the shard in its record.
   };
 
   explicit session_table(unsigned shard_bits);
 
-  /// Replaces the sessions by those in a listing, which was sent at `sent` and answered at `now`.
+  /// Replaces the sessions by those in a listing, which was sent at `sent` and whose response
+  /// arrived at `now`.
   changes replace(const std::vector<lease_record>& records, const std::string& own_key,
                   time_point sent, time_point now);
 
   /// Updates one session from its record. Returns whether it has missed a renewal, or has changed
-  /// the share of the ring that it asks for.
+  /// the share of the ring that it requests.
   bool observe(const lease_record& found, time_point sent, time_point now);
 
   /// Notes that we have tried to delete this session's record from the store, in the version that
@@ -90,7 +91,7 @@ class session_table {
   /// The shards that other members hold or wait for. If a member's record is unreadable or uses
   /// another number of shards, we can't tell which it means, so the set then has all shards.
   const shard_set& requested_by_others() const { return requested_by_others_; }
-  /// The shards that their present holder may release: the next holder has asked for them in its
+  /// The shards that their present holder may release: the next holder has requested them in its
   /// record, or there is no next holder.
   const shard_set& ready_to_move() const { return ready_to_move_; }
   /// Whether no shard is moving: each is requested by the member that should hold it, and no other.
@@ -99,7 +100,7 @@ class session_table {
  private:
   /// Computes the ring, and from it the session that should hold each shard.
   void assign_targets(const std::string& own_key);
-  /// Works out, from the shards that each member's record asks for, which shards are moving.
+  /// Works out, from the shards that each member's record requests, which shards are moving.
   void collect_shard_requests(const std::string& own_key);
 
   const unsigned shard_bits_;

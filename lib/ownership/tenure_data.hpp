@@ -40,7 +40,7 @@ class lease_validity {
   }
 
   /// Makes the lease valid again after it has expired. The caller must first have cleared
-  /// tenure_data::is_live for all keys, so that they don't become valid again by themselves.
+  /// tenure_data::is_live for all keys, so that they don't become valid again automatically.
   void restart(base::time_point until) noexcept { end_ = until; }
 
  private:
@@ -70,7 +70,7 @@ struct tenure_data {
     --guards;
   }
 
-  /// The stop source through which we ask the application to stop its work on the key.
+  /// The stop source through which we signal the application to stop its work on the key.
   std::stop_source stop() const {
     const base::unique_lock lock(stop_mutex_);
     return stop_;

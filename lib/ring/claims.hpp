@@ -1,5 +1,5 @@
-// Overrides of the placement: a pin gives a key to a node by hand, and a claim gives it a segment
-// by the balancer's decision. Their rules are in <lifering/ring/claims.hpp>.
+// Overrides of the placement: with a pin, an operator assigns a key to a node, and with a claim,
+// the balancer assigns it a segment. Their rules are in <lifering/ring/claims.hpp>.
 //
 // The placement builds its table from names and weights alone, and knows nothing of claims. A
 // snapshot that has claims looks keys up in a copy of that table, in which the claimed segments are
@@ -30,17 +30,18 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
 std::uint64_t digest_of_claims(const ring_node& node) noexcept;
 
 /// Whether the node has opted out of the normal placement, and serves only the segments that are
-/// explicitly assigned to it, by hand (pins) or by the balancer (claims).
+/// explicitly assigned to it, manually (pins) or by the balancer (claims).
 inline bool takes_only_overrides(const ring_node& node) noexcept {
   return node.claims.dedicated || node.claims.claims_only;
 }
 
-/// The segments that are pinned or claimed in one snapshot, each with the nodes that ask for it.
+/// The segments that are pinned or claimed in one snapshot, each with the nodes that pin or claim
+/// it.
 class claim_list {
  public:
   claim_list() = default;
   /// Collects the pins and claims of `nodes`. `placement_table` is needed only to hash the pinned
-  /// keys, which tells us their segments.
+  /// keys, to find their segments.
   claim_list(node_span nodes, const owner_table& placement_table, std::uint32_t segment_bits);
   claim_list(claim_list&&) = default;
   claim_list& operator=(claim_list&&) = default;
@@ -56,8 +57,8 @@ class claim_list {
 };
 
 /// Returns a copy of `placement_table` in which each pinned or claimed segment belongs to the node
-/// that asks for it. Only the owners change: preference_list() still ignores pins and claims. The
-/// elements of `nodes` must point into one array.
+/// that pins or claims it. Only the owners change: preference_list() still ignores pins and claims.
+/// The elements of `nodes` must point into one array.
 std::shared_ptr<const owner_table> table_with_overrides(
     const placement_options& placement, std::shared_ptr<const owner_table> placement_table,
     node_span nodes, const claim_list& claims);

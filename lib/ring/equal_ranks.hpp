@@ -1,7 +1,7 @@
 // A fast path of the placement `slots` for the usual case that all nodes have the same weight. Each
 // node shuffles the segments in its own way, and a segment's position in that order is its rank
 // (see score.hpp). With equal weights, a segment goes to the node that gives it the smallest rank,
-// so no scores are needed. These functions process sixteen segments at once with vector
+// so no scores are needed. These functions process sixteen segments at a time with vector
 // instructions.
 #pragma once
 

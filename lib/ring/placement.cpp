@@ -30,8 +30,8 @@ constexpr known_placement known_placements[] = {
     {placement_kind::foreign, "foreign", foreign_adapter_rule},
 };
 
-// Part of every placement's id. Raise it whenever a change of the code gives keys other owners, so
-// that members of the old and the new version refuse each other instead of disagreeing
+// Part of every placement's id. Increase it whenever a code change moves keys to other owners, so
+// that members of the old and the new version reject each other instead of disagreeing
 // silently.
 constexpr std::uint64_t revision = 1;
 

@@ -2,7 +2,7 @@
 //
 // Each placement implements `placement_rule` and `owner_table` in one file: virtual_nodes.cpp,
 // slots.cpp or foreign.cpp. A new one also needs an enumerator in <lifering/ring/placement.hpp> and
-// a row in placement.cpp. Snapshots, zones, bounded loads and diffs use only this interface, so
+// an entry in placement.cpp. Snapshots, zones, bounded loads and diffs use only this interface, so
 // they work with every placement.
 #pragma once
 
@@ -172,7 +172,7 @@ class table_with_lookups final : public Table {
   void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                const ring_node** owners) const noexcept override {
     // We first hash all keys of a batch and then read the table for all of them, so that the
-    // processor can wait for several cache misses at once.
+    // processor can wait for several cache misses concurrently.
     hash_batch hashes{};
     for (std::size_t first = 0; first < keys.size(); first += hashes.size()) {
       const auto batch = keys.subspan(first, std::min(hashes.size(), keys.size() - first));

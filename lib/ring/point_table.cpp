@@ -13,7 +13,7 @@ constexpr std::uint32_t last_hash = ~std::uint32_t{0};
 
 /// Chooses the base-2 logarithm of the number of buckets, so that a bucket holds 2.7 to 5.3 points
 /// on average. With fewer points the index would be needlessly large. With more, a bucket would too
-/// often exceed the eight entries that count_below() compares at once.
+/// often exceed the eight entries that count_below() compares in one step.
 ///
 /// The result is also the number of bits in which an entry stores its node number, so it is raised
 /// if there are too many nodes for that.

@@ -3,9 +3,9 @@
 //
 // The top `bits` bits of a point's hash select one of 2^bits buckets, and need not be stored. So a
 // point fits in one 32-bit entry, which holds the remaining `32 - bits` bits of its hash, followed
-// by `bits` bits for its owner's number. An index says where each bucket's entries begin. A lookup
-// reads two words of the index, and then compares all of the bucket's few entries at once. For 1000
-// nodes with 150 points each, the entries take 600 KB and the index 128 KB.
+// by `bits` bits for its owner's number. An index records where each bucket's entries begin. A
+// lookup reads two words of the index, and then compares all of the bucket's few entries in one
+// step. For 1000 nodes with 150 points each, the entries take 600 KB and the index 128 KB.
 //
 // Invariants:
 //   - The entries are sorted by hash. If several have the same hash, the first one owns it.
@@ -46,7 +46,7 @@ class point_table : public owner_table {
   std::uint64_t moved() const noexcept { return moved_; }
 
  private:
-  static constexpr std::size_t lanes = 8;  ///< How many entries count_below() reads at once.
+  static constexpr std::size_t lanes = 8;  ///< How many entries count_below() reads in one step.
 
   /// The index of the first point at or after a hash. If the hash lies after the last point, this
   /// is size(), where the copy of the first entry is.

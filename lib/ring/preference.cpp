@@ -214,10 +214,10 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
     const auto limit = table.load_limit(number, total, factor);
     // The node has room if load / (total + 1) < factor / 1000 * weight / weights. Both sides are
     // multiplied out into 128-bit integers, to avoid rounding.
-    const std::uint64_t part = std::uint64_t{factor} * node.weight.thousandths();
+    const std::uint64_t scaled_weight = std::uint64_t{factor} * node.weight.thousandths();
     const bool has_room = limit ? load(node) < *limit
                                 : base::multiply(load(node), 1000 * state_->total_weight()) <
-                                      base::multiply(total, part, part);
+                                      base::multiply(total, scaled_weight, scaled_weight);
     if (has_room) chosen = number;
     return has_room;
   };

@@ -2,7 +2,7 @@
 //
 // An exact score needs a logarithm and a 128-bit multiplication. But -log2(1 - u) is never less
 // than 1.4426 * u, so a node's rank divided by its weight gives a lower bound of its score. We
-// compute that cheap bound for eight nodes at once with vector instructions. A node is scored
+// compute that cheap bound for eight nodes at a time with vector instructions. A node is scored
 // exactly only if its bound could beat the best scores found so far, which is true for about ten
 // nodes in a thousand.
 #include "ring/rendezvous.hpp"

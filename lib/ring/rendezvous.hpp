@@ -42,7 +42,7 @@ struct alignas(32) lane_group {
   std::uint32_t inverse_weight[lanes];
 };
 
-/// The nodes of positive weight, stored so that many can be scored at once. Immutable. In this
+/// The nodes of positive weight, stored so that many can be scored in parallel. Immutable. In this
 /// class, `node` always means an index among these nodes, and not a node_number.
 class rendezvous {
  public:
@@ -98,8 +98,8 @@ class rendezvous {
     return score_of(draw, bits_, nodes_[node].reciprocal);
   }
 
-  /// A node's scores rise along its shuffled order of the segments. Returns the first position in
-  /// that order from which they are certain to exceed `limit`, or segments() if there is none.
+  /// A node's scores increase along its shuffled order of the segments. Returns the first position
+  /// in that order from which they are certain to exceed `limit`, or segments() if there is none.
   std::uint32_t rank_beyond(std::uint32_t node, std::uint64_t limit) const noexcept;
 
   /// Writes the nodes with the lowest scores for a segment to `best`, the winner first. Returns how

@@ -7,7 +7,7 @@
 // have the smallest is proportional to its weight.
 //
 // Unlike in that paper, a node's draws are not independent of each other. Each node shuffles the
-// segments with a permutation of its own. A segment's position in that order is its rank, and u =
+// segments with its own permutation. A segment's position in that order is its rank, and u =
 // (rank + fraction) / number of segments, where the pseudo-random fraction only breaks ties. This
 // has two advantages:
 //   - By inverting its permutation, a node can list the segments for which its scores are lowest. A

@@ -215,7 +215,7 @@ class segment_table : public owner_table {
   }
 
   /// Builds the table from the previous one. Segments whose owner is unchanged are copied, the
-  /// others are scored anew, and then each added node takes the segments that it wins.
+  /// others are scored again, and then each added node takes the segments that it wins.
   void build_incrementally(const segment_table& old, const node_changes& changes) {
     worst_score_ = old.worst_score_;
     least_weight_sum_ = std::min(least_weight_sum_, old.least_weight_sum_);
@@ -251,7 +251,7 @@ class segment_table : public owner_table {
   rendezvous scores_;              ///< Computes each node's score for a segment.
   std::uint64_t worst_score_ = 0;  ///< No owner's score for its segment is above this bound.
   /// The smallest total weight of the nodes since the last full build. Once the total has grown
-  /// well beyond this, is_small_change() asks for a full build, which speeds up later changes.
+  /// well beyond this, is_small_change() forces a full build, which speeds up later changes.
   std::uint64_t least_weight_sum_ = scores_.weights();
   std::uint64_t moved_ = 0;  ///< How many hashes have another owner than in the previous table.
 };
@@ -311,7 +311,7 @@ class slots_placement final : public placement_rule {
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
     // The 0 stands for a parameter that no longer exists. Leaving it out would change the
-    // placement's id, and members with different ids refuse each other.
+    // placement's id, and members with different ids reject each other.
     id.add(options.segments).add(std::uint64_t{0});
   }
 

@@ -104,7 +104,7 @@ void snapshot::count_moves_of_overrides(const snapshot& previous, const node_cha
     return is_same ? 0 : std::uint64_t{1} << shift;
   };
   // The placement's table always has at least 2^min_table_bits segments. If the ring has fewer,
-  // that table's count of moved hashes is wrong for it, so we count anew, segment by segment.
+  // that table's count of moved hashes is wrong for it, so we count again, segment by segment.
   if (placement_.segments < min_table_bits) {
     moved_ = 0;
     for (std::uint32_t segment = 0; segment < table_->size(); ++segment)

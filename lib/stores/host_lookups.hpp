@@ -28,9 +28,9 @@ struct host_addresses {
 /// used by the next. It is thread-safe.
 class host_lookups {
  public:
-  /// How often a caller should ask take() whether a lookup has finished.
+  /// How often a caller should call take() to see whether a lookup has finished.
   static constexpr std::chrono::milliseconds poll_interval{2};
-  static constexpr const char* no_answer = "DNS lookup timed out";
+  static constexpr const char* timeout_text = "DNS lookup timed out";
 
   /// Returns nothing while the lookup is running; call it again after `poll_interval`. It never
   /// blocks. Each result is returned only once, so every new connection gets current addresses.
@@ -45,9 +45,9 @@ class host_lookups {
     }
     try {
       std::packaged_task<host_addresses()> lookup([host] { return resolve(host, 0); });
-      std::future<host_addresses> answer = lookup.get_future();
+      std::future<host_addresses> pending = lookup.get_future();
       base::start_thread("lifering-dns", std::move(lookup)).detach();
-      open = std::move(answer);
+      open = std::move(pending);
       return std::nullopt;
     } catch (const std::system_error& error) {
       return host_addresses{.error =
@@ -56,8 +56,8 @@ class host_lookups {
   }
 
  private:
-  /// For how long a DNS answer that nobody has collected stays usable.
-  static constexpr std::chrono::seconds answer_lifetime{30};
+  /// For how long a DNS result that nobody has collected stays usable.
+  static constexpr std::chrono::seconds result_lifetime{30};
 
   // Calls getaddrinfo() directly. base::resolve_host() would omit 127.0.0.1 for "localhost" on an
   // IPv6-only host, and a connection pooler may listen at that address.
@@ -66,7 +66,7 @@ class host_lookups {
     hints.ai_flags = flags;
     hints.ai_socktype = SOCK_STREAM;
     const int status = ::getaddrinfo(host.c_str(), nullptr, &hints, &first);
-    host_addresses found{.expiry = deadline_after(answer_lifetime)};
+    host_addresses found{.expiry = deadline_after(result_lifetime)};
     if (status != 0) found.error = std::string("DNS lookup failed: ") + ::gai_strerror(status);
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> list(first, ::freeaddrinfo);
     for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {

@@ -1,4 +1,4 @@
-// Connections to PostgreSQL on which no call outlasts its deadline. They keep nothing in the
+// Connections to PostgreSQL on which no call exceeds its deadline. They keep nothing in the
 // session that a pooler such as PgBouncer would lose between two transactions.
 #pragma once
 
@@ -42,7 +42,7 @@ inline void check_table_name(std::string_view name, const std::string& store) {
                                         "; expected a name such as my_table or shop.my_table"});
 }
 
-struct postgres_answer {
+struct postgres_response {
   std::string state{};  ///< The SQLSTATE, if a statement has failed.
   std::string error{};  ///< Empty if all statements have succeeded, and have been committed.
   postgres_result last{nullptr, PQclear};  ///< The result of the last statement.
@@ -64,19 +64,19 @@ class postgres_connection {
       : handle_(connector.connect(deadline)) {}
 
   /// Runs the statements as one transaction, in one round trip. The results are text.
-  postgres_answer query(const std::string& statements, deadline_type deadline) {
+  postgres_response query(const std::string& statements, deadline_type deadline) {
     return finish(PQsendQuery(handle_.get(), statements.c_str()), deadline);
   }
 
   /// Runs one statement, which is prepared on its first use. That needs is_direct(). Parameters and
   /// results are binary, so give each parameter its type, as in `$1::bytea`.
-  postgres_answer execute(const std::string& statement,
-                          std::span<const std::string_view> parameters, deadline_type deadline) {
+  postgres_response execute(const std::string& statement,
+                            std::span<const std::string_view> parameters, deadline_type deadline) {
     const auto [count, values, sizes, formats] = binary_parameters(parameters);
     auto prepared = prepared_names_.find(statement);
     if (prepared == prepared_names_.end()) {
       const std::string name = "lifering_" + std::to_string(prepared_names_.size());
-      postgres_answer got = finish(
+      postgres_response got = finish(
           PQsendPrepare(handle_.get(), name.c_str(), statement.c_str(), count, nullptr), deadline);
       if (!got.error.empty()) return got;
       prepared = prepared_names_.emplace(statement, name).first;
@@ -89,30 +89,31 @@ class postgres_connection {
   /// As execute(), but for a connection through a pooler. The statement `setup` runs before it in
   /// the same transaction and round trip, so it can make the settings that a pooler doesn't keep.
   /// The transaction is READ COMMITTED. `setup` can't choose that, since no query may precede it.
-  postgres_answer execute_after(const std::string& setup, const std::string& statement,
-                                std::span<const std::string_view> parameters,
-                                deadline_type deadline) {
+  postgres_response execute_after(const std::string& setup, const std::string& statement,
+                                  std::span<const std::string_view> parameters,
+                                  deadline_type deadline) {
     const auto [count, values, sizes, formats] = binary_parameters(parameters);
-    PGconn* const link = handle_.get();
+    PGconn* const connection = handle_.get();
     const auto send = [&](const char* text) {
-      return PQsendQueryParams(link, text, 0, nullptr, nullptr, nullptr, nullptr, binary) != 0;
+      return PQsendQueryParams(connection, text, 0, nullptr, nullptr, nullptr, nullptr, binary) !=
+             0;
     };
-    const bool was_sent = PQenterPipelineMode(link) != 0 &&
-                          send("SET transaction_isolation = 'read committed'") &&
-                          send(setup.c_str()) &&
-                          PQsendQueryParams(link, statement.c_str(), count, nullptr, values.data(),
-                                            sizes.data(), formats.data(), binary) != 0 &&
-                          PQpipelineSync(link) != 0;
+    const bool was_sent =
+        PQenterPipelineMode(connection) != 0 &&
+        send("SET transaction_isolation = 'read committed'") && send(setup.c_str()) &&
+        PQsendQueryParams(connection, statement.c_str(), count, nullptr, values.data(),
+                          sizes.data(), formats.data(), binary) != 0 &&
+        PQpipelineSync(connection) != 0;
     // Return the first error, or else the result of the last of the three statements.
-    postgres_answer got;
+    postgres_response got;
     for (int i = 0; i < 3; ++i) {
-      postgres_answer next = finish(was_sent, deadline);
+      postgres_response next = finish(was_sent, deadline);
       if (got.error.empty()) got = std::move(next);
     }
     // The commit comes after the results, and can fail too.
-    postgres_answer commit = finish(1, deadline);
+    postgres_response commit = finish(1, deadline);
     if (!commit.error.empty()) finish(1, deadline);
-    if (PQexitPipelineMode(link) == 0) fail_connection();
+    if (PQexitPipelineMode(connection) == 0) fail_connection();
     return std::move(got.error.empty() && !commit.error.empty() ? commit : got);
   }
 
@@ -120,7 +121,7 @@ class postgres_connection {
   /// out by comparing the server's process id with the one from the login, which a pooler makes up.
   bool is_direct(deadline_type deadline) {
     if (!is_direct_) {
-      const postgres_answer got = query("SELECT pg_backend_pid()", deadline);
+      const postgres_response got = query("SELECT pg_backend_pid()", deadline);
       is_direct_ = got.rows() == 1 && got.at(0, 0) == std::to_string(PQbackendPID(handle_.get()));
     }
     return *is_direct_;
@@ -161,25 +162,25 @@ class postgres_connection {
 
   /// Flushes the query that was just sent, and waits for its results. `was_sent` is what libpq's
   /// function PQsend...() has returned.
-  postgres_answer finish(int was_sent, deadline_type deadline) {
+  postgres_response finish(int was_sent, deadline_type deadline) {
     is_new_ = false;
     if (was_sent == 0) fail_connection();
     for (int more = 0; (more = PQflush(handle_.get())) != 0; await(POLLIN | POLLOUT, deadline)) {
       if (more < 0) fail_connection();
     }
-    postgres_answer got;
+    postgres_response got;
     for (;;) {  // Read all results, because rows can arrive before the commit fails.
       while (PQisBusy(handle_.get()) != 0)
         await(POLLIN, deadline);
-      PGresult* const part = PQgetResult(handle_.get());
-      if (part == nullptr) return got;
-      got.last.reset(part);
-      const ExecStatusType status = PQresultStatus(part);
+      PGresult* const next_result = PQgetResult(handle_.get());
+      if (next_result == nullptr) return got;
+      got.last.reset(next_result);
+      const ExecStatusType status = PQresultStatus(next_result);
       if (status == PGRES_PIPELINE_SYNC) return got;
       if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK && got.error.empty()) {
-        const char* const state = PQresultErrorField(part, PG_DIAG_SQLSTATE);
+        const char* const state = PQresultErrorField(next_result, PG_DIAG_SQLSTATE);
         got.state = state != nullptr ? state : "";
-        got.error = first_line(PQresultErrorMessage(part)) + " (" + got.state + ')';
+        got.error = first_line(PQresultErrorMessage(next_result)) + " (" + got.state + ')';
       }
     }
   }
@@ -200,7 +201,7 @@ class postgres_connection {
   const postgres_handle handle_;
   /// The names of the prepared statements, by their text.
   std::map<std::string, std::string> prepared_names_;
-  /// Whether we are connected without a pooler. Empty until is_direct() has asked.
+  /// Whether we are connected without a pooler. Empty until is_direct() has checked.
   std::optional<bool> is_direct_;
   bool is_new_ = true;  ///< Nothing has been sent since the login.
 };
@@ -218,9 +219,9 @@ class postgres_pool {
 
   /// Returns `execute(connection)`. If the table doesn't exist, it calls `create_table(connection)`
   /// and tries again. Throws a store_error if the statement fails.
-  postgres_answer run(deadline_type deadline, const auto& execute, const auto& create_table) {
+  postgres_response run(deadline_type deadline, const auto& execute, const auto& create_table) {
     const auto work = [&](postgres_connection& server) {
-      postgres_answer got = execute(server);
+      postgres_response got = execute(server);
       if (got.state == undefined_table) {
         // Ignore an error from creating the table if the statement works afterwards. Another member
         // may have created the table at the same time.
@@ -230,7 +231,7 @@ class postgres_pool {
           got.error = "failed to create table " + table_ + ": " + error;
       }
       // Close the connection after any error, so that the next call looks for the writable server
-      // again. After a failover, this server may refuse all writes.
+      // again. After a failover, this server may reject all writes.
       if (!got.error.empty()) server.fail(errc::unreachable, got.error);
       return got;
     };

@@ -1,7 +1,7 @@
 // Finds the PostgreSQL server that accepts writes, among those of a connection string.
 //
-// libpq tries the servers one after another, and waits at least 2 s for each that is silent. Our
-// lease could run out in that time. So the attempts overlap here, as in "Happy Eyeballs" (RFC
+// libpq tries the servers one after another, and waits at least 2 s for each that is unresponsive.
+// Our lease could expire in that time. So the attempts overlap here, as in "Happy Eyeballs" (RFC
 // 8305).
 #pragma once
 
@@ -23,9 +23,9 @@ using postgres_handle = std::unique_ptr<PGconn, decltype(&PQfinish)>;
 using postgres_options = std::unique_ptr<PQconninfoOption, decltype(&PQconninfoFree)>;
 using postgres_result = std::unique_ptr<PGresult, decltype(&PQclear)>;
 
-inline std::string server_of(const postgres_handle& link) {
-  const char* const host = PQhost(link.get());
-  const char* const port = PQport(link.get());
+inline std::string server_of(const postgres_handle& connection) {
+  const char* const host = PQhost(connection.get());
+  const char* const port = PQport(connection.get());
   return std::string(host != nullptr ? host : "") + " port " + (port != nullptr ? port : "");
 }
 
@@ -49,15 +49,15 @@ class postgres_connector {
         await(running, waiting.empty() ? deadline : std::min(deadline, next_start));
       }
       for (attempt& each : running) {
-        if (!each.link) look_up(each, waiting);
+        if (!each.connection) look_up(each, waiting);
         if (each.is_ready) advance(each, waiting.size() + running.size() > 1);
         if (each.state == PGRES_POLLING_OK) {
           last_used_ = each.at.position;
-          return std::move(each.link);
+          return std::move(each.connection);
         }
         if (each.state != PGRES_POLLING_FAILED) continue;
-        if (each.link && each.error.empty())
-          each.error = first_line(PQerrorMessage(each.link.get()));
+        if (each.connection && each.error.empty())
+          each.error = first_line(PQerrorMessage(each.connection.get()));
         if (!each.error.empty()) errors += "; at " + each.name() + ": " + each.error;
         next_start = {};
       }
@@ -66,7 +66,7 @@ class postgres_connector {
     }
     for (const attempt& each : running) {
       errors += "; at " + each.name() + ": " +
-                (each.link ? "timed out waiting for a response" : host_lookups::no_answer);
+                (each.connection ? "timed out waiting for a response" : host_lookups::timeout_text);
     }
     throw store_error{
         running.empty() && waiting.empty() ? errc::unreachable : errc::timed_out,
@@ -88,14 +88,15 @@ class postgres_connector {
 
   /// One attempt to connect to one server.
   struct attempt {
-    server at;                                ///< The server that is being tried.
-    postgres_handle link{nullptr, PQfinish};  ///< Null while the server's name is looked up.
+    server at;                                      ///< The server that is being tried.
+    postgres_handle connection{nullptr, PQfinish};  ///< Null while the server's name is looked up.
     PostgresPollingStatusType state = PGRES_POLLING_WRITING;
-    bool is_ready = false;        ///< poll() has reported the event that `state` waits for.
-    bool has_sent_query = false;  ///< It has logged in, and waits for the answer to a first query.
+    bool is_ready = false;  ///< poll() has reported the event that `state` waits for.
+    bool has_sent_query =
+        false;  ///< It has logged in, and waits for the response to a first query.
     std::string error{};
 
-    std::string name() const { return link ? server_of(link) : at.host; }
+    std::string name() const { return connection ? server_of(connection) : at.host; }
   };
 
   /// Starts a nonblocking connection to that server.
@@ -150,18 +151,18 @@ class postgres_connector {
   /// Starts connecting to the server, unless its name must first be looked up.
   attempt begin(const server& at) const {
     attempt made{at};
-    const bool is_socket_folder = at.host.empty() || at.host.find_first_of("/@") == 0;
-    if (at.address.empty() && !is_socket_folder) return made;
-    made.link = start(at);
-    if (!made.link) throw std::bad_alloc();
+    const bool is_socket_directory = at.host.empty() || at.host.find_first_of("/@") == 0;
+    if (at.address.empty() && !is_socket_directory) return made;
+    made.connection = start(at);
+    if (!made.connection) throw std::bad_alloc();
     PQsetNoticeProcessor(
-        made.link.get(), [](void*, const char*) {}, nullptr);
-    if (PQstatus(made.link.get()) == CONNECTION_BAD) made.state = PGRES_POLLING_FAILED;
+        made.connection.get(), [](void*, const char*) {}, nullptr);
+    if (PQstatus(made.connection.get()) == CONNECTION_BAD) made.state = PGRES_POLLING_FAILED;
     return made;
   }
 
-  /// Once DNS has answered, replaces the attempt for a host name by one waiting attempt for each of
-  /// its addresses. That way a silent address can't hold up the others.
+  /// Once DNS has responded, replaces the attempt for a host name by one waiting attempt for each
+  /// of its addresses. That way an unresponsive address can't hold up the others.
   void look_up(attempt& named, std::deque<server>& waiting) {
     const std::optional<host_addresses> found = lookups_.take(named.at.host);
     if (!found) return;
@@ -176,9 +177,10 @@ class postgres_connector {
   static void await(std::vector<attempt>& running, deadline_type limit) {
     std::vector<pollfd> sockets;
     for (const attempt& each : running) {
-      if (!each.link) limit = std::min(limit, deadline_after(host_lookups::poll_interval));
+      if (!each.connection) limit = std::min(limit, deadline_after(host_lookups::poll_interval));
       const short event = each.state == PGRES_POLLING_READING ? POLLIN : POLLOUT;
-      sockets.push_back({PQsocket(each.link.get()), event, 0});  // poll() ignores a socket of -1.
+      sockets.push_back(
+          {PQsocket(each.connection.get()), event, 0});  // poll() ignores a socket of -1.
     }
     ::poll(sockets.data(), sockets.size(), milliseconds_until(limit));
     for (std::size_t i = 0; i < running.size(); ++i)
@@ -189,25 +191,25 @@ class postgres_connector {
   /// also checks by a query that this one is writable. The login doesn't prove that, since a pooler
   /// such as PgBouncer accepts logins even if its server is dead or read-only.
   static void advance(attempt& each, bool has_other_servers) {
-    PGconn* const link = each.link.get();
+    PGconn* const connection = each.connection.get();
     each.is_ready = false;
     if (!each.has_sent_query) {
-      each.state = PQconnectPoll(link);
+      each.state = PQconnectPoll(connection);
       if (each.state != PGRES_POLLING_OK) return;
       each.has_sent_query = has_other_servers;
       if (has_other_servers) each.state = PGRES_POLLING_READING;
-      if (PQsetnonblocking(link, 1) != 0 ||
-          (has_other_servers && PQsendQuery(link, "SHOW transaction_read_only") == 0))
+      if (PQsetnonblocking(connection, 1) != 0 ||
+          (has_other_servers && PQsendQuery(connection, "SHOW transaction_read_only") == 0))
         each.state = PGRES_POLLING_FAILED;
       return;
     }
-    if (PQconsumeInput(link) == 0) each.state = PGRES_POLLING_FAILED;
-    while (each.state == PGRES_POLLING_READING && PQisBusy(link) == 0) {
-      const postgres_result part(PQgetResult(link), PQclear);
-      const bool has_row = PQntuples(part.get()) == 1 && PQnfields(part.get()) == 1;
-      if (has_row && PQgetvalue(part.get(), 0, 0) == std::string_view("off")) continue;
+    if (PQconsumeInput(connection) == 0) each.state = PGRES_POLLING_FAILED;
+    while (each.state == PGRES_POLLING_READING && PQisBusy(connection) == 0) {
+      const postgres_result next_result(PQgetResult(connection), PQclear);
+      const bool has_row = PQntuples(next_result.get()) == 1 && PQnfields(next_result.get()) == 1;
+      if (has_row && PQgetvalue(next_result.get(), 0, 0) == std::string_view("off")) continue;
       if (has_row) each.error = "the server is read-only";
-      each.state = part ? PGRES_POLLING_FAILED : PGRES_POLLING_OK;
+      each.state = next_result ? PGRES_POLLING_FAILED : PGRES_POLLING_OK;
     }
   }
 

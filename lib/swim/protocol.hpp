@@ -1,5 +1,5 @@
 // The protocol: SWIM with the Lifeguard extensions, as a state machine. It is told what happened
-// and when (values/input.hpp), and answers with a list of things to do (values/effect.hpp). It uses
+// and when (values/input.hpp), and returns a list of things to do (values/effect.hpp). It uses
 // no socket, clock, thread or codec, so the simulator can run it in virtual time. In a steady state
 // it allocates no memory per packet.
 //
@@ -72,7 +72,7 @@ class protocol {
   void adopt_view(base::time_point now, std::span<const record_ptr> members);
 
   /// The longest payloads in bytes: of a datagram to one member, of a broadcast, and of a query or
-  /// its answer.
+  /// its response.
   std::size_t max_direct_payload() const;
   std::size_t max_broadcast_payload() const { return broadcaster_.max_payload(); }
   std::size_t max_query_payload() const { return querier_.max_payload(); }
@@ -97,14 +97,14 @@ class protocol {
 
   /// The failed and left members that no newly joined member has replaced. membership.hpp says
   /// which newcomer counts as a replacement.
-  std::vector<view_row> unreplaced() const { return members_.unreplaced(); }
+  std::vector<view_entry> unreplaced() const { return members_.unreplaced(); }
 
   /// Whether we have declared this member failed without a witness, as one of a pair must. The
   /// member may then be running, and we may be the one that is isolated.
   bool is_unconfirmed_failure(std::string_view name) const noexcept;
 
-  /// Copies the member table's entry for `name` into `row`. Returns false if the name is unknown.
-  bool find_member(std::string_view name, view_row& row) const;
+  /// Copies the member table's entry for `name` into `out`. Returns false if the name is unknown.
+  bool find_member(std::string_view name, view_entry& out) const;
 
   /// Whether the member table has that name at that address.
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept {
@@ -118,8 +118,8 @@ class protocol {
            shared_.addressee_of(shared_.table.find(from.name)) == salt_of(from.epoch);
   }
 
-  /// The number of alive and suspect members. It includes ourselves, unless we have left or are
-  /// out_of_ring().
+  /// The number of alive and suspect members. It includes ourselves, unless we have left or
+  /// is_rejected() is true.
   std::size_t present_members() const noexcept { return shared_.table.present(); }
   std::size_t tombstones() const noexcept { return shared_.table.tombstones(); }
   std::size_t queued_updates() const noexcept { return shared_.gossip.size(); }
@@ -132,9 +132,9 @@ class protocol {
   /// reported by a `connectivity_changed` effect.
   lifering::connectivity connectivity() const noexcept { return shared_.connectivity(); }
 
-  /// Whether the other members refuse us, so that we own no keys. The application gets a `failed`
+  /// Whether the other members reject us, so that we own no keys. The application gets a `failed`
   /// event about this member when that begins, and a `joined` event when it ends.
-  bool out_of_ring() const noexcept { return shared_.is_refused(); }
+  bool is_rejected() const noexcept { return shared_.is_rejected(); }
 
   /// Whether this member must stay drained because it has failed repeatedly; see flap_damping.hpp.
   bool is_damped() const noexcept { return damping_.is_active(); }
@@ -193,7 +193,7 @@ class protocol {
   void handle(const stream_accepted& input) { streams_.on_accepted(input.stream, input.from); }
   void handle(const stream_received& input);
   void handle(const stream_ended& input) { streams_.on_ended(input); }
-  void handle(const peer_refused& input);
+  void handle(const port_closed& input);
   void handle(const seed_resolved& input);
   void handle(const join_command& command);
   void handle(const leave_command& command);
@@ -201,39 +201,39 @@ class protocol {
   void handle(const cancel_command& command);
   void handle(const update_command& command);
   /// Marks a failed member as left, so that nobody tries to reconnect to it.
-  void handle(const forget_command& command);
+  void handle(const force_leave_command& command);
   void handle(const resume_command& command);
   void handle(const probe_command& command);
   void handle(const send_command& command);
-  void handle(const query_command& command) { querier_.ask(command); }
-  void handle(const answer_command& command) { querier_.answer(command); }
+  void handle(const query_command& command) { querier_.start(command); }
+  void handle(const respond_command& command) { querier_.respond(command); }
   void handle(const inspect_command& command) { inspector_.inspect(command); }
 
   /// Tells the modules that a member's record was stored. `unknown` is true for a new name.
-  void on_record(row_id id, bool unknown);
+  void on_record(member_index id, bool unknown);
   /// Handles a packet whose sender seems outdated: our member table has a newer process (a higher
   /// epoch) with the sender's name. We reply with the newer process's record, unless the packet is
   /// needed to settle which of the two keeps the name.
-  void answer_replaced_process(const packet_received& input, const judged_sender& peer);
+  void respond_to_replaced_process(const packet_received& input, const classified_sender& peer);
   /// Handles the messages that only senders in our member table may send.
-  void handle_member_request(const packet_received& input, const judged_sender& peer);
-  void on_ack(const sender& from, const judged_sender& peer, const ack& answer);
+  void handle_member_request(const packet_received& input, const classified_sender& peer);
+  void on_ack(const sender& from, const classified_sender& peer, const ack& response);
   /// Every packet carries a digest of its sender's view. If that differs from ours, anti-entropy
   /// finds and repairs the difference.
-  void compare_digests(const sender& from, const judged_sender& peer);
+  void compare_digests(const sender& from, const classified_sender& peer);
   void stop_modules();
   void update_next_deadline() noexcept;
 
   /// A call that comes later than this after its deadline means that our process was not running.
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
-  /// If this call comes much later than we asked for, our process was not running, and peers could
-  /// not be heard meanwhile. A short delay only moves our deadlines. A delay of two probe intervals
-  /// or more is a stall: our probes start over. No deadline moves without bound (see
-  /// state/postponements.hpp). Evidence: the scenarios starved and starved-into-stalls.
+  /// If this call comes much later than the deadline that we reported, our process was not running,
+  /// and peers could not be heard meanwhile. A short delay only moves our deadlines. A delay of two
+  /// probe intervals or more is a stall: our probes start over. No deadline moves without bound
+  /// (see state/postponements.hpp). Evidence: the scenarios starved and starved-into-stalls.
   void handle_late_wakeup();
-  /// Skips optional work while many members start at once and overload us (state/overload.hpp). We
-  /// don't repeat pings to peers that are slow or don't know us yet. We also stop gossiping joins,
-  /// which then spread when members exchange their whole member lists.
+  /// Skips optional work while many members start concurrently and overload us
+  /// (state/overload.hpp). We don't repeat pings to peers that are slow or don't know us yet. We
+  /// also stop gossiping joins, which then spread when members exchange their whole member lists.
   void shed_load();
 
   shared_state shared_;

@@ -1,4 +1,4 @@
-# lifering::tenants, durable state for each tenant: a library of its own on top of lifering::ownership.
+# lifering::tenants, durable state for each tenant: a separate library on top of lifering::ownership.
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
 lifering_messages(messages tenants tenants)

@@ -9,21 +9,21 @@ namespace lifering::tenants_detail {
 namespace {
 
 /// How many times in a row we resend a request without a pause, because the reply was a redirect or
-/// demanded a new ticket.
+/// demanded a new clock reading.
 constexpr unsigned max_hops = 6;
 /// The range of the pause before a failed request is sent again.
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
 /// The pending requests of all tenants together may take this many times `max_queue_size` bytes.
 constexpr std::uint64_t max_full_queues = 64;
-/// For how long we reuse a ticket. The older it is, the more the clocks may have drifted.
-constexpr milliseconds ticket_cache_time{10'000};
+/// For how long we reuse a clock reading. The older it is, the more the clocks may have drifted.
+constexpr milliseconds clock_reading_ttl{10'000};
 /// For how long after its timeout a change may still be stored, and its response is kept. It covers
 /// the last save, and the error of our estimate of the store's clock.
 constexpr milliseconds expiry_margin{30'000};
-/// A request that crashes its holder would crash each next one. But one repeat is needed, so that
-/// the other requests of that holder outlast the crash.
-constexpr std::size_t max_silent_holders = 2;
+/// A request that crashes its holder would crash each next one. But one retry is needed, so that
+/// the other requests of that holder survive the crash.
+constexpr std::size_t max_unresponsive_holders = 2;
 
 /// Stands in for the category of a rejection's code, if the application has not listed that.
 class unlisted_category final : public std::error_category {
@@ -48,8 +48,8 @@ std::error_code rejection_code(const portable_code& code,
   return {value, unlisted};
 }
 
-result<std::string> failure(errc code, const request& asked, const std::string& what) {
-  return {{code, "request for tenant " + base::quoted(asked.key) + ' ' + what}, {}};
+result<std::string> failure(errc code, const request& req, const std::string& what) {
+  return {{code, "request for tenant " + base::quoted(req.key) + ' ' + what}, {}};
 }
 
 }  // namespace
@@ -77,81 +77,82 @@ result<std::string> result_of(reply last, std::span<const std::error_category* c
   }
 }
 
-std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now) {
+std::uint64_t caller::begin(request req, milliseconds timeout, time_point now) {
   const std::uint64_t number = ++last_number_;
   const result<> allowed =
       timeout > milliseconds::zero()
-          ? check_room(asked)
-          : failure(errc::timed_out, asked, "timed out: its timeout had expired before the call");
+          ? check_room(req)
+          : failure(errc::timed_out, req, "timed out: its timeout had expired before the call");
   if (!allowed) {
-    out_.results.push_back({number, asked.type, std::move(asked.key), {}, {allowed, {}}});
+    out_.results.push_back({number, req.type, std::move(req.key), {}, {allowed, {}}});
     return number;
   }
 
   timeout = std::min(timeout, max_timeout);
-  queued_bytes_[asked.key] += queued_size_of(asked);
-  pending_bytes_ += queued_size_of(asked);
-  asked.caller = id_;
-  asked.number = number;
+  queued_bytes_[req.key] += queued_size_of(req);
+  pending_bytes_ += queued_size_of(req);
+  req.caller = id_;
+  req.number = number;
   call& pending =
-      calls_.emplace(number, call{std::move(asked), now + timeout, timeout}).first->second;
+      calls_.emplace(number, call{std::move(req), now + timeout, timeout}).first->second;
   make_attempt(pending, now);
   return number;
 }
 
-result<> caller::check_room(const request& asked) const {
-  const auto waiting = queued_bytes_.find(asked.key);
+result<> caller::check_room(const request& req) const {
+  const auto waiting = queued_bytes_.find(req.key);
   const bool is_queue_full = waiting != queued_bytes_.end() &&
-                             waiting->second + queued_size_of(asked) > options_.max_queue_size;
+                             waiting->second + queued_size_of(req) > options_.max_queue_size;
   if (!is_queue_full && pending_bytes_ < max_full_queues * options_.max_queue_size) return {};
-  const std::string subject =
-      is_queue_full ? "tenant " + base::quoted(asked.key) : "all tenants combined";
-  return {errc::busy, "too many pending requests for " + subject + " (max_queue_size is " +
+  const std::string scope =
+      is_queue_full ? "tenant " + base::quoted(req.key) : "all tenants combined";
+  return {errc::busy, "too many pending requests for " + scope + " (max_queue_size is " +
                           std::to_string(options_.max_queue_size) + " bytes); retry later"};
 }
 
-void caller::take_ticket(const std::string& address, const ticket& given, time_point now) {
+void caller::cache_clock_reading(const std::string& address, const clock_reading& given,
+                                 time_point now) {
   if (given.member == 0 || given.store == store_time{}) return;
-  if (!tickets_.insert_or_assign(address, dated_ticket{given, now}).second) return;
-  std::erase_if(tickets_,
-                [&](const auto& each) { return now >= each.second.received + ticket_cache_time; });
+  if (!clock_readings_.insert_or_assign(address, cached_reading{given, now}).second) return;
+  std::erase_if(clock_readings_,
+                [&](const auto& each) { return now >= each.second.received + clock_reading_ttl; });
 }
 
-bool caller::must_spare(const call& pending, std::uint64_t member) {
-  return pending.silent_holders.size() >= max_silent_holders &&
-         std::ranges::count(pending.silent_holders, member) == 0;
+bool caller::must_not_send_to(const call& pending, std::uint64_t member) {
+  return pending.unresponsive_holders.size() >= max_unresponsive_holders &&
+         std::ranges::count(pending.unresponsive_holders, member) == 0;
 }
 
-void caller::use_ticket(call& pending, time_point now) {
-  request& asked = pending.asked;
-  asked.holder = 0;
-  const auto found = tickets_.find(pending.address);
-  if (found == tickets_.end()) return;
+void caller::use_clock_reading(call& pending, time_point now) {
+  request& req = pending.req;
+  req.holder = 0;
+  const auto found = clock_readings_.find(pending.address);
+  if (found == clock_readings_.end()) return;
   const auto& [given, received] = found->second;
-  if (now >= received + ticket_cache_time || must_spare(pending, given.member)) return;
+  if (now >= received + clock_reading_ttl || must_not_send_to(pending, given.member)) return;
 
-  // Express the request's deadline on the holder's clock: the timestamp in the holder's ticket,
-  // plus the time from the ticket's arrival to our deadline, minus 1/64 for clock drift. The result
-  // is a little early, which is the safe side.
+  // Express the request's deadline on the holder's clock: the holder's clock reading, plus the time
+  // from the reading's arrival to our deadline, minus 1/64 for clock drift. The result is a little
+  // early, which is the safe side.
   const auto left = std::max<std::int64_t>((pending.deadline - received) / milliseconds(1), 0);
-  asked.holder = given.member;
-  asked.deadline = given.steady + static_cast<std::uint64_t>(left - left / 64);
-  if (asked.expires == store_time{})
-    asked.expires = given.store + milliseconds(left) + expiry_margin;
-  asked.is_repeat = pending.may_be_applied || pending.open_attempts > 0;
-  if (std::ranges::count(pending.silent_holders, given.member) == 0)
-    pending.silent_holders.push_back(given.member);
+  req.holder = given.member;
+  req.deadline = given.steady + static_cast<std::uint64_t>(left - left / 64);
+  if (req.expires == store_time{}) req.expires = given.store + milliseconds(left) + expiry_margin;
+  req.is_retry = pending.may_be_applied || pending.open_attempts > 0;
+  if (std::ranges::count(pending.unresponsive_holders, given.member) == 0)
+    pending.unresponsive_holders.push_back(given.member);
 }
 
 void caller::make_attempt(call& pending, time_point now) {
   if (pending.address.empty()) pending.hops = 0;
   // A live connection loses nothing. Resending on it would only add to an overload.
   if (std::ranges::count(pending.awaited, pending.address) == 0) {
-    use_ticket(pending, now);
+    use_clock_reading(pending, now);
     ++pending.open_attempts;
     request& sent =
-        out_.attempts.emplace_back(attempt{pending.address, pending.asked, pending.deadline}).asked;
-    if (sent.holder == 0) sent.body.clear();  // Without a ticket, the request can't be executed.
+        out_.attempts.emplace_back(attempt{pending.address, pending.req, pending.deadline}).req;
+    if (sent.holder == 0)
+      sent.body.clear();  // Without a clock reading, the request can't be executed.
     if (!pending.address.empty()) {
       pending.awaited.push_back(pending.address);
       if (pending.failures == 0)
@@ -162,10 +163,10 @@ void caller::make_attempt(call& pending, time_point now) {
 }
 
 void caller::schedule(call& pending, time_point due, std::string address) {
-  due_.erase({pending.due, pending.asked.number});
+  due_.erase({pending.due, pending.req.number});
   pending.due = std::min(due, pending.deadline);
   pending.address = std::move(address);
-  due_.emplace(pending.due, pending.asked.number);
+  due_.emplace(pending.due, pending.req.number);
 }
 
 void caller::handle_reply(std::uint64_t number, const std::string& address, reply got,
@@ -179,7 +180,7 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   // ignore its content and retry.
   if (!address.empty() && (got.caller != id_ || got.number != number))
     got = {.text = address + " sent a response for a different request", .may_be_applied = true};
-  take_ticket(address, got.new_ticket, now);
+  cache_clock_reading(address, got.sender_clocks, now);
 
   if (is_final(got.type))
     return end(number, result_of(std::move(got), options_.error_categories), now);
@@ -192,34 +193,37 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
 
 /// errc::busy promises that the request is never applied, so it must hold for every attempt.
 void caller::give_up(call& pending, time_point now) {
-  const request& asked = pending.asked;
-  const bool is_read = asked.type == operation::read;
+  const request& req = pending.req;
+  const bool is_read = req.type == operation::read;
   if (!is_read && pending.open_attempts > 0) return schedule(pending, pending.deadline, "");
-  end(asked.number,
+  end(req.number,
       !is_read && pending.may_be_applied
-          ? failure(errc::unreachable, asked,
+          ? failure(errc::unreachable, req,
                     "may have been applied, but was not retried because " + *pending.overload)
-          : failure(errc::busy, asked, "was rejected because " + *pending.overload),
+          : failure(errc::busy, req, "was rejected because " + *pending.overload),
       now);
 }
 
 void caller::retry(call& pending, const std::string& address, const reply& got, time_point now) {
-  if (got.type == reply_type::needs_ticket && must_spare(pending, got.new_ticket.member)) {
-    return end(pending.asked.number,
+  if (got.type == reply_type::needs_clock_reading &&
+      must_not_send_to(pending, got.sender_clocks.member)) {
+    return end(pending.req.number,
                {{errc::unreachable, "not retrying the request for tenant " +
-                                        base::quoted(pending.asked.key) +
+                                        base::quoted(pending.req.key) +
                                         " because it may be causing crashes: two members "
                                         "became unresponsive while handling it"},
                 {}},
                now);
   }
-  const bool had_ticket = std::erase(pending.silent_holders, got.new_ticket.member) != 0;
-  // A request expires at its holder slightly before our deadline; see use_ticket(). Resending it
-  // for the remaining time would only add to the overload that has delayed it.
-  if (got.type == reply_type::needs_ticket && had_ticket &&
+  const bool was_executable =
+      std::erase(pending.unresponsive_holders, got.sender_clocks.member) != 0;
+  // A request expires at its holder slightly before our deadline; see use_clock_reading().
+  // Resending it for the remaining time would only add to the overload that has delayed it.
+  if (got.type == reply_type::needs_clock_reading && was_executable &&
       now >= pending.deadline - pending.timeout / 32)
     return schedule(pending, pending.deadline, "");
-  const bool is_error = got.type != reply_type::redirect && got.type != reply_type::needs_ticket;
+  const bool is_error =
+      got.type != reply_type::redirect && got.type != reply_type::needs_clock_reading;
   if (!is_error && ++pending.hops <= max_hops) {
     schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
     // An attempt at this member is left to advance(), or the driver could recurse without end.
@@ -248,13 +252,12 @@ void caller::end(std::uint64_t number, result<std::string> outcome, time_point n
   const auto removed = calls_.extract(number);
   if (!removed) return;
   call& ended = removed.mapped();
-  request& asked = ended.asked;
+  request& req = ended.req;
   due_.erase({ended.due, number});
-  pending_bytes_ -= queued_size_of(asked);
-  if ((queued_bytes_.at(asked.key) -= queued_size_of(asked)) == 0) queued_bytes_.erase(asked.key);
+  pending_bytes_ -= queued_size_of(req);
+  if ((queued_bytes_.at(req.key) -= queued_size_of(req)) == 0) queued_bytes_.erase(req.key);
   const time_point began = ended.deadline - ended.timeout;
-  out_.results.push_back(
-      {number, asked.type, std::move(asked.key), now - began, std::move(outcome)});
+  out_.results.push_back({number, req.type, std::move(req.key), now - began, std::move(outcome)});
 }
 
 void caller::advance(time_point now) {
@@ -267,7 +270,7 @@ void caller::advance(time_point now) {
     const std::string why = pending.last_error.empty()
                                 ? "the tenant is busy or is moving to another member"
                                 : pending.last_error;
-    end(pending.asked.number, failure(errc::timed_out, pending.asked, "timed out: " + why), now);
+    end(pending.req.number, failure(errc::timed_out, pending.req, "timed out: " + why), now);
   }
 }
 

@@ -42,7 +42,7 @@ class caller {
     /// The member to send to. Empty means this member, which serves the request or names the
     /// holder.
     std::string address;
-    request asked;
+    request req;
     time_point deadline;  ///< When the request times out.
   };
   /// A request that has ended.
@@ -63,15 +63,15 @@ class caller {
   caller(std::uint64_t id, const tenants_options& options) : id_(id), options_(options) {}
 
   /// Returns the request's number, and makes its first attempt, which goes to this member.
-  std::uint64_t begin(request asked, milliseconds timeout, time_point now);
+  std::uint64_t begin(request req, milliseconds timeout, time_point now);
   /// Handles a reply from `address` to any attempt of that request, however late.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
   /// Reports that `address` won't reply to that request, because the connection has failed. The
   /// driver must end each attempt with exactly one reply or failure, or the request times out.
   void handle_failure(std::uint64_t number, const std::string& address, const std::string& reason,
                       bool may_be_delivered, time_point now);
-  /// Takes a ticket of the member at `address`, which is empty for this member.
-  void take_ticket(const std::string& address, const ticket& given, time_point now);
+  /// Caches a clock reading of the member at `address`, which is empty for this member.
+  void cache_clock_reading(const std::string& address, const clock_reading& given, time_point now);
   /// Ends the request, unless it has ended.
   void end(std::uint64_t number, result<std::string> outcome, time_point now);
   /// Makes the attempts that are due, and ends the requests whose time is over.
@@ -81,27 +81,28 @@ class caller {
   effects& out() { return out_; }
 
  private:
-  /// A member's ticket, and when we received it.
-  struct dated_ticket {
-    ticket given{};
+  /// A member's clock reading, and when we received it.
+  struct cached_reading {
+    clock_reading given{};
     time_point received{};
   };
   /// A request that has not ended yet.
   struct call {
-    request asked;
+    request req;
     time_point deadline;
     milliseconds timeout;
     time_point due{};       ///< When the next attempt is made, or the request times out.
     std::string address{};  ///< Where the next attempt goes.
-    /// How many times in a row the request was resent at once, after a redirect or with a new
-    /// ticket.
+    /// How many times in a row the request was resent immediately, after a redirect or with a new
+    /// clock reading.
     unsigned hops = 0;
     unsigned failures = 0;  ///< The failed attempts so far. Each lengthens the next pause.
     std::string last_error{};
     /// The addresses that have received the request on a live connection, and still owe a reply.
     std::vector<std::string> awaited{};
-    /// The members that have been allowed to execute the request, and have not given it back.
-    std::vector<std::uint64_t> silent_holders{};
+    /// The members that have been allowed to execute the request, and have not replied that it
+    /// should be retried.
+    std::vector<std::uint64_t> unresponsive_holders{};
     unsigned open_attempts = 0;   ///< The attempts that still lack a reply or a failure.
     bool may_be_applied = false;  ///< One of the other attempts may have been applied.
     /// The text of a reply_type::busy. Once it is set, there are no further attempts.
@@ -109,7 +110,7 @@ class caller {
   };
 
   /// Returns the error if there is no room for another pending request.
-  result<> check_room(const request& asked) const;
+  result<> check_room(const request& req) const;
   /// Ends a request that was rejected as `busy`, as soon as we know what to report.
   void give_up(call& pending, time_point now);
   /// Schedules the next attempt after a reply that is not final.
@@ -117,10 +118,10 @@ class caller {
   void make_attempt(call& pending, time_point now);
   /// Sets when the request's next attempt is made, and the address to which it goes.
   void schedule(call& pending, time_point due, std::string address);
-  /// Allows the member at call::address to execute the next attempt, if we have its ticket.
-  void use_ticket(call& pending, time_point now);
+  /// Allows the member at call::address to execute the next attempt, if we have its clock reading.
+  void use_clock_reading(call& pending, time_point now);
   /// Whether that member must not get the request, because it may have crashed two others.
-  static bool must_spare(const call& pending, std::uint64_t member);
+  static bool must_not_send_to(const call& pending, std::uint64_t member);
 
   const std::uint64_t id_;  ///< Identifies this caller in its requests.
   const tenants_options& options_;
@@ -131,8 +132,8 @@ class caller {
   std::set<std::pair<time_point, std::uint64_t>> due_;
   /// The size of each tenant's pending requests, by its key.
   std::unordered_map<std::string, std::size_t> queued_bytes_;
-  /// The latest ticket from each address. Reusing it saves the next request a round trip.
-  std::map<std::string, dated_ticket> tickets_;
+  /// The latest clock reading from each address. Reusing it saves the next request a round trip.
+  std::map<std::string, cached_reading> clock_readings_;
   effects out_;
 };
 

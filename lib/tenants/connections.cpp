@@ -31,8 +31,8 @@ constexpr std::size_t min_shared_bytes = 64 << 20;
 constexpr send_buffer::limits send_limits{.write = 64 << 10, .queue = 1 << 20, .total = 64 << 20};
 
 constexpr base::duration check_interval = 1s;
-/// For how long a peer may leave what we have sent unconfirmed.
-constexpr base::duration max_silence = 3s;
+/// For how long a peer may leave a heartbeat unacknowledged.
+constexpr base::duration heartbeat_timeout = 3s;
 /// A dialer closes a connection that has brought nothing for this long, and its peer does so after
 /// twice the time.
 constexpr base::duration max_idle = 60s;
@@ -40,7 +40,7 @@ constexpr base::duration max_idle = 60s;
 constexpr std::size_t chunk_size = 256 << 10;
 /// The time limit for writing one chunk.
 constexpr base::duration max_write_time = 20s;
-/// For this long after a connection has failed, requests for its address fail at once.
+/// For this long after a connection has failed, requests for its address fail immediately.
 constexpr base::duration redial_pause = 50ms;
 /// For how long stop() waits for the last writes.
 constexpr base::duration max_linger = 500ms;
@@ -51,11 +51,11 @@ std::span<std::uint8_t> as_bytes(std::string& text) {
 
 }  // namespace
 
-class links::driver {
+class connections::driver {
  public:
   struct outgoing_request {
     std::string address;
-    request asked;
+    request req;
     base::time_point deadline;
   };
 
@@ -73,10 +73,10 @@ class links::driver {
                                              monitor(members).local_address(), default_port_offset),
               "tenants_options::bind (default: gossip port + 2000)",
               {std::bind_front(&driver::on_accepted, this),
-               [this](const std::string& warning) { events_.on_port_trouble(warning); },
+               [this](const std::string& warning) { events_.on_port_error(warning); },
                [this](std::error_code error) {
-                 events_.on_port_trouble("failed to accept a connection on the tenants port: " +
-                                         error.message());
+                 events_.on_port_error("failed to accept a connection on the tenants port: " +
+                                       error.message());
                }}),
         address_(port_.advertised(options.advertise, members.self().address)) {}
 
@@ -85,7 +85,7 @@ class links::driver {
   void start() {
     net::io::post(port_.strand(), [this] {
       port_.start();
-      check_links();
+      check_connections();
     });
     thread_ = base::start_thread("lifering-links", mask_, [this] { io_.run(); });
   }
@@ -113,18 +113,19 @@ class links::driver {
 
   /// Workers can produce replies faster than the thread sends them. So a reply goes straight into
   /// the send buffer, which drops large replies when it is full.
-  void respond(link_id to, reply made) {
+  void respond(connection_id to, reply made) {
     base::unique_lock lock(mutex_);
     if (is_stopped_) return;
     wake_thread();
     unsent_.push(to, std::move(made), base::boot_time());
-    links_with_new_replies_.insert(to);
+    connections_with_new_replies_.insert(to);
   }
 
  private:
   /// One connection with its buffers.
-  struct link final : net::connection_user, std::enable_shared_from_this<link> {
-    link(driver& parent, std::unique_ptr<net::connection> made, link_id number, std::string dialed)
+  struct connection final : net::connection_user, std::enable_shared_from_this<connection> {
+    connection(driver& parent, std::unique_ptr<net::connection> made, connection_id number,
+               std::string dialed)
         : owner(parent),
           stream(std::move(made)),
           id(number),
@@ -157,9 +158,9 @@ class links::driver {
     void read_completed(std::error_code error, std::size_t size) override {
       if (is_closed) return;
       if (error) return owner.close(*this, "the connection was closed");
-      heard_at = base::boot_time();
+      received_at = base::boot_time();
       awaited_since = base::never;
-      owes_receipt = !is_dialed();
+      owes_ack = !is_dialed();
       owner.receive(*this, {input.data(), size});
       if (is_closed) return;
       if (size == input.size() && protocol.is_authenticated())
@@ -207,24 +208,24 @@ class links::driver {
 
     driver& owner;
     const std::unique_ptr<net::connection> stream;
-    const link_id id;
+    const connection_id id;
     const std::string address;  ///< Where we have dialed. Empty if we have accepted.
     channel protocol;
     bool is_connected = !is_dialed();
     bool is_closed = false;
     bool is_reading = false;
-    bool owes_receipt = false;  ///< We have read bytes that we have yet to confirm.
+    bool owes_ack = false;  ///< We have read bytes that we have yet to acknowledge.
     const base::time_point began = base::boot_time();
-    base::time_point heard_at = began;
-    base::time_point awaited_since = base::never;  ///< When we sent the unconfirmed heartbeat.
+    base::time_point received_at = began;
+    base::time_point awaited_since = base::never;  ///< When we sent the unacknowledged heartbeat.
     base::time_point writing_since = base::never;  ///< When the current chunk's write began.
-    std::unordered_set<std::uint64_t> unanswered;  ///< The numbers of our requests.
+    std::unordered_set<std::uint64_t> pending_requests;  ///< The numbers of our requests.
 
     std::string input = std::string(256, '\0');  ///< The read buffer, which grows when it fills.
     std::string in_flight;    ///< The bytes of the asynchronous write in progress.
     std::size_t written = 0;  ///< How many of them have been passed to the stream.
   };
-  using link_ptr = std::shared_ptr<link>;
+  using connection_ptr = std::shared_ptr<connection>;
 
   /// The connections to an address that have failed since its last handshake.
   struct failures {
@@ -234,22 +235,23 @@ class links::driver {
   };
 
   void on_accepted(std::unique_ptr<net::connection> accepted, const endpoint&) {
-    std::vector<link*> strangers;
+    std::vector<connection*> unauthenticated;
     for (const auto& [id, each] : accepted_) {
-      if (!each->protocol.is_authenticated()) strangers.push_back(each.get());
+      if (!each->protocol.is_authenticated()) unauthenticated.push_back(each.get());
     }
-    if (std::ssize(strangers) >= net::stream_port::max_unauthenticated) close(*strangers[0], "");
+    if (std::ssize(unauthenticated) >= net::stream_port::max_unauthenticated)
+      close(*unauthenticated[0], "");
     if (accepted_.size() >= max_accepted) {
-      const auto heard_at = [](const auto& each) { return each.second->heard_at; };
-      close(*std::ranges::min_element(accepted_, {}, heard_at)->second, "");
+      const auto received_at = [](const auto& each) { return each.second->received_at; };
+      close(*std::ranges::min_element(accepted_, {}, received_at)->second, "");
     }
-    const auto made = std::make_shared<link>(*this, std::move(accepted), ++last_id_, "");
+    const auto made = std::make_shared<connection>(*this, std::move(accepted), ++last_id_, "");
     accepted_.emplace(made->id, made);
     made->write_and_read();
   }
 
   /// Passes the messages that these bytes complete to the listener.
-  void receive(link& from, std::string_view bytes) {
+  void receive(connection& from, std::string_view bytes) {
     const auto messages = from.protocol.receive(bytes);
     if (!messages) return reject(from, messages.message);
     if (from.is_dialed() && from.protocol.is_authenticated()) failures_.erase(from.address);
@@ -260,35 +262,35 @@ class links::driver {
   }
 
   /// Returns false if the message is malformed.
-  bool deliver(link& from, std::string_view message) {
+  bool deliver(connection& from, std::string_view message) {
     if (from.is_dialed()) {
       reply got;
       if (!decode(message, got)) return false;
       deliver(from, std::move(got));
     } else {
-      request asked;
-      if (!decode(message, asked)) return false;
-      events_.on_request(from.id, std::move(asked));
+      request req;
+      if (!decode(message, req)) return false;
+      events_.on_request(from.id, std::move(req));
     }
     return true;
   }
 
-  void deliver(link& from, reply got) {
-    from.unanswered.erase(got.number);
+  void deliver(connection& from, reply got) {
+    from.pending_requests.erase(got.number);
     events_.on_reply(from.address, std::move(got));
   }
 
-  bool is_send_queue_full(const link& checked) const {
+  bool is_send_queue_full(const connection& checked) const {
     const base::unique_lock lock(mutex_);
     return unsent_.is_full(checked.id);
   }
 
-  void reject(link& from, const std::string& reason) {
+  void reject(connection& from, const std::string& reason) {
     events_.on_bad_message();
     close(from, reason);
   }
 
-  bool exceeds_receive_buffer(const link& checked) const {
+  bool exceeds_receive_buffer(const connection& checked) const {
     if (checked.unparsed() <= max_own_bytes) return false;
     std::size_t total = 0;
     for (const auto& [address, each] : dialed_)
@@ -300,45 +302,45 @@ class links::driver {
 
   /// The messages of one moment share a wakeup of the thread, and a write.
   void wake_thread() LIFERING_REQUIRES(mutex_) {
-    if (new_requests_.empty() && links_with_new_replies_.empty())
+    if (new_requests_.empty() && connections_with_new_replies_.empty())
       net::io::post(port_.strand(), [this] { send_new_messages(); });
   }
 
   void send_new_messages() {
     base::unique_lock lock(mutex_);
     std::vector<outgoing_request> requests = std::exchange(new_requests_, {});
-    std::vector<link_ptr> used;
-    for (const link_id id : std::exchange(links_with_new_replies_, {})) {
+    std::vector<connection_ptr> used;
+    for (const connection_id id : std::exchange(connections_with_new_replies_, {})) {
       // If the connection is closed, the caller notices that, and retries.
       const auto found = accepted_.find(id);
       found == accepted_.end() ? unsent_.close(id) : used.push_back(found->second);
     }
     lock.unlock();
     for (outgoing_request& each : requests) {
-      const link_ptr to = enqueue(each);
+      const connection_ptr to = enqueue(each);
       if (to && std::ranges::count(used, to) == 0) used.push_back(to);
     }
-    for (const link_ptr& each : used)
+    for (const connection_ptr& each : used)
       each->write_and_read();
     report_dropped_requests();
   }
 
   /// Returns the connection that has the request to write, or null.
-  link_ptr enqueue(outgoing_request& message) {
-    auto& [address, asked, deadline] = message;
-    const link_ptr to = find_or_dial(address);
+  connection_ptr enqueue(outgoing_request& message) {
+    auto& [address, req, deadline] = message;
+    const connection_ptr to = find_or_dial(address);
     if (!to) {
-      events_.on_failure(address, asked.number, failures_[address].reason, false);
+      events_.on_failure(address, req.number, failures_[address].reason, false);
       return nullptr;
     }
-    to->unanswered.insert(asked.number);
+    to->pending_requests.insert(req.number);
     base::unique_lock lock(mutex_);
-    unsent_.push(to->id, std::move(asked), deadline, base::boot_time());
+    unsent_.push(to->id, std::move(req), deadline, base::boot_time());
     return to;
   }
 
   /// A sealed message has a sequence number and can't be dropped, so we seal as late as possible.
-  void seal_next_batch(link& to) {
+  void seal_next_batch(connection& to) {
     base::unique_lock lock(mutex_);
     const std::vector<send_buffer::message> batch = unsent_.take(to.id, base::boot_time());
     lock.unlock();
@@ -358,7 +360,7 @@ class links::driver {
     }
   }
 
-  link_ptr find_or_dial(const std::string& address) {
+  connection_ptr find_or_dial(const std::string& address) {
     if (const auto found = dialed_.find(address); found != dialed_.end()) return found->second;
     const auto failed = failures_.find(address);
     if (failed != failures_.end() && base::boot_time() < failed->second.last + redial_pause)
@@ -369,7 +371,7 @@ class links::driver {
       note_failure(address, error.message());
       return nullptr;
     }
-    const auto made = std::make_shared<link>(*this, std::move(stream), ++last_id_, address);
+    const auto made = std::make_shared<connection>(*this, std::move(stream), ++last_id_, address);
     dialed_.emplace(address, made);
     made->stream->connect(made);
     return made;
@@ -380,11 +382,11 @@ class links::driver {
     failures& so_far = failures_.try_emplace(address, failures{now}).first->second;
     so_far.last = now;
     so_far.reason = reason;
-    if (now >= so_far.first + max_silence) events_.on_unreachable(address, reason);
+    if (now >= so_far.first + heartbeat_timeout) events_.on_unreachable(address, reason);
   }
 
-  std::vector<link_ptr> all_links() const {
-    std::vector<link_ptr> all;
+  std::vector<connection_ptr> all_connections() const {
+    std::vector<connection_ptr> all;
     for (const auto& [address, each] : dialed_)
       all.push_back(each);
     for (const auto& [id, each] : accepted_)
@@ -393,34 +395,33 @@ class links::driver {
   }
 
   /// Why the connection must be closed at `time`, or null.
-  static const char* expiry_of(const link& checked, base::time_point time) {
+  static const char* expiry_of(const connection& checked, base::time_point time) {
     using port = net::stream_port;
     const bool is_unresponsive =
-        (checked.is_connected ? time - max_silence >= checked.awaited_since
+        (checked.is_connected ? time - heartbeat_timeout >= checked.awaited_since
                               : time >= checked.began + port::connect_timeout) ||
         (!checked.protocol.is_authenticated() &&
          time >= checked.began + port::authentication_timeout) ||
-        time >= checked.heard_at + (checked.is_dialed() ? 1 : 2) * max_idle;
+        time >= checked.received_at + (checked.is_dialed() ? 1 : 2) * max_idle;
     if (is_unresponsive)
       return "the peer is unresponsive; it may be suspended, partitioned or blocked by a firewall";
     return time - max_write_time >= checked.writing_since ? "the connection is too slow" : nullptr;
   }
 
-  /// Sends heartbeats, and closes the connections that have expired. That is judged by the time of
+  /// Sends heartbeats, and closes the connections that have expired. That is decided by the time of
   /// the previous check, because data may have arrived while our own thread was delayed.
-  void check_links() {
+  void check_connections() {
     const base::time_point before = std::exchange(checked_at_, base::boot_time());
-    for (const link_ptr& each : all_links()) {
+    for (const connection_ptr& each : all_connections()) {
       if (const char* reason = expiry_of(*each, before)) {
         close(*each, reason);
         continue;
       }
-      const bool must_probe = !each->unanswered.empty() && each->awaited_since == base::never;
+      const bool must_probe = !each->pending_requests.empty() && each->awaited_since == base::never;
       if (must_probe) each->awaited_since = checked_at_;
-      const bool must_confirm = std::exchange(each->owes_receipt, false);
+      const bool must_ack = std::exchange(each->owes_ack, false);
       // Unsent bytes serve as a heartbeat too.
-      if ((must_probe || must_confirm) && each->protocol.is_authenticated() &&
-          !each->is_writing()) {
+      if ((must_probe || must_ack) && each->protocol.is_authenticated() && !each->is_writing()) {
         each->protocol.send("");
         each->write_and_read();
       }
@@ -429,22 +430,22 @@ class links::driver {
                   [&](const auto& each) { return before >= each.second.last + max_idle; });
     timer_.expires_after(check_interval);
     port_.pending().wait(timer_, [this] {
-      if (!is_closing_) check_links();
+      if (!is_closing_) check_connections();
     });
   }
 
-  void close(link& ending, const std::string& reason) {
+  void close(connection& ending, const std::string& reason) {
     if (std::exchange(ending.is_closed, true)) return;
-    const link_ptr kept = ending.shared_from_this();
+    const connection_ptr kept = ending.shared_from_this();
     ending.stream->close();
     base::unique_lock lock(mutex_);
     unsent_.close(ending.id);
     lock.unlock();
     if (!ending.is_dialed()) return void(accepted_.erase(ending.id));
     dialed_.erase(ending.address);
-    if (ending.unanswered.empty() || is_closing_) return;
+    if (ending.pending_requests.empty() || is_closing_) return;
     note_failure(ending.address, reason);
-    for (const std::uint64_t number : ending.unanswered)
+    for (const std::uint64_t number : ending.pending_requests)
       events_.on_failure(ending.address, number, reason, ending.protocol.is_authenticated());
   }
 
@@ -454,7 +455,7 @@ class links::driver {
     const auto is_writing = [](const auto& each) { return each.second->is_writing(); };
     if (base::boot_time() < deadline && std::ranges::any_of(accepted_, is_writing))
       return port_.pending().wait(timer_, [this, deadline] { close_port_by(deadline); });
-    for (const link_ptr& each : all_links())
+    for (const connection_ptr& each : all_connections())
       close(*each, "");
     port_.close();
   }
@@ -471,49 +472,49 @@ class links::driver {
   // Only the thread uses these.
   net::io::timer timer_{port_.strand()};
   base::time_point checked_at_ = base::boot_time();
-  std::map<std::string, link_ptr> dialed_;    ///< By address.
-  std::map<link_id, link_ptr> accepted_;      ///< The oldest first.
-  std::map<std::string, failures> failures_;  ///< By address.
-  link_id last_id_ = 0;
+  std::map<std::string, connection_ptr> dialed_;      ///< By address.
+  std::map<connection_id, connection_ptr> accepted_;  ///< The oldest first.
+  std::map<std::string, failures> failures_;          ///< By address.
+  connection_id last_id_ = 0;
   bool is_closing_ = false;
 
   mutable base::mutex mutex_;
   send_buffer unsent_ LIFERING_GUARDED_BY(mutex_){send_limits};
   /// These wait for the thread, because only it may dial. Their senders limit their number.
   std::vector<outgoing_request> new_requests_ LIFERING_GUARDED_BY(mutex_);
-  std::set<link_id> links_with_new_replies_ LIFERING_GUARDED_BY(mutex_);
+  std::set<connection_id> connections_with_new_replies_ LIFERING_GUARDED_BY(mutex_);
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::jthread thread_;
 };
 
-links::links(cluster& members, const tenants_options& options, listener& events)
+connections::connections(cluster& members, const tenants_options& options, listener& events)
     : driver_(std::make_unique<driver>(members, options, events)) {}
 
-links::~links() {
+connections::~connections() {
   stop();
 }
 
-const std::string& links::address() const {
+const std::string& connections::address() const {
   return driver_->address();
 }
 
-void links::start() {
+void connections::start() {
   driver_->start();
 }
 
-void links::flush() {
+void connections::flush() {
   driver_->flush();
 }
 
-void links::stop() {
+void connections::stop() {
   driver_->stop();
 }
 
-void links::send(std::string address, request asked, base::time_point deadline) {
-  driver_->send({std::move(address), std::move(asked), deadline});
+void connections::send(std::string address, request req, base::time_point deadline) {
+  driver_->send({std::move(address), std::move(req), deadline});
 }
 
-void links::respond(link_id to, reply made) {
+void connections::respond(connection_id to, reply made) {
   driver_->respond(to, std::move(made));
 }
 

@@ -47,8 +47,8 @@ std::invoke_result_t<Call> result_of_store(Call call) {
 
 }  // namespace
 
-shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_factory make,
-             tenants_options options)
+tenants_driver::tenants_driver(cluster& members, std::shared_ptr<state_store> states,
+                               tenant_factory make, tenants_options options)
     : cluster_(members),
       options_(std::move(options)),
       factory_(std::move(make)),
@@ -69,7 +69,7 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
 
 // --- Running the state machines ---
 
-void shell::drive(auto input) {
+void tenants_driver::drive(auto input) {
   base::unique_lock lock(mutex_);
   const time_point now = boot_time();
   input(now);
@@ -99,13 +99,13 @@ void shell::drive(auto input) {
   perform(of_caller);
 }
 
-void shell::perform(caller::effects& effects) {
-  for (auto& [address, asked, deadline] : effects.attempts)
-    address.empty() ? serve(this_member, std::move(asked))
-                    : links_->send(std::move(address), std::move(asked), deadline);
+void tenants_driver::perform(caller::effects& effects) {
+  for (auto& [address, req, deadline] : effects.attempts)
+    address.empty() ? serve(this_member, std::move(req))
+                    : connections_->send(std::move(address), std::move(req), deadline);
 }
 
-void shell::perform(scheduler::effects& effects) {
+void tenants_driver::perform(scheduler::effects& effects) {
   for (unsigned i = 0; i < effects.new_workers; ++i)
     workers_.post([self = shared_from_this()] { self->run_tasks(); });
   for (const std::string& key : effects.served_keys)
@@ -117,12 +117,12 @@ void shell::perform(scheduler::effects& effects) {
     static_cast<void>(keys_->deactivate(key));
 }
 
-time_point shell::next_deadline() const {
+time_point tenants_driver::next_deadline() const {
   return std::min(
       {caller_.next_deadline(), scheduler_.next_deadline(), scheduler_.next_worker_check_at()});
 }
 
-void shell::run_timers() {
+void tenants_driver::run_timers() {
   for (time_point next_report{}; !is_stopped_;) {
     drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
       caller_.advance(now);
@@ -140,7 +140,7 @@ void shell::run_timers() {
   }
 }
 
-void shell::check_workers() {
+void tenants_driver::check_workers() {
   base::unique_lock lock(mutex_);
   if (boot_time() < scheduler_.next_worker_check_at()) return;
   const std::vector<pid_t> threads = task_threads_;
@@ -154,10 +154,10 @@ void shell::check_workers() {
             LIFERING_REQUIRES(mutex_) { scheduler_.set_worker_limit(blocked, cpus_, now); });
 }
 
-void shell::run_tasks() {
+void tenants_driver::run_tasks() {
   const pid_t thread = base::thread_id();
   for (bool is_abandoned = false; !is_abandoned;) {
-    resident* task = nullptr;
+    activation* task = nullptr;
     drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
       task = scheduler_.next_task(now);
       if (task != nullptr) task_threads_.push_back(thread);
@@ -175,7 +175,7 @@ void shell::run_tasks() {
   }
 }
 
-void shell::run_store_calls() {
+void tenants_driver::run_store_calls() {
   base::unique_lock lock(mutex_);
   while (!is_drained_) {
     if (const time_point call_at = scheduler_.next_call_at(), now = boot_time(); now < call_at) {
@@ -193,7 +193,7 @@ void shell::run_store_calls() {
   }
 }
 
-void shell::call_store(const scheduler::store_call& call) {
+void tenants_driver::call_store(const scheduler::store_call& call) {
   if (!call.writes.empty()) {
     const auto were_made = result_of_store(
         [&] { return states_->save(options_.name, call.writes, options_.store_timeout); });
@@ -210,7 +210,7 @@ void shell::call_store(const scheduler::store_call& call) {
 
 // --- Starting and stopping ---
 
-void shell::start(std::shared_ptr<lease_store> leases) {
+void tenants_driver::start(std::shared_ptr<lease_store> leases) {
   // A tenant is loaded by its first request, and every acknowledged change is already stored. So
   // ownership needs no handlers, and a move waits only for the running requests.
   const auto shared = std::make_shared<shared_leases>(
@@ -222,11 +222,11 @@ void shell::start(std::shared_ptr<lease_store> leases) {
                                   .idle_timeout = options_.idle_timeout,
                                   .is_default_ring = options_.is_default_ring});
   try {
-    entrance_.emplace(*keys_);
+    keys_extension_.emplace(*keys_);
     keys_->abstain(true);
-    links_.emplace(cluster_, options_, static_cast<links::listener&>(*this));
-    cluster_.update({.services = {{port_service_, links_->address()}}});
-    links_->start();
+    connections_.emplace(cluster_, options_, static_cast<connections::listener&>(*this));
+    cluster_.update({.services = {{port_service_, connections_->address()}}});
+    connections_->start();
     extension(cluster_).attach(*this, options_.name + " store");
     report();
     const base::signal_mask mask = base::signal_mask::of_this_thread();
@@ -243,7 +243,7 @@ void shell::start(std::shared_ptr<lease_store> leases) {
   }
 }
 
-void shell::stop() {
+void tenants_driver::stop() {
   drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
     is_stopped_ = true;
     timer_wakeup_.notify_one();
@@ -252,7 +252,7 @@ void shell::stop() {
     scheduler_.stop(now);
   });
   timer_thread_ = {};
-  if (links_) links_->flush();
+  if (connections_) connections_->flush();
   watch_.stop();
   // Wait for running callbacks, since one may call status(), which uses `keys_`.
   callbacks_->flush();
@@ -269,8 +269,8 @@ void shell::stop() {
   store_wakeup_.notify_all();
   store_threads_.clear();
   workers_.finish(hung_tasks, std::chrono::years{1});
-  if (links_) {
-    links_->stop();
+  if (connections_) {
+    connections_->stop();
     static_cast<void>(base::run_catching([&] {
       cluster_.update({.services = {{port_service_, ""}}});
     }));
@@ -280,16 +280,17 @@ void shell::stop() {
 
 // --- Our own requests ---
 
-bool shell::is_in_tenant_function() {
+bool tenants_driver::is_in_tenant_function() {
   return is_running_tenant;
 }
 
-std::function<void()> shell::begin(request asked, milliseconds timeout, result_handler done) {
+std::function<void()> tenants_driver::begin(request req, milliseconds timeout,
+                                            result_handler done) {
   std::uint64_t number = 0;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     if (is_stopped_) return done({{errc::stopped, stopped_text}, {}});
-    caller_.take_ticket("", own_ticket(now), now);
-    number = caller_.begin(std::move(asked), timeout, now);
+    caller_.cache_clock_reading("", read_clocks(now), now);
+    number = caller_.begin(std::move(req), timeout, now);
     result_handlers_.emplace(number, std::move(done));
   });
   return [weak = weak_from_this(), number] {
@@ -301,20 +302,20 @@ std::function<void()> shell::begin(request asked, milliseconds timeout, result_h
   };
 }
 
-std::optional<result<std::string>> shell::read_at_once(std::string_view key,
-                                                       std::string_view body) {
+std::optional<result<std::string>> tenants_driver::read_inline(std::string_view key,
+                                                               std::string_view body) {
   if (is_stopped_) return std::nullopt;
-  const guard held = entrance_->try_enter(key).guard;
+  const guard held = keys_extension_->try_enter(key).guard;
   if (!held) return std::nullopt;
   base::unique_lock lock(mutex_);
-  resident& tenant = resident_of(*held);
+  activation& tenant = activation_of(*held);
   const time_point began = boot_time();
   if (!scheduler_.begin_read(tenant, began)) return std::nullopt;
   lock.unlock();
   std::optional<result<std::string>> outcome;
   if (held->valid()) {
     const tenant_function_scope scope;
-    if (auto made = tenant.machine.read_at_once(body, snapshot()))
+    if (auto made = tenant.machine.read_inline(body, snapshot()))
       outcome = result_of(*std::move(made), options_.error_categories);
   }
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
@@ -325,30 +326,29 @@ std::optional<result<std::string>> shell::read_at_once(std::string_view key,
   return outcome;
 }
 
-// --- The requests that we are asked to serve ---
+// --- Incoming requests ---
 
-void shell::serve(origin_id from, request asked) {
-  if (entry found = entrance_->try_enter(asked.key); found.guard || found.holder || is_stopped_)
-    return admit_or_redirect(from, std::move(asked), {{}, std::move(found)});
-  if (watch_.may_serve() && entrance_->is_served_here(asked.key)) {
+void tenants_driver::serve(origin_id from, request req) {
+  if (entry found = keys_extension_->try_enter(req.key); found.guard || found.holder || is_stopped_)
+    return admit_or_redirect(from, std::move(req), {{}, std::move(found)});
+  if (watch_.may_serve() && keys_extension_->is_served_here(req.key)) {
     bool is_rejected = false;
-    drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-      is_rejected = scheduler_.reject_early(asked, from, now);
-    });
+    drive([&](time_point now)
+              LIFERING_REQUIRES(mutex_) { is_rejected = scheduler_.reject_early(req, from, now); });
     if (is_rejected) return;
   }
-  const auto waiting = std::make_shared<request>(std::move(asked));
+  const auto waiting = std::make_shared<request>(std::move(req));
   const auto resume = [self = shared_from_this(), from, waiting](result<entry> entered) {
     // A task must be copyable, and a guard is not.
     self->admissions_.post([=, shared = std::make_shared<result<entry>>(std::move(entered))] {
       self->admit_or_redirect(from, std::move(*waiting), std::move(*shared));
     });
   };
-  entrance_->enter(waiting->key, location_timeout(watch_.may_serve()),
-                   base::continue_with<result<entry>>(resume));
+  keys_extension_->enter(waiting->key, location_timeout(watch_.may_serve()),
+                         base::continue_with<result<entry>>(resume));
 }
 
-void shell::admit_or_redirect(origin_id from, request asked, result<entry> entered) {
+void tenants_driver::admit_or_redirect(origin_id from, request req, result<entry> entered) {
   guard& held = entered.value.guard;
   location found{.is_here = bool(held), .error = entered};
   if (const auto& other = entered.value.holder) {
@@ -356,23 +356,23 @@ void shell::admit_or_redirect(origin_id from, request asked, result<entry> enter
     if (const auto port = other->services.find(port_service_); port != other->services.end())
       found.address = port->second;
   }
-  if (auto made = route(found, {is_stopped_, watch_.may_serve(), watch_.trouble()}))
-    return respond(from, addressed_to(asked, *std::move(made)));
+  if (auto made = route(found, {is_stopped_, watch_.may_serve(), watch_.error_message()}))
+    return respond(from, addressed_to(req, *std::move(made)));
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    resident& tenant = resident_of(*held);
-    scheduler_.admit(tenant, std::move(asked), from,
-                     std::make_unique<guard_permit>(std::move(held)), now);
+    activation& tenant = activation_of(*held);
+    scheduler_.admit(tenant, std::move(req), from, std::make_unique<guard_permit>(std::move(held)),
+                     now);
   });
 }
 
-void shell::respond(origin_id to, reply made) {
-  made.new_ticket = own_ticket(boot_time());
-  to == this_member ? on_reply("", std::move(made)) : links_->respond(to, std::move(made));
+void tenants_driver::respond(origin_id to, reply made) {
+  made.sender_clocks = read_clocks(boot_time());
+  to == this_member ? on_reply("", std::move(made)) : connections_->respond(to, std::move(made));
 }
 
-resident& shell::resident_of(const tenure& held) {
+activation& tenants_driver::activation_of(const tenure& held) {
   if (!held.state().has_value()) {
-    const auto close = [weak = weak_from_this()](resident* tenant) {
+    const auto close = [weak = weak_from_this()](activation* tenant) {
       if (const auto self = weak.lock()) {
         self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
           self->scheduler_.close(*tenant, now);
@@ -381,48 +381,48 @@ resident& shell::resident_of(const tenure& held) {
     };
     // Assigning the state outside an `acquire` handler is safe here: only this function accesses
     // it, always under `mutex_`, and the caller's guard prevents its destruction.
-    held.state() = std::shared_ptr<resident>(&scheduler_.open(held.key()), close);
+    held.state() = std::shared_ptr<activation>(&scheduler_.open(held.key()), close);
   }
-  return *held.get<std::shared_ptr<resident>>();
+  return *held.get<std::shared_ptr<activation>>();
 }
 
-member_snapshot shell::snapshot() const {
-  return {.clocks = own_ticket(boot_time()),
+member_snapshot tenants_driver::snapshot() const {
+  return {.clocks = read_clocks(boot_time()),
           .is_held = !is_stopped_ && watch_.may_serve(),
           .reloads = watch_.reloads(),
           .read_steady = [] { return steady_of(boot_time()); }};
 }
 
-ticket shell::own_ticket(time_point now) const {
+clock_reading tenants_driver::read_clocks(time_point now) const {
   return {id_, steady_of(now), watch_.time_at(now)};
 }
 
-void shell::call_on_request(const std::string& key) const {
+void tenants_driver::call_on_request(const std::string& key) const {
   if (options_.on_request) static_cast<void>(base::run_catching([&] { options_.on_request(key); }));
 }
 
 // --- Our connections ---
 
-void shell::on_request(links::link_id from, request asked) {
+void tenants_driver::on_request(connections::connection_id from, request req) {
   // Even a read goes to a worker, because a slow one would hold up all connections.
-  serve(from, std::move(asked));
+  serve(from, std::move(req));
 }
 
-void shell::on_reply(const std::string& address, reply got) {
+void tenants_driver::on_reply(const std::string& address, reply got) {
   const std::uint64_t number = got.number;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     caller_.handle_reply(number, address, std::move(got), now);
   });
 }
 
-void shell::on_failure(const std::string& address, std::uint64_t number, const std::string& reason,
-                       bool may_be_delivered) {
+void tenants_driver::on_failure(const std::string& address, std::uint64_t number,
+                                const std::string& reason, bool may_be_delivered) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     caller_.handle_failure(number, address, reason, may_be_delivered, now);
   });
 }
 
-void shell::on_unreachable(const std::string& address, const std::string& reason) {
+void tenants_driver::on_unreachable(const std::string& address, const std::string& reason) {
   if (is_stopped_) return;
   for (const member& each : cluster_.members()) {
     const auto port = each.services.find(port_service_);
@@ -437,32 +437,32 @@ void shell::on_unreachable(const std::string& address, const std::string& reason
   }
 }
 
-void shell::on_port_trouble(const std::string& text) {
+void tenants_driver::on_port_error(const std::string& text) {
   const base::unique_lock lock(mutex_);
   health_.add_error(error_kind::other, text, boot_time());
 }
 
-void shell::on_bad_message() {
+void tenants_driver::on_bad_message() {
   const base::unique_lock lock(mutex_);
   ++health_.counters().bad_messages;
 }
 
 // --- What the operator sees ---
 
-void shell::take_notice(const holder::notice& found, const record_version& known) {
+void tenants_driver::take_notice(const holder::notice& found, const record_version& known) {
   const bool is_new_loss = watch_.take_notice(found, known);
   if (found.type != holder::notice::kind::rollback || is_new_loss)
     health_.add_notice(found, known.key, boot_time());
 }
 
-health::report shell::evaluate_health() {
-  health::conditions current{watch_.may_serve(), watch_.trouble(), watch_.removal_error()};
+health::report tenants_driver::evaluate_health() {
+  health::conditions current{watch_.may_serve(), watch_.error_message(), watch_.removal_error()};
   const base::unique_lock lock(mutex_);
   current.hung_tenant = scheduler_.hung_tenant(boot_time());
   return health_.evaluate(current, boot_time());
 }
 
-tenants_status shell::status() {
+tenants_status tenants_driver::status() {
   base::unique_lock lock(mutex_);
   tenants_status made = health_.counters();
   made.queued_requests = scheduler_.queued_requests();
@@ -474,24 +474,24 @@ tenants_status shell::status() {
   return made;
 }
 
-void shell::report() {
+void tenants_driver::report() {
   const bool may_serve = watch_.may_serve();
   const health::report found = evaluate_health();
-  const bool has_trouble = !found.text.empty() || !may_serve;
-  if (has_trouble) {
+  const bool has_error = !found.text.empty() || !may_serve;
+  if (has_error) {
     extension(cluster_).report(
         *this, component_report{.available = may_serve,
                                 .settled_in = cluster_.self().phase,
                                 .summary = found.text.empty() ? unverified_text : found.text,
                                 .degraded = found.is_unhealthy(),
                                 .warning = found.kind == error_kind::tenant});
-  } else if (has_reported_trouble_) {
+  } else if (has_reported_error_) {
     extension(cluster_).report(*this, std::nullopt);
   }
-  has_reported_trouble_ = has_trouble;
+  has_reported_error_ = has_error;
 }
 
-void shell::add_metrics(std::vector<metric>& all) {
+void tenants_driver::add_metrics(std::vector<metric>& all) {
   const base::unique_lock lock(mutex_);
   const tenants_status& counters = health_.counters();
   const auto add = [&](const std::string& name, const char* help, std::uint64_t value) {

@@ -22,31 +22,31 @@
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
 #include "tenants/caller.hpp"
-#include "tenants/health.hpp"
 #include "tenants/connections.hpp"
+#include "tenants/health.hpp"
 #include "tenants/scheduler.hpp"
 #include "tenants/store_watch.hpp"
 
 namespace lifering::tenants_detail {
 
 /// Runs the state machines of one `tenants` object on threads.
-class shell final : public std::enable_shared_from_this<shell>,
-                    private part,
-                    private links::listener {
+class tenants_driver final : public std::enable_shared_from_this<tenants_driver>,
+                             private component,
+                             private connections::listener {
  public:
   using result_handler = std::function<void(result<std::string>)>;
 
-  shell(cluster& members, std::shared_ptr<state_store> states, tenant_factory make,
-        tenants_options options);
+  tenants_driver(cluster& members, std::shared_ptr<state_store> states, tenant_factory make,
+                 tenants_options options);
   void start(std::shared_ptr<lease_store> leases);
   /// Afterwards nothing calls the application or the cluster, and no thread of ours runs. The
   /// exception is a worker whose tenant hangs. It keeps this object alive.
   void stop();
 
   /// Begins a request, and returns the function that cancels it. `done` must not block.
-  std::function<void()> begin(request asked, milliseconds timeout, result_handler done);
+  std::function<void()> begin(request req, milliseconds timeout, result_handler done);
   /// Executes a read on this thread, if the tenant is in memory and has no other requests.
-  std::optional<result<std::string>> read_at_once(std::string_view key, std::string_view body);
+  std::optional<result<std::string>> read_inline(std::string_view key, std::string_view body);
   tenants_status status();
 
   /// Whether the calling thread is running a tenant's function, for any `tenants` object.
@@ -69,35 +69,35 @@ class shell final : public std::enable_shared_from_this<shell>,
   void run_tasks();
   void run_store_calls();
 
-  /// Tells the scheduler how many workers are blocked, if it wants to know.
+  /// Reports to the scheduler how many workers are blocked, if such a report is due.
   void check_workers();
 
   /// Passes the request to the scheduler if we hold its tenant, and otherwise redirects it.
-  void serve(origin_id from, request asked);
-  void admit_or_redirect(origin_id from, request asked, result<entry> entered);
+  void serve(origin_id from, request req);
+  void admit_or_redirect(origin_id from, request req, result<entry> entered);
   void respond(origin_id to, reply made);
   /// The scheduler's state for this tenure, which lasts until the tenure ends.
-  resident& resident_of(const tenure& held) LIFERING_REQUIRES(mutex_);
+  activation& activation_of(const tenure& held) LIFERING_REQUIRES(mutex_);
   void call_store(const scheduler::store_call& call);
   /// Calls the application's hook tenants_options::on_request.
   void call_on_request(const std::string& key) const;
-  /// This member's clocks and its standing with the state store, as an input for a tenant.
+  /// This member's clocks and the health of its state store, as an input for a tenant.
   member_snapshot snapshot() const;
-  ticket own_ticket(time_point now) const;
+  clock_reading read_clocks(time_point now) const;
 
-  void on_request(links::link_id from, request asked) override;
+  void on_request(connections::connection_id from, request req) override;
   void on_reply(const std::string& address, reply got) override;
   void on_failure(const std::string& address, std::uint64_t number, const std::string& reason,
                   bool may_be_delivered) override;
   void on_unreachable(const std::string& address, const std::string& reason) override;
-  void on_port_trouble(const std::string& text) override;
+  void on_port_error(const std::string& text) override;
   void on_bad_message() override;
 
   /// Logs and counts an event from a tenant's state machine.
   void take_notice(const holder::notice& found, const record_version& known)
       LIFERING_REQUIRES(mutex_);
   health::report evaluate_health();
-  /// Tells the cluster about current trouble, or withdraws that report.
+  /// Reports the current error to the cluster, or withdraws that report.
   void report();
   void add_metrics(std::vector<metric>& all) override;
 
@@ -109,13 +109,13 @@ class shell final : public std::enable_shared_from_this<shell>,
   const std::string port_service_ = "lifering.port." + options_.name;
   const std::shared_ptr<base::callback_thread> callbacks_;
   const base::fork_detector fork_detector_;
-  const std::uint64_t id_ = base::random_seed() | 1;  ///< See ticket::member.
+  const std::uint64_t id_ = base::random_seed() | 1;  ///< See clock_reading::member.
 
   std::atomic<bool> is_stopped_{false};
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
   /// Requests use `keys_` through this object, which remains valid after stop().
-  std::optional<ownership_extension> entrance_;
-  std::optional<links> links_;
+  std::optional<ownership_extension> keys_extension_;
+  std::optional<connections> connections_;
   store_watch watch_;
   base::thread_pool workers_{"lifering-change", options_.max_threads};
   /// Continues the requests that had to wait for ownership. The thread of the application's
@@ -123,9 +123,9 @@ class shell final : public std::enable_shared_from_this<shell>,
   base::thread_pool admissions_{"lifering-admit", 1};
   std::vector<std::jthread> store_threads_;
   std::jthread timer_thread_;
-  /// Whether the cluster has a report of ours, which report() must withdraw once the trouble is
-  /// over. After start(), only the timer thread uses this flag.
-  bool has_reported_trouble_ = false;
+  /// Whether the cluster has a report of ours, which report() must withdraw once the error has
+  /// cleared. After start(), only the timer thread uses this flag.
+  bool has_reported_error_ = false;
   /// The result of base::available_cpus(), and when to call it again. Only for the timer thread.
   unsigned cpus_ = 1;
   time_point cpus_expire_at_{};

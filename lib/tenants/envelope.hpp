@@ -35,7 +35,7 @@ class envelope {
   std::string seal(std::string_view plain, const std::string& context) const {
     std::string id;
     secret key;
-    do {  // Repeat if the key was removed from the keyring between ids() and derive().
+    do {  // Retry if the key was removed from the keyring between ids() and derive().
       const auto ids = keyring_->ids();
       id = ids.empty() || keyring_->mode() == encryption_mode::off ? "" : ids.front();
     } while (!derive(id, key));

@@ -52,7 +52,7 @@ std::string encode(const request& value) {
   out.set_holder(value.holder);
   out.set_deadline_ms(value.deadline);
   out.set_expires_ms(to_number(value.expires));
-  out.set_is_repeat(value.is_repeat);
+  out.set_is_repeat(value.is_retry);
   return out.SerializeAsString();
 }
 
@@ -81,9 +81,9 @@ std::string encode(const reply& value) {
   out.set_text(value.text);
   out.set_caller(value.caller);
   out.set_number(value.number);
-  out.set_member(value.new_ticket.member);
-  out.set_steady_ms(value.new_ticket.steady);
-  out.set_store_ms(to_number(value.new_ticket.store));
+  out.set_member(value.sender_clocks.member);
+  out.set_steady_ms(value.sender_clocks.steady);
+  out.set_store_ms(to_number(value.sender_clocks.store));
   set_code(value.code, out);
   out.set_may_be_applied(value.may_be_applied);
   return out.SerializeAsString();
@@ -147,12 +147,12 @@ bool decode(std::string_view bytes, sealed_message& value) {
   return true;
 }
 
-std::string own_response_name(const request& asked) {
-  return "request:" + std::to_string(asked.caller) + ':' + std::to_string(asked.number);
+std::string own_response_name(const request& req) {
+  return "request:" + std::to_string(req.caller) + ':' + std::to_string(req.number);
 }
 
-std::string response_name(const request& asked) {
-  return asked.idempotency_key.empty() ? own_response_name(asked) : "key:" + asked.idempotency_key;
+std::string response_name(const request& req) {
+  return req.idempotency_key.empty() ? own_response_name(req) : "key:" + req.idempotency_key;
 }
 
 }  // namespace lifering::tenants_detail

@@ -15,20 +15,20 @@ namespace lifering::tenants_detail {
 
 /// A reading of a member's clocks, which comes with each of its replies. A caller needs one to
 /// state its deadline in terms that the member can check.
-struct ticket {
-  std::uint64_t member = 0;  ///< Random for each `tenants` object. 0 means no ticket.
+struct clock_reading {
+  std::uint64_t member = 0;  ///< Random for each `tenants` object. 0 means no reading.
   std::uint64_t steady = 0;  ///< The member's monotonic clock, in milliseconds.
   store_time store{};        ///< Its estimate of the state store's clock, or 0 if it has none.
 
-  friend bool operator==(const ticket&, const ticket&) = default;
+  friend bool operator==(const clock_reading&, const clock_reading&) = default;
 };
 
-/// Converts a time of this member to ticket::steady.
+/// Converts a time of this member to clock_reading::steady.
 inline std::uint64_t steady_of(base::time_point time) {
   return base::to_milliseconds(time.time_since_epoch());
 }
 
-/// The time that is left until a deadline by ticket::steady. It is at most a day, so that no
+/// The time that is left until a deadline by clock_reading::steady. It is at most a day, so that no
 /// deadline from a peer can cause an overflow.
 inline base::duration time_until(std::uint64_t deadline, base::time_point now) {
   const std::uint64_t left = deadline - std::min(deadline, steady_of(now));
@@ -43,16 +43,17 @@ struct request {
   std::string key{};  ///< The tenant's key.
   std::string body{};
   std::string idempotency_key{};
-  std::uint64_t caller = 0;  ///< The ticket::member of the member that has made the request.
-  std::uint64_t number = 0;  ///< Rises with each request of that caller.
-  /// The ticket::member of the only member that may execute this attempt.
+  std::uint64_t caller = 0;  ///< The clock_reading::member of the member that has made the request.
+  std::uint64_t number = 0;  ///< Increases with each request of that caller.
+  /// The clock_reading::member of the only member that may execute this attempt.
   std::uint64_t holder = 0;
-  std::uint64_t deadline = 0;  ///< When the request times out, by that member's ticket::steady.
-  /// The store keeps the response until then, and refuses the change from then on. All attempts
+  std::uint64_t deadline =
+      0;  ///< When the request times out, by that member's clock_reading::steady.
+  /// The store keeps the response until then, and rejects the change from then on. All attempts
   /// that can be executed have the same value.
   store_time expires{};
-  /// An earlier attempt may have been executed. This is only a hint that saves a refused write.
-  bool is_repeat = false;
+  /// An earlier attempt may have been executed. This is only a hint that saves a rejected write.
+  bool is_retry = false;
 
   friend bool operator==(const request&, const request&) = default;
 };
@@ -67,7 +68,8 @@ enum class reply_type : std::uint8_t {
   forgotten,
   key_reused,
   // These lead to another attempt.
-  needs_ticket,
+  /// NEEDS_TICKET in tenants.proto. The attempt is addressed to another member, or has expired.
+  needs_clock_reading,
   redirect,  ///< The text is the holder's address.
   retry,     ///< The text is the reason.
 
@@ -78,7 +80,7 @@ enum class reply_type : std::uint8_t {
 
 /// Whether the reply is the request's result, whatever happens to its other attempts.
 inline bool is_final(reply_type type) {
-  return type < reply_type::needs_ticket || type == reply_type::threw;
+  return type < reply_type::needs_clock_reading || type == reply_type::threw;
 }
 
 /// A std::error_code in a form that another process can read.
@@ -92,8 +94,8 @@ struct portable_code {
 struct reply {
   reply_type type = reply_type::retry;
   std::string text{};
-  ticket new_ticket{};
-  /// These two repeat request::caller and request::number, to say which request is answered.
+  clock_reading sender_clocks{};
+  /// These two echo request::caller and request::number, to identify the request.
   std::uint64_t caller = 0;
   std::uint64_t number = 0;
   /// The request::deadline, after which the reply is not worth sending. It is not transmitted.
@@ -105,11 +107,11 @@ struct reply {
   friend bool operator==(const reply&, const reply&) = default;
 };
 
-/// Makes `made` the reply to `asked`.
-inline reply addressed_to(const request& asked, reply made) {
-  made.caller = asked.caller;
-  made.number = asked.number;
-  made.deadline = asked.deadline;
+/// Makes `made` the reply to `req`.
+inline reply addressed_to(const request& req, reply made) {
+  made.caller = req.caller;
+  made.number = req.number;
+  made.deadline = req.deadline;
   return made;
 }
 
@@ -134,8 +136,8 @@ struct sealed_message {
 
 /// The bytes that a request counts against `tenants_options::max_queue_size`, with 1 KiB for
 /// overhead.
-inline std::size_t queued_size_of(const request& asked) {
-  return asked.body.size() + 1024;
+inline std::size_t queued_size_of(const request& req) {
+  return req.body.size() + 1024;
 }
 
 /// The greatest lengths, in bytes, of a tenant's key and of an idempotency key.
@@ -156,9 +158,9 @@ bool decode(std::string_view bytes, sealed_message& value);
 response decode_response(std::string_view bytes);
 
 /// The name of the response to this very request.
-std::string own_response_name(const request& asked);
+std::string own_response_name(const request& req);
 /// The name of the response that the request's idempotency key stands for, or else
 /// own_response_name().
-std::string response_name(const request& asked);
+std::string response_name(const request& req);
 
 }  // namespace lifering::tenants_detail

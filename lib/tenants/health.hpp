@@ -36,8 +36,8 @@ class health {
 
   /// The lasting errors, which the driver polls.
   struct conditions {
-    bool may_serve = true;        ///< See store_standing::may_serve().
-    std::string store_error{};    ///< See store_standing::trouble().
+    bool may_serve = true;        ///< See store_health::may_serve().
+    std::string store_error{};    ///< See store_health::error_message().
     std::string cleanup_error{};  ///< Of state_store::remove_expired().
     std::optional<std::string> hung_tenant{};
   };

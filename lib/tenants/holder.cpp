@@ -14,19 +14,18 @@ namespace {
 /// have created and erased the tenant meanwhile, and its empty record must still be there. The
 /// other half of that record's time is a margin for a slow call of the store.
 constexpr auto creation_time = state_store::empty_record_time / 2;
-/// The text of an exception is cut off after this many bytes.
+/// The text of an exception is truncated after this many bytes.
 constexpr std::size_t max_exception_size = 1000;
 constexpr const char* lease_ended_text = "the member that held the tenant lost its lease";
 
-std::uint64_t hash_of_body(const request& asked) {
-  if (asked.type == operation::erase) return 0;
-  return (std::uint64_t{asked.body.size()} + 1) << 32 | crc32(asked.body);
+std::uint64_t hash_of_body(const request& req) {
+  if (req.type == operation::erase) return 0;
+  return (std::uint64_t{req.body.size()} + 1) << 32 | crc32(req.body);
 }
 
-reply too_large(const std::string& subject, std::size_t size, const char* option,
-                std::size_t limit) {
-  return {reply_type::too_large, subject + " is too large: " + std::to_string(size) +
-                                     " bytes, but " + option + " is " + std::to_string(limit)};
+reply too_large(const std::string& what, std::size_t size, const char* option, std::size_t limit) {
+  return {reply_type::too_large, what + " is too large: " + std::to_string(size) + " bytes, but " +
+                                     option + " is " + std::to_string(limit)};
 }
 
 reply reply_from(response stored) {
@@ -42,7 +41,7 @@ store_time kept_until(std::string_view state, store_time time) {
 
 // --- Inputs ---
 
-std::optional<reply> holder::read_at_once(std::string_view body, const member_snapshot& now) {
+std::optional<reply> holder::read_inline(std::string_view body, const member_snapshot& now) {
   if (!now.is_held || !is_loaded_ || !object_ || reloads_ != now.reloads) return std::nullopt;
   return read(body);
 }
@@ -62,7 +61,7 @@ holder::need holder::begin(std::vector<request> batch, const member_snapshot& no
     has_change = true;
     const bool has_key = !each.idempotency_key.empty();
     if (has_key) wanted_responses_.push_back(response_name(each));
-    if (has_key || each.is_repeat || was_refused_)
+    if (has_key || each.is_retry || was_rejected_)
       wanted_responses_.push_back(own_response_name(each));
   }
   std::ranges::sort(wanted_responses_);
@@ -92,7 +91,7 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
   known_.version = record.version;
   known_.kept_until = kept_until(stored_, record.time);
   reloads_ = reloads_at_begin_;
-  was_refused_ = false;
+  was_rejected_ = false;
   time_ = record.time;
   for (stored_response& each : record.responses)
     found_responses_.emplace(each.name, each);
@@ -103,7 +102,7 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
   if (!was_made) {
     fail_and_unload(notice::kind::store_error, was_made.message);
   } else if (!was_made.value) {
-    was_refused_ = true;
+    was_rejected_ = true;
     fail_and_unload(notice::kind::conflict,
                     "write conflict: another writer has locked or modified the tenant's record");
   } else {
@@ -152,14 +151,14 @@ void holder::run(pass& current) {
   deadline_ = known_.version == 0 ? time_ + creation_time : store_time::max();
   const std::uint64_t began = current.now.steady();
   std::size_t response_size = 0;
-  for (const request& asked : batch_) {
+  for (const request& req : batch_) {
     const std::uint64_t steady = current.now.steady();
     if (!replies_.empty() && steady >= began + max_batch_time) break;
     if (response_size >= max_batch_response_size) break;
-    if (!has_valid_ticket(asked, current.now.clocks.member, steady))
-      replies_.push_back({reply_type::needs_ticket});
+    if (!may_execute(req, current.now.clocks.member, steady))
+      replies_.push_back({reply_type::needs_clock_reading});
     else
-      replies_.push_back(asked.type == operation::read ? read(asked.body) : serve(asked, current));
+      replies_.push_back(req.type == operation::read ? read(req.body) : serve(req, current));
     if (current.must_rerun) return;
     response_size += replies_.back().text.size();
   }
@@ -169,40 +168,39 @@ void holder::run(pass& current) {
     notices_.push_back({notice::kind::undecodable, undecodable->text});
 }
 
-reply holder::serve(const request& asked, pass& current) {
-  const bool has_key = !asked.idempotency_key.empty();
-  if (const auto own = find_response(own_response_name(asked))) {
+reply holder::serve(const request& req, pass& current) {
+  const bool has_key = !req.idempotency_key.empty();
+  if (const auto own = find_response(own_response_name(req))) {
     // Only a later erasure blanks this response. So the tenant was erased during this request.
-    if (asked.type == operation::erase && own->bytes.empty()) return {reply_type::succeeded};
+    if (req.type == operation::erase && own->bytes.empty()) return {reply_type::succeeded};
     return reply_from(decode_response(own->bytes));
   }
-  if (asked.expires <= time_)
+  if (req.expires <= time_)
     return {reply_type::forgotten,
             "the write request has expired; an earlier attempt may or may not have been applied"};
 
-  if (const auto first = has_key ? find_response(response_name(asked)) : std::nullopt) {
+  if (const auto first = has_key ? find_response(response_name(req)) : std::nullopt) {
     const response earlier = decode_response(first->bytes);
     reply made = reply_from(earlier);
-    if (made.type != reply_type::forgotten && earlier.request_hash != hash_of_body(asked)) {
-      made = {reply_type::key_reused, "the idempotency key " + base::quoted(asked.idempotency_key) +
+    if (made.type != reply_type::forgotten && earlier.request_hash != hash_of_body(req)) {
+      made = {reply_type::key_reused, "the idempotency key " + base::quoted(req.idempotency_key) +
                                           " was already used for a different request"};
     }
     // A delayed attempt of this request must not be executed after the key has expired.
-    if (first->expires < asked.expires)
-      keep_response(own_response_name(asked), asked, made, asked.expires);
+    if (first->expires < req.expires) keep_response(own_response_name(req), req, made, req.expires);
     return made;
   }
 
-  const reply made = asked.type == operation::erase ? erase(current) : change(asked, current);
+  const reply made = req.type == operation::erase ? erase(current) : change(req, current);
   if (made.type == reply_type::undecodable) return made;
   // Only a change that was applied uses up its idempotency key. But an error is stored too, under
   // the request's own name. Otherwise a delayed duplicate might succeed after the caller was told
   // that the request has failed.
   if (has_key && made.type == reply_type::succeeded)
-    keep_response(response_name(asked), asked, made,
-                  std::max(asked.expires, time_ + options_.idempotency_time));
+    keep_response(response_name(req), req, made,
+                  std::max(req.expires, time_ + options_.idempotency_time));
   else
-    keep_response(own_response_name(asked), asked, made, asked.expires);
+    keep_response(own_response_name(req), req, made, req.expires);
   return made;
 }
 
@@ -214,12 +212,12 @@ std::optional<stored_response> holder::find_response(const std::string& name) co
   return stored_response{name, has_erased_ ? "" : found->second.bytes, found->second.expires};
 }
 
-void holder::keep_response(std::string name, const request& asked, const reply& made,
+void holder::keep_response(std::string name, const request& req, const reply& made,
                            store_time expires) {
   new_responses_.push_back({std::move(name),
-                            encode(response{made.type, made.text, hash_of_body(asked), made.code}),
+                            encode(response{made.type, made.text, hash_of_body(req), made.code}),
                             expires});
-  deadline_ = std::min(deadline_, asked.expires);
+  deadline_ = std::min(deadline_, req.expires);
 }
 
 reply holder::call_tenant(const auto& function, std::size_t max_size, const char* limit_name) {
@@ -252,9 +250,9 @@ reply holder::read(std::string_view body) {
                      "max_state_size plus max_request_size");
 }
 
-reply holder::change(const request& asked, pass& current) {
+reply holder::change(const request& req, pass& current) {
   if (!ensure_object()) return {reply_type::undecodable, decoding_error_};
-  reply made = call_tenant([&] { return object_->change(asked.body); }, options_.max_request_size,
+  reply made = call_tenant([&] { return object_->change(req.body); }, options_.max_request_size,
                            "max_request_size");
   if (made.type == reply_type::succeeded && current.is_careful)
     made = encode_state(current).value_or(made);
@@ -279,7 +277,7 @@ reply holder::erase(pass& current) {
   unsaved_.emplace();
   discard_object();
   current.has_changes = false;
-  // The responses lose their content, but keep their names. Otherwise a repeat of an old change
+  // The responses lose their content, but keep their names. Otherwise a retry of an old change
   // would be applied to the new, empty tenant.
   has_erased_ = true;
   for (stored_response& each : new_responses_)
@@ -291,7 +289,7 @@ std::optional<reply> holder::encode_state(pass& current) {
   std::string encoded;
   const result<> ran = base::run_catching([&] { encoded = object_->encode(); });
   if (!ran) return exception_reply(ran.message);
-  // Refuse a state above `max_state_size` only if it has grown. A member with a higher limit may
+  // Reject a state above `max_state_size` only if it has grown. A member with a higher limit may
   // have stored a larger state, and changes that shrink it must still work.
   if (encoded.size() > std::max(options_.max_state_size, state().size()))
     return too_large("the state", encoded.size(), "max_state_size", options_.max_state_size);

@@ -1,5 +1,5 @@
-// The state machine of one tenant at the member that holds it. It takes a batch of requests, asks
-// for a load or a save where it needs one, and then has the replies. It uses no thread, and no
+// The state machine of one tenant at the member that holds it. It takes a batch of requests,
+// requests a load or a save where it needs one, and then has the replies. It uses no thread, and no
 // clock but the one that it is given. lib/protocols.md has the rules.
 #pragma once
 
@@ -19,8 +19,9 @@ namespace lifering::tenants_detail {
 /// Identifies a version of a record that the state store has acknowledged or returned.
 struct record_version {
   std::string key{};
-  /// It rises with each save, and is about the save's store_time in microseconds. So it also rises
-  /// after the record has been removed or restored, and it orders the saves of different tenants.
+  /// It increases with each save, and is about the save's store_time in microseconds. So it also
+  /// increases after the record has been removed or restored, and it orders the saves of different
+  /// tenants.
   std::int64_t version = 0;
   store_time kept_until{};  ///< Until then the record exists, even if its tenant is erased.
 
@@ -32,19 +33,20 @@ struct record_version {
 
 /// This member's clocks and lease state, which are passed to the state machine with each input.
 struct member_snapshot {
-  ticket clocks{};
+  clock_reading clocks{};
   bool is_held = false;  ///< Its lease on the key is valid.
   /// How often it has learned that the store may no longer have what is in memory.
   std::uint64_t reloads = 0;
-  /// If set, it reads ticket::steady anew, because the application's functions take time.
+  /// If set, it reads clock_reading::steady anew, because the application's functions take time.
   std::uint64_t (*read_steady)() = nullptr;
 
   std::uint64_t steady() const { return read_steady != nullptr ? read_steady() : clocks.steady; }
 };
 
-/// Whether the request's ticket allows the member with these clocks to execute it now.
-inline bool has_valid_ticket(const request& asked, std::uint64_t member, std::uint64_t steady) {
-  return asked.holder == member && steady < asked.deadline;
+/// Whether this attempt is addressed to `member`, and its deadline has not passed by that member's
+/// clock `steady`.
+inline bool may_execute(const request& req, std::uint64_t member, std::uint64_t steady) {
+  return req.holder == member && steady < req.deadline;
 }
 
 /// Applies requests to one tenant that this member holds. They are processed in batches, so that
@@ -71,8 +73,8 @@ class holder {
     std::uint64_t reloads = 0;
   };
 
-  /// Once the application's functions have run for this many milliseconds, the batch is saved and
-  /// answered, and its other requests are left for the next.
+  /// Once the application's functions have run for this many milliseconds, the batch is saved, its
+  /// replies are sent, and its other requests are left for the next.
   static constexpr std::uint64_t max_batch_time = 50;
   /// The same applies once the responses have this many bytes, because all of them stay in memory
   /// until the batch ends.
@@ -84,7 +86,7 @@ class holder {
 
   /// Executes a read from memory, while no other requests are being processed. Returns
   /// nothing if the tenant has to be loaded first, or the lease has ended.
-  std::optional<reply> read_at_once(std::string_view body, const member_snapshot& now);
+  std::optional<reply> read_inline(std::string_view body, const member_snapshot& now);
 
   /// Begins to process these requests, which share one save. This and loaded() run the
   /// application's code.
@@ -145,15 +147,15 @@ class holder {
   need run_batch(const member_snapshot& now);
   /// Executes the requests of the batch, and fills `replies_`.
   void run(pass& current);
-  /// Handles a change: returns its stored response if it is a repeat, refuses it, or executes it.
-  reply serve(const request& asked, pass& current);
+  /// Handles a change: returns its stored response if it is a retry, rejects it, or executes it.
+  reply serve(const request& req, pass& current);
   /// The response of that name, from this batch or from its load.
   std::optional<stored_response> find_response(const std::string& name) const;
   /// Adds the response to the next save.
-  void keep_response(std::string name, const request& asked, const reply& made, store_time expires);
+  void keep_response(std::string name, const request& req, const reply& made, store_time expires);
   /// These three apply one request to the application's tenant object.
   reply read(std::string_view body);
-  reply change(const request& asked, pass& current);
+  reply change(const request& req, pass& current);
   reply erase(pass& current);
   /// Calls change() or read() of the tenant object. Its response may have `max_size` bytes.
   reply call_tenant(const auto& function, std::size_t max_size, const char* limit_name);
@@ -187,9 +189,9 @@ class holder {
   /// member_snapshot::reloads from before the last load, and from the start of this batch.
   std::uint64_t reloads_ = 0;
   std::uint64_t reloads_at_begin_ = 0;
-  /// The last save was refused, perhaps because a response existed. So all are looked for next
+  /// The last save was rejected, perhaps because a response existed. So all are looked for next
   /// time.
-  bool was_refused_ = false;
+  bool was_rejected_ = false;
 
   std::vector<request> batch_;  ///< The requests being processed, which share one save.
   store_time time_{};           ///< The time of the batch's load, or else an estimate.

@@ -24,11 +24,11 @@ struct location {
 /// This member's ability to serve any tenant.
 struct serving_state {
   bool is_stopped = false;
-  bool may_serve = true;      ///< See store_standing::may_serve().
-  std::string store_error{};  ///< See store_standing::trouble().
+  bool may_serve = true;      ///< See store_health::may_serve().
+  std::string store_error{};  ///< See store_health::error_message().
 };
 
-/// For how long a request waits for its tenant to get a holder. It is answered before its caller's
+/// For how long a request waits for its tenant to get a holder. It gets a reply before its caller's
 /// next attempt. A member that can hold no tenants waits only briefly, so the caller learns why.
 inline milliseconds location_timeout(bool may_serve) {
   return may_serve ? holder_check_interval - milliseconds(100) : milliseconds(50);

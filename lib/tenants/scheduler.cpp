@@ -44,7 +44,7 @@ result<> outcome_of(const result<std::vector<Value>>& returned, std::size_t expe
 
 }  // namespace
 
-void resident::run(member_snapshot now) {
+void activation::run(member_snapshot now) {
   if (is_closed) return machine.discard_object();
   now.is_held = now.is_held && batch.front().held->is_valid();
   if (loaded) {
@@ -53,22 +53,22 @@ void resident::run(member_snapshot now) {
   }
   std::vector<request> requests;
   for (admitted_request& each : batch)
-    requests.push_back(std::move(each.asked));
+    requests.push_back(std::move(each.req));
   next = machine.begin(std::move(requests), now);
 }
 
 // --- Tenures ---
 
-resident& scheduler::open(std::string key) {
+activation& scheduler::open(std::string key) {
   idle_.push_back({holder(std::move(key), options_, factory_, base::rng(rng_.next()))});
-  resident& tenant = idle_.back();
+  activation& tenant = idle_.back();
   tenant.list = &idle_;
   tenant.position = std::prev(idle_.end());
   set_memory(tenant, memory_of(tenant.machine));
   return tenant;
 }
 
-void scheduler::close(resident& tenant, time_point now) {
+void scheduler::close(activation& tenant, time_point now) {
   LIFERING_CHECK(!is_busy(tenant));
   set_memory(tenant, 0);
   // While all workers are stuck, such tenants would otherwise accumulate without limit.
@@ -77,15 +77,15 @@ void scheduler::close(resident& tenant, time_point now) {
   make_ready(tenant, now);  // The destructor is the application's code, so it needs a worker.
 }
 
-void scheduler::move_to(std::list<resident>& list, resident& tenant) {
+void scheduler::move_to(std::list<activation>& list, activation& tenant) {
   list.splice(list.end(), *std::exchange(tenant.list, &list), tenant.position);
 }
 
-void scheduler::set_memory(resident& tenant, std::size_t bytes) {
+void scheduler::set_memory(activation& tenant, std::size_t bytes) {
   memory_ += bytes - std::exchange(tenant.memory, bytes);
 }
 
-void scheduler::set_reserved_memory(resident& tenant, std::size_t bytes) {
+void scheduler::set_reserved_memory(activation& tenant, std::size_t bytes) {
   store_queue_.change_reservation(std::exchange(tenant.reserved_memory, bytes), bytes);
 }
 
@@ -95,7 +95,7 @@ void scheduler::advance(time_point now) {
   if (now >= next_sweep_) sweep(now);
   add_worker_if_due(now);
   while (memory_ > options_.max_memory && !idle_.empty()) {
-    resident& tenant = idle_.front();
+    activation& tenant = idle_.front();
     set_memory(tenant, 0);
     move_to(unloading_, tenant);
     out_.keys_to_unload.push_back(tenant.machine.known().key);
@@ -117,26 +117,26 @@ void scheduler::stop(time_point now) {
 
 // --- Admission ---
 
-bool scheduler::reject_early(const request& asked, origin_id from, time_point now) {
-  std::optional<reply> rejection = check(nullptr, asked, now);
-  if (rejection) out_.replies.emplace_back(from, addressed_to(asked, *std::move(rejection)));
+bool scheduler::reject_early(const request& req, origin_id from, time_point now) {
+  std::optional<reply> rejection = check(nullptr, req, now);
+  if (rejection) out_.replies.emplace_back(from, addressed_to(req, *std::move(rejection)));
   return rejection.has_value();
 }
 
-void scheduler::admit(resident& tenant, request asked, origin_id from, std::unique_ptr<permit> held,
+void scheduler::admit(activation& tenant, request req, origin_id from, std::unique_ptr<permit> held,
                       time_point now) {
-  if (const auto first = tenant.origins.find({asked.caller, asked.number});
+  if (const auto first = tenant.origins.find({req.caller, req.number});
       first != tenant.origins.end()) {
     // A duplicate adds no work. It shares the reply, since the first connection may be gone.
     first->second.push_back(from);
-  } else if (std::optional<reply> rejection = check(&tenant, asked, now)) {
-    out_.replies.emplace_back(from, addressed_to(asked, *std::move(rejection)));
+  } else if (std::optional<reply> rejection = check(&tenant, req, now)) {
+    out_.replies.emplace_back(from, addressed_to(req, *std::move(rejection)));
   } else {
-    tenant.origins[{asked.caller, asked.number}] = {from};
-    tenant.queued_bytes += queued_size_of(asked);
+    tenant.origins[{req.caller, req.number}] = {from};
+    tenant.queued_bytes += queued_size_of(req);
     ++queued_requests_;
-    const time_point start_by = latest_start(now, time_until(asked.deadline, now));
-    tenant.queue.push_back({std::move(asked), std::move(held), now, start_by});
+    const time_point start_by = latest_start(now, time_until(req.deadline, now));
+    tenant.queue.push_back({std::move(req), std::move(held), now, start_by});
     if (is_busy(tenant)) return;
     tenant.drain.start(now);
     return make_ready(tenant, now);
@@ -144,31 +144,31 @@ void scheduler::admit(resident& tenant, request asked, origin_id from, std::uniq
   out_.ended_permits.push_back(std::move(held));
 }
 
-std::optional<reply> scheduler::check(const resident* tenant, const request& asked,
+std::optional<reply> scheduler::check(const activation* tenant, const request& req,
                                       time_point now) {
-  if (asked.type == operation::unknown) {
+  if (req.type == operation::unknown) {
     return reply{reply_type::retry,
                  "the member that holds the tenant runs an older version of lifering that does not "
                  "support this operation"};
   }
-  if (!has_valid_ticket(asked, member_, steady_of(now))) return reply{reply_type::needs_ticket};
+  if (!may_execute(req, member_, steady_of(now))) return reply{reply_type::needs_clock_reading};
   if (tenant != nullptr && tenant->queued_bytes >= options_.max_queue_size)
     return reply{reply_type::busy, "the tenant's request queue is full (max_queue_size reached)"};
-  const auto [ahead, bottleneck] = forecast_for(tenant, asked, now);
-  if (admits(ahead, time_until(asked.deadline, now))) return std::nullopt;
+  const auto [ahead, bottleneck] = forecast_for(tenant, req, now);
+  if (admits(ahead, time_until(req.deadline, now))) return std::nullopt;
   if (bottleneck != tenant_overloaded) last_overload_ = {ahead.delay, now};
   return reply{reply_type::busy, bottleneck};
 }
 
 /// A tenant occupies at most one place in the shared queues, however many requests it has. So its
 /// own backlog counts only for its own requests.
-scheduler::forecast scheduler::forecast_for(const resident* tenant, const request& asked,
+scheduler::forecast scheduler::forecast_for(const activation* tenant, const request& req,
                                             time_point now) const {
   // As in CoDel, an overload that was just detected is not taken for a new burst whenever the
   // queues have drained.
   const bool is_overloaded = now < last_overload_.at + 1s;
   const base::duration proven = is_overloaded ? last_overload_.delay : base::duration();
-  const bool needs_store = asked.type != operation::read || tenant == nullptr || !tenant->is_loaded;
+  const bool needs_store = req.type != operation::read || tenant == nullptr || !tenant->is_loaded;
   backlog workers, store, own;
   if (!ready_.empty()) {
     // The tasks that occupy the CPUs count too, which matters if each takes much of the timeout.
@@ -200,14 +200,14 @@ const char* scheduler::store_bottleneck() const {
 
 void scheduler::sweep(time_point now) {
   next_sweep_ = now + sweep_interval;
-  for (std::list<resident>* busy : {&waiting_, &running_}) {
-    for (resident& tenant : *busy)
+  for (std::list<activation>* busy : {&waiting_, &running_}) {
+    for (activation& tenant : *busy)
       sweep_queue(tenant, now);
   }
 
   // A batch that has begun can be abandoned until its save is sent.
-  std::vector<std::pair<resident*, reply>> removed;
-  const auto remove = [&](resident* tenant, const char* reason) {
+  std::vector<std::pair<activation*, reply>> removed;
+  const auto remove = [&](activation* tenant, const char* reason) {
     const auto& batch = tenant->batch;
     const auto is_late = [&](const auto& each) { return now >= each.latest_start; };
     const bool is_returned = !batch.empty() && must_return(batch.front());
@@ -216,9 +216,9 @@ void scheduler::sweep(time_point now) {
     if (!has_work) removed.emplace_back(tenant, sweep_reply(is_returned, reason));
     return !has_work;
   };
-  std::erase_if(ready_, [&](resident* each) { return remove(each, workers_overloaded); });
+  std::erase_if(ready_, [&](activation* each) { return remove(each, workers_overloaded); });
   store_queue_.remove_if(
-      [&, reason = store_bottleneck()](resident* each) { return remove(each, reason); });
+      [&, reason = store_bottleneck()](activation* each) { return remove(each, reason); });
   for (auto& [tenant, made] : removed) {
     tenant->loaded.reset();
     tenant->machine.abandon(made);
@@ -226,40 +226,40 @@ void scheduler::sweep(time_point now) {
   }
 }
 
-void scheduler::sweep_queue(resident& tenant, time_point now) {
+void scheduler::sweep_queue(activation& tenant, time_point now) {
   if (tenant.queue.empty()) return;
   const bool is_returned = must_return(tenant.queue.front());
-  const char* const reason = forecast_for(&tenant, tenant.queue.front().asked, now).bottleneck;
-  for (resident::admitted_request& each : tenant.queue) {
+  const char* const reason = forecast_for(&tenant, tenant.queue.front().req, now).bottleneck;
+  for (activation::admitted_request& each : tenant.queue) {
     if (!is_returned && now < each.latest_start) continue;
-    tenant.queued_bytes -= queued_size_of(each.asked);
+    tenant.queued_bytes -= queued_size_of(each.req);
     end_request(tenant, each, sweep_reply(is_returned, reason));
   }
   std::erase_if(tenant.queue, [](const auto& each) { return each.held == nullptr; });
 }
 
 /// The queue of an overloaded member is seconds long, and a handoff must not wait for it.
-bool scheduler::must_return(const resident::admitted_request& waiting) const {
+bool scheduler::must_return(const activation::admitted_request& waiting) const {
   return is_stopped_ || waiting.held->is_recalled();
 }
 
 // --- Reads on the application's thread ---
 
-bool scheduler::begin_read(resident& tenant, time_point now) {
+bool scheduler::begin_read(activation& tenant, time_point now) {
   if (is_busy(tenant)) return false;
   tenant.drain.start(now);
   begin_running(tenant, now);
   return true;
 }
 
-void scheduler::end_read(resident& tenant, time_point now) {
+void scheduler::end_read(activation& tenant, time_point now) {
   report_notices(tenant);
   resume(tenant, now);
 }
 
 // --- Workers ---
 
-void scheduler::make_ready(resident& tenant, time_point now) {
+void scheduler::make_ready(activation& tenant, time_point now) {
   move_to(waiting_, tenant);
   tenant.since = now;
   if (!tenant.loaded) tenant.batch_began = now;
@@ -268,12 +268,12 @@ void scheduler::make_ready(resident& tenant, time_point now) {
   add_worker_if_due(now);
 }
 
-void scheduler::resume(resident& tenant, time_point now) {
+void scheduler::resume(activation& tenant, time_point now) {
   if (!tenant.queue.empty()) return make_ready(tenant, now);
   move_to(tenant.memory == 0 ? unloading_ : idle_, tenant);
 }
 
-void scheduler::begin_running(resident& tenant, time_point now) {
+void scheduler::begin_running(activation& tenant, time_point now) {
   tenant.since = now;
   move_to(running_, tenant);
 }
@@ -304,13 +304,13 @@ void scheduler::set_worker_limit(unsigned blocked_tasks, unsigned cpus, time_poi
   // one must be four times as old, or an overload would make all tasks long.
   unsigned long_tasks = 0;
   base::duration min_age = 250ms;
-  for (const resident& tenant : running_) {
+  for (const activation& tenant : running_) {
     if (now < tenant.since + min_age) break;
     ++long_tasks;
     min_age *= 4;
   }
   // A flooded tenant never runs out of work, so it must not occupy the only worker.
-  const auto has_backlog = [](const resident& tenant) { return tenant.origins.size() > 1; };
+  const auto has_backlog = [](const activation& tenant) { return tenant.origins.size() > 1; };
   max_computing_tasks_ = std::max(cpus, std::ranges::any_of(running_, has_backlog) ? 2U : 1U);
   worker_limit_ = std::min(max_computing_tasks_ + blocked_tasks + long_tasks, options_.max_threads);
   // The driver's check takes time for each task, so it is frequent only while the pool grows.
@@ -319,18 +319,18 @@ void scheduler::set_worker_limit(unsigned blocked_tasks, unsigned cpus, time_poi
   add_worker_if_due(now);
 }
 
-resident* scheduler::next_task(time_point now) {
+activation* scheduler::next_task(time_point now) {
   if (ready_.empty() || (workers_ > worker_limit_ && !is_stopped_)) {
     --workers_;
     // The task of this worker is no longer blocked.
     worker_limit_ = std::min(worker_limit_, workers_ + max_computing_tasks_);
     return nullptr;
   }
-  resident& tenant = *ready_.front();
+  activation& tenant = *ready_.front();
   ready_.pop_front();
   if (!tenant.loaded) {
     for (; !tenant.queue.empty() && tenant.batch.size() < max_batch; tenant.queue.pop_front()) {
-      tenant.queued_bytes -= queued_size_of(tenant.queue.front().asked);
+      tenant.queued_bytes -= queued_size_of(tenant.queue.front().req);
       tenant.batch.push_back(std::move(tenant.queue.front()));
     }
   }
@@ -340,9 +340,9 @@ resident* scheduler::next_task(time_point now) {
   return &tenant;
 }
 
-void scheduler::finish_task(resident& tenant, time_point now) {
+void scheduler::finish_task(activation& tenant, time_point now) {
   --running_tasks_;
-  // A task that only asks for a load takes no time, and another task follows it.
+  // A task that only requests a load takes no time, and another task follows it.
   if (!ready_.empty() && (tenant.is_closed || tenant.next != holder::need::load))
     ready_drain_.count(1, now);
   if (tenant.is_closed) return void(running_.erase(tenant.position));
@@ -362,12 +362,12 @@ bool scheduler::is_drained(time_point now) const {
 
 // --- Batches and the store ---
 
-void scheduler::report_notices(resident& tenant) {
+void scheduler::report_notices(activation& tenant) {
   for (holder::notice& each : std::exchange(tenant.machine.notices(), {}))
     out_.notices.emplace_back(std::move(each), tenant.machine.known());
 }
 
-void scheduler::proceed(resident& tenant, holder::need next, time_point now) {
+void scheduler::proceed(activation& tenant, holder::need next, time_point now) {
   report_notices(tenant);
   if (next == holder::need::load) {
     const auto is_read = [](const request& each) { return each.type == operation::read; };
@@ -386,35 +386,35 @@ void scheduler::proceed(resident& tenant, holder::need next, time_point now) {
 }
 
 /// The size of a state is unknown until it has been loaded.
-std::size_t scheduler::memory_for_load(const resident& tenant) const {
+std::size_t scheduler::memory_for_load(const activation& tenant) const {
   return tenant.machine.is_loaded() ? 0 : options_.max_state_size;
 }
 
-void scheduler::end_batch(resident& tenant, time_point now) {
+void scheduler::end_batch(activation& tenant, time_point now) {
   set_reserved_memory(tenant, 0);
   if (tenant.memory != 0) set_memory(tenant, memory_of(tenant.machine));
   tenant.is_loaded = tenant.machine.is_loaded();
-  std::vector<resident::admitted_request> batch = std::exchange(tenant.batch, {});
+  std::vector<activation::admitted_request> batch = std::exchange(tenant.batch, {});
   std::vector<request> requests = std::exchange(tenant.machine.batch(), {});
   std::vector<reply> replies = std::exchange(tenant.machine.replies(), {});
   for (std::size_t i = 0; i < batch.size(); ++i)
-    batch[i].asked = std::move(requests[i]);
+    batch[i].req = std::move(requests[i]);
   for (std::size_t i = 0; i < replies.size(); ++i)
     end_request(tenant, batch[i], std::move(replies[i]));
   // The batch has reached a limit before these requests; see holder::max_batch_time.
   const bool has_leftovers = batch.size() > replies.size();
   for (; batch.size() > replies.size(); batch.pop_back()) {
-    tenant.queued_bytes += queued_size_of(batch.back().asked);
+    tenant.queued_bytes += queued_size_of(batch.back().req);
     tenant.queue.push_front(std::move(batch.back()));
   }
   if (has_leftovers) sweep_queue(tenant, now);  // A sweep may never find them in the queue.
   resume(tenant, now);
 }
 
-void scheduler::end_request(resident& tenant, resident::admitted_request& ended, reply made) {
+void scheduler::end_request(activation& tenant, activation::admitted_request& ended, reply made) {
   if (options_.on_request && is_final(made.type))
     out_.served_keys.push_back(tenant.machine.known().key);
-  made = addressed_to(ended.asked, std::move(made));
+  made = addressed_to(ended.req, std::move(made));
   const auto origins = std::move(tenant.origins.extract({made.caller, made.number}).mapped());
   for (std::size_t i = 1; i < origins.size(); ++i)
     out_.replies.emplace_back(origins[i], made);
@@ -426,7 +426,7 @@ void scheduler::end_request(resident& tenant, resident::admitted_request& ended,
 std::optional<scheduler::store_call> scheduler::next_call(time_point now) {
   if (now < next_call_at()) return std::nullopt;
   store_call call{store_queue_.begin_call(now)};
-  for (resident* tenant : call.group.tenants) {
+  for (activation* tenant : call.group.tenants) {
     if (call.group.lane.is_save) {
       call.writes.push_back(tenant->machine.write());
     } else {
@@ -439,7 +439,7 @@ std::optional<scheduler::store_call> scheduler::next_call(time_point now) {
 
 void scheduler::loaded(const store_call& call, result<std::vector<state_record>> found,
                        time_point now) {
-  const std::vector<resident*>& tenants = call.group.tenants;
+  const std::vector<activation*>& tenants = call.group.tenants;
   const result<> outcome = outcome_of(found, tenants.size());
   store_queue_.end_call(call.group, static_cast<bool>(outcome), now);
   found.value.resize(tenants.size());
@@ -455,11 +455,11 @@ void scheduler::loaded(const store_call& call, result<std::vector<state_record>>
 
 void scheduler::saved(const store_call& call, const result<std::vector<bool>>& were_made,
                       const member_snapshot& member, time_point now) {
-  const std::vector<resident*>& tenants = call.group.tenants;
+  const std::vector<activation*>& tenants = call.group.tenants;
   const result<> outcome = outcome_of(were_made, tenants.size());
   store_queue_.end_call(call.group, static_cast<bool>(outcome), now);
   for (std::size_t i = 0; i < tenants.size(); ++i) {
-    resident& tenant = *tenants[i];
+    activation& tenant = *tenants[i];
     member_snapshot seen = member;
     seen.is_held = member.is_held && tenant.batch.front().held->is_valid();
     tenant.has_save_failed = !outcome;

@@ -43,14 +43,14 @@ using origin_id = std::uint64_t;
 /// The origin of the requests that were made on this member.
 inline constexpr origin_id this_member = 0;
 
-/// A tenant in memory, for one tenure of this member.
-struct resident {
+/// A tenant in memory, for one tenure of this member. The name comes from Orleans.
+struct activation {
   /// Runs the task that scheduler::next_task() has assigned. This calls the application, so the
   /// driver must hold no lock.
   void run(member_snapshot now);
 
   struct admitted_request {
-    request asked;
+    request req;
     std::unique_ptr<permit> held;
     base::time_point arrived;
     base::time_point latest_start;
@@ -79,9 +79,9 @@ struct resident {
   bool has_load_failed = false;
   bool has_save_failed = false;
   std::size_t memory = 0;  ///< What it counts against `max_memory`. 0 once it is to be unloaded.
-  std::size_t reserved_memory = 0;      ///< Its reservation in the store_queue.
-  std::list<resident>* list = nullptr;  ///< The scheduler's list that contains it.
-  std::list<resident>::iterator position{};
+  std::size_t reserved_memory = 0;        ///< Its reservation in the store_queue.
+  std::list<activation>* list = nullptr;  ///< The scheduler's list that contains it.
+  std::list<activation>::iterator position{};
 };
 
 /// Schedules the requests of all tenants on this member. The driver must serialize the calls.
@@ -89,7 +89,7 @@ class scheduler {
  public:
   /// The most requests of one tenant that share one save.
   static constexpr std::size_t max_batch = 256;
-  /// For how long a task waits behind running ones before it gets a worker of its own.
+  /// For how long a task waits behind running ones before it gets an additional worker.
   static constexpr std::chrono::milliseconds worker_delay{1};
   /// How often waiting requests are checked for being late or recalled.
   static constexpr std::chrono::milliseconds sweep_interval{100};
@@ -102,7 +102,7 @@ class scheduler {
     std::vector<std::pair<holder::notice, record_version>> notices{};
     /// One key for each call of tenants_options::on_request, if that is set.
     std::vector<std::string> served_keys{};
-    std::vector<std::pair<origin_id, reply>> replies{};    ///< They lack only reply::new_ticket.
+    std::vector<std::pair<origin_id, reply>> replies{};    ///< They lack only reply::sender_clocks.
     std::vector<std::unique_ptr<permit>> ended_permits{};  ///< To destroy after the replies.
     std::vector<std::string> keys_to_unload{};             ///< The tenures to end.
   };
@@ -114,31 +114,31 @@ class scheduler {
     std::vector<state_write> writes{};
   };
 
-  /// `member` is this member's ticket::member. The options and the factory must outlive this
+  /// `member` is this member's clock_reading::member. The options and the factory must outlive this
   /// object.
   scheduler(std::uint64_t member, const tenants_options& options, const tenant_factory& make,
             base::rng rng)
       : member_(member), options_(options), factory_(make), rng_(rng), store_queue_(options) {}
 
   /// Reports that a tenure has begun. The reference is valid until close().
-  resident& open(std::string key);
+  activation& open(std::string key);
   /// Reports that the tenure has ended. All its permits must have been destroyed.
-  void close(resident& tenant, base::time_point now);
+  void close(activation& tenant, base::time_point now);
 
   /// Replies to a request for a tenant that is not open, and returns true, if admit() would reject
   /// it. This spares an overloaded member the cost of beginning a tenure.
-  bool reject_early(const request& asked, origin_id from, base::time_point now);
+  bool reject_early(const request& req, origin_id from, base::time_point now);
   /// Takes one attempt of a request, which will get exactly one reply.
-  void admit(resident& tenant, request asked, origin_id from, std::unique_ptr<permit> held,
+  void admit(activation& tenant, request req, origin_id from, std::unique_ptr<permit> held,
              base::time_point now);
-  /// If the tenant is idle, reserves it for holder::read_at_once() on the caller's thread, until
+  /// If the tenant is idle, reserves it for holder::read_inline() on the caller's thread, until
   /// end_read().
-  bool begin_read(resident& tenant, base::time_point now);
-  void end_read(resident& tenant, base::time_point now);
+  bool begin_read(activation& tenant, base::time_point now);
+  void end_read(activation& tenant, base::time_point now);
 
   /// The tenant that a worker must run next, before it calls finish_task(). Null ends the worker.
-  resident* next_task(base::time_point now);
-  void finish_task(resident& tenant, base::time_point now);
+  activation* next_task(base::time_point now);
+  void finish_task(activation& tenant, base::time_point now);
   /// When the driver must next call set_worker_limit().
   base::time_point next_worker_check_at() const;
   /// Reports how many of the running tasks are blocked rather than computing, and how many CPUs the
@@ -174,35 +174,35 @@ class scheduler {
     const char* bottleneck;  ///< The reason for a rejection.
   };
 
-  forecast forecast_for(const resident* tenant, const request& asked, base::time_point now) const;
+  forecast forecast_for(const activation* tenant, const request& req, base::time_point now) const;
   const char* store_bottleneck() const;
   /// The reply to a request that can't be admitted. `tenant` is null if it is not open.
-  std::optional<reply> check(const resident* tenant, const request& asked, base::time_point now);
+  std::optional<reply> check(const activation* tenant, const request& req, base::time_point now);
   /// Ends the waiting requests that are late, and all that delay a handoff.
   void sweep(base::time_point now);
-  void sweep_queue(resident& tenant, base::time_point now);
-  bool must_return(const resident::admitted_request& waiting) const;
+  void sweep_queue(activation& tenant, base::time_point now);
+  bool must_return(const activation::admitted_request& waiting) const;
 
-  bool is_busy(const resident& tenant) const {
+  bool is_busy(const activation& tenant) const {
     return tenant.list == &waiting_ || tenant.list == &running_;
   }
-  static void move_to(std::list<resident>& list, resident& tenant);
-  void make_ready(resident& tenant, base::time_point now);
+  static void move_to(std::list<activation>& list, activation& tenant);
+  void make_ready(activation& tenant, base::time_point now);
   /// Makes the tenant ready if it has queued requests, and otherwise idle.
-  void resume(resident& tenant, base::time_point now);
-  void begin_running(resident& tenant, base::time_point now);
+  void resume(activation& tenant, base::time_point now);
+  void begin_running(activation& tenant, base::time_point now);
   void add_worker_if_due(base::time_point now);
   base::time_point next_worker_at() const;
 
-  void report_notices(resident& tenant);
+  void report_notices(activation& tenant);
   /// Queues the load or save that the tenant needs next, or ends its batch.
-  void proceed(resident& tenant, holder::need next, base::time_point now);
-  std::size_t memory_for_load(const resident& tenant) const;
-  void end_batch(resident& tenant, base::time_point now);
+  void proceed(activation& tenant, holder::need next, base::time_point now);
+  std::size_t memory_for_load(const activation& tenant) const;
+  void end_batch(activation& tenant, base::time_point now);
   /// Sends the reply to each attempt of the request.
-  void end_request(resident& tenant, resident::admitted_request& ended, reply made);
-  void set_memory(resident& tenant, std::size_t bytes);
-  void set_reserved_memory(resident& tenant, std::size_t bytes);
+  void end_request(activation& tenant, activation::admitted_request& ended, reply made);
+  void set_memory(activation& tenant, std::size_t bytes);
+  void set_reserved_memory(activation& tenant, std::size_t bytes);
 
   const std::uint64_t member_;
   const tenants_options& options_;
@@ -210,13 +210,13 @@ class scheduler {
   base::rng rng_;
 
   // Each tenant is in one of these four lists.
-  std::list<resident> idle_;       ///< The least recently used comes first.
-  std::list<resident> unloading_;  ///< Idle, and waiting for close().
-  std::list<resident> waiting_;    ///< For a worker, or for the store.
-  std::list<resident> running_;    ///< The one that has run for longest comes first.
+  std::list<activation> idle_;       ///< The least recently used comes first.
+  std::list<activation> unloading_;  ///< Idle, and waiting for close().
+  std::list<activation> waiting_;    ///< For a worker, or for the store.
+  std::list<activation> running_;    ///< The one that has run for longest comes first.
 
-  std::deque<resident*> ready_;  ///< The tenants that wait for a worker.
-  drain_rate ready_drain_;       ///< In batches.
+  std::deque<activation*> ready_;  ///< The tenants that wait for a worker.
+  drain_rate ready_drain_;         ///< In batches.
   store_queue store_queue_;
   /// The last rejection that a shared queue has caused.
   struct {
@@ -224,7 +224,7 @@ class scheduler {
     base::time_point at = base::time_point::min();
   } last_overload_;
   std::size_t queued_requests_ = 0;
-  std::size_t memory_ = 0;  ///< The sum of resident::memory.
+  std::size_t memory_ = 0;  ///< The sum of activation::memory.
   base::time_point next_sweep_{};
   bool is_stopped_ = false;
 

@@ -21,13 +21,13 @@ constexpr const char* too_full = "the send buffer is full";
 
 std::size_t size_of(const send_buffer::message& measured) {
   if (const auto* made = std::get_if<reply>(&measured)) return message_overhead + made->text.size();
-  const auto& asked = std::get<request>(measured);
-  return message_overhead + asked.key.size() + asked.body.size() + asked.idempotency_key.size();
+  const auto& req = std::get<request>(measured);
+  return message_overhead + req.key.size() + req.body.size() + req.idempotency_key.size();
 }
 
-/// Advances the ticket to the present. The caller takes it for current, so the time in the queue
-/// would otherwise shorten the deadlines of its next requests.
-void refresh(ticket& given, time_point now) {
+/// Advances the clock reading to the present. The caller takes it for current, so the time in the
+/// queue would otherwise shorten the deadlines of its next requests.
+void refresh(clock_reading& given, time_point now) {
   if (given.member == 0 || given.steady >= steady_of(now)) return;
   if (given.store != store_time{})
     given.store += std::chrono::milliseconds(steady_of(now) - given.steady);
@@ -36,8 +36,8 @@ void refresh(ticket& given, time_point now) {
 
 }  // namespace
 
-void send_buffer::push(connection_id to, request asked, time_point deadline, time_point now) {
-  enqueue(to, std::move(asked), time_until(steady_of(deadline), now), now);
+void send_buffer::push(connection_id to, request req, time_point deadline, time_point now) {
+  enqueue(to, std::move(req), time_until(steady_of(deadline), now), now);
 }
 
 void send_buffer::push(connection_id to, reply made, time_point now) {
@@ -66,13 +66,13 @@ void send_buffer::enqueue(connection_id to, message added, base::duration time_l
 }
 
 bool send_buffer::drop(connection_id to, message& dropped, reply_type type, const char* reason) {
-  if (const auto* asked = std::get_if<request>(&dropped)) {
-    unsent_requests_.emplace_back(to, reply{type, reason, {}, asked->caller, asked->number});
+  if (const auto* req = std::get_if<request>(&dropped)) {
+    unsent_requests_.emplace_back(to, reply{type, reason, {}, req->caller, req->number});
     return false;
   }
   const reply& original = std::get<reply>(dropped);
   if (is_final(original.type) && size_of(dropped) > max_small_message) {
-    reply substitute{type, reason, original.new_ticket, original.caller, original.number};
+    reply substitute{type, reason, original.sender_clocks, original.caller, original.number};
     substitute.may_be_applied = true;
     dropped.emplace<reply>(std::move(substitute));  // An assignment would keep the text's memory.
   }
@@ -98,7 +98,7 @@ std::vector<send_buffer::message> send_buffer::take(connection_id from, time_poi
     release(source, next.size - sent_size);
     if (!is_sent) continue;
     source.writing_bytes += sent_size;
-    if (auto* made = std::get_if<reply>(&next.content)) refresh(made->new_ticket, now);
+    if (auto* made = std::get_if<reply>(&next.content)) refresh(made->sender_clocks, now);
     taken.push_back(std::move(next.content));
   }
   return taken;

@@ -38,7 +38,7 @@ class send_buffer {
 
   explicit send_buffer(limits given) : limits_(given) {}
 
-  void push(connection_id to, request asked, base::time_point deadline, base::time_point now);
+  void push(connection_id to, request req, base::time_point deadline, base::time_point now);
   void push(connection_id to, reply made, base::time_point now);
   /// Returns the messages for the connection's next write. Call it whenever the previous write has
   /// completed, because its bytes count as queued until then.

@@ -13,7 +13,7 @@
 
 namespace lifering::tenants_detail {
 
-/// Lets us use the lease store beside `ownership`. A store need not bear two calls at once.
+/// Lets us use the lease store beside `ownership`. A store need not support concurrent calls.
 class shared_leases final : public lease_store {
   using milliseconds = std::chrono::milliseconds;
 

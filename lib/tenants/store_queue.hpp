@@ -16,7 +16,7 @@
 
 namespace lifering::tenants_detail {
 
-struct resident;
+struct activation;
 
 /// The tenants that wait for a load or a save.
 class store_queue {
@@ -25,9 +25,10 @@ class store_queue {
   static constexpr std::size_t max_tenants_per_call = 64;
   static constexpr std::size_t max_bytes_per_call = 1 << 20;
   /// Group commit. While one call is running, the next one waits until it has this many tenants, or
-  /// until the first has waited for `gather_time`. One large call is cheaper than many small ones.
-  static constexpr std::size_t tenants_to_gather = 16;
-  static constexpr std::chrono::milliseconds gather_time{10};
+  /// until the first has waited for `coalesce_time`. One large call is cheaper than many small
+  /// ones.
+  static constexpr std::size_t tenants_to_coalesce = 16;
+  static constexpr std::chrono::milliseconds coalesce_time{10};
 
   /// Only tenants in the same lane share a call.
   struct lane_id {
@@ -37,7 +38,7 @@ class store_queue {
     bool is_suspect = false;
   };
   struct job {
-    resident* tenant;
+    activation* tenant;
     /// The size of a save. For a load, the memory to reserve when the load begins. It stays
     /// reserved until change_reservation() releases it.
     std::size_t bytes;
@@ -47,7 +48,7 @@ class store_queue {
   };
   struct call {
     lane_id lane{};
-    std::vector<resident*> tenants{};
+    std::vector<activation*> tenants{};
     base::time_point batch_began{};  ///< Of its first tenant.
     std::size_t final_jobs = 0;
   };
@@ -106,7 +107,7 @@ class store_queue {
     });
     call made{from.id, {}, from.jobs.front().batch_began};
     // A call takes only its share of the work, because all its tenants wait for the whole call.
-    const std::size_t share = std::max(size_ / options_.store_threads, tenants_to_gather);
+    const std::size_t share = std::max(size_ / options_.store_threads, tenants_to_coalesce);
     std::size_t bytes = 0;
     while (!from.jobs.empty() && made.tenants.size() < std::min(from.tenants_per_call, share) &&
            bytes < max_bytes_per_call && !lacks_memory(from)) {
@@ -162,8 +163,8 @@ class store_queue {
     const base::time_point queued = from.jobs.front().queued;
     if (from.id.is_suspect)
       return 2 * suspect_calls < options_.store_threads ? queued : base::never;
-    const bool must_gather = from.running_calls > 0 && from.jobs.size() < tenants_to_gather;
-    return must_gather ? queued + gather_time : queued;
+    const bool must_coalesce = from.running_calls > 0 && from.jobs.size() < tenants_to_coalesce;
+    return must_coalesce ? queued + coalesce_time : queued;
   }
 
   const tenants_options& options_;

@@ -10,8 +10,8 @@
 namespace lifering::tenants_detail {
 namespace {
 
-constexpr std::size_t max_peers_asked = 3;
-constexpr std::chrono::milliseconds question_timeout{500};
+constexpr std::size_t max_peers_queried = 3;
+constexpr std::chrono::milliseconds query_timeout{500};
 constexpr const char* works_text = "works";
 
 std::int64_t milliseconds_of(base::time_point time) {
@@ -28,16 +28,16 @@ store_watch::store_watch(cluster& members, std::shared_ptr<state_store> states,
       on_notice_(std::move(on_notice)),
       topic_("lifering.states." + options.name),
       id_service_("lifering.store." + options.name),
-      standing_(monitor(members).settings().cluster) {}
+      health_(monitor(members).settings().cluster) {}
 
 void store_watch::start(std::shared_ptr<shared_leases> leases, ownership& keys) {
   leases_ = std::move(leases);
   keys_ = &keys;
-  listener_ = messenger(cluster_).on_query(topic_, [this](const incoming_query& asked) {
+  listener_ = messenger(cluster_).on_query(topic_, [this](const incoming_query& query) {
     base::unique_lock lock(mutex_);
-    const bool works = standing_.works(base::boot_time());
+    const bool works = health_.works(base::boot_time());
     lock.unlock();
-    asked.respond(works ? works_text : "");
+    query.respond(works ? works_text : "");
   });
   thread_ =
       base::start_thread("lifering-watch", base::signal_mask::of_this_thread(), [this] { run(); });
@@ -58,16 +58,16 @@ void store_watch::run() {
     const base::time_point began = base::boot_time();
     const result<> checked = base::run_catching([this] { check(); });
     base::unique_lock lock(mutex_);
-    standing_.checked(began, checked.message);
+    health_.checked(began, checked.message);
     if (!checked) rollbacks_.failed();
-    may_serve_ = standing_.may_serve();
-    const bool abstains = standing_.abstains(), must_ask = standing_.must_ask_peers(began);
-    const std::string group_id = standing_.group_id();
+    may_serve_ = health_.may_serve();
+    const bool abstains = health_.abstains(), must_query = health_.must_query_peers(began);
+    const std::string group_id = health_.group_id();
     lock.unlock();
     advertise(group_id);
     keys_->abstain(abstains);
 
-    const bool does_peer_work = must_ask && has_working_peer();
+    const bool does_peer_work = must_query && has_working_peer();
     bool has_more = false;
     const result<> removed = base::run_catching([&] {
       if (checked && may_serve_)
@@ -75,8 +75,8 @@ void store_watch::run() {
     });
     lock.lock();
     removal_error_ = removed.message;
-    if (does_peer_work) standing_.peer_works();
-    const base::duration pause = standing_.pause(has_more, base::boot_time() - began);
+    if (does_peer_work) health_.note_working_peer();
+    const base::duration pause = health_.pause(has_more, base::boot_time() - began);
     if (stop_wakeup_.wait_for(lock, pause,
                               [this]() LIFERING_REQUIRES(mutex_) { return is_stopped_; }))
       return;
@@ -92,21 +92,22 @@ void store_watch::check() {
 
   const std::uint64_t lease_rollbacks = keys_->status().store_rollbacks;
   base::unique_lock lock(mutex_);
-  if (std::exchange(lease_rollbacks_, lease_rollbacks) != lease_rollbacks) standing_.doubt();
+  if (std::exchange(lease_rollbacks_, lease_rollbacks) != lease_rollbacks)
+    health_.note_lease_store_rollback();
   std::optional<result<std::string>> group_id;
-  if (standing_.must_compare(found)) {
+  if (health_.must_compare(found)) {
     lock.unlock();
     const bool may_bootstrap = extension(cluster_).may_bootstrap();  // Must precede members().
     const std::set<std::string> from_peers = ids_from_peers();
     lock.lock();
-    const std::string if_none = standing_.id_to_register(found, from_peers, may_bootstrap);
+    const std::string if_none = health_.id_to_register(found, from_peers, may_bootstrap);
     lock.unlock();
     group_id = leases_->state_store_id(
         if_none, std::max(options_.store_timeout, std::chrono::milliseconds(1000)));
     lock.lock();
   }
-  if (standing_.opened(found, group_id)) reload_all();
-  if (!standing_.may_serve()) return;
+  if (health_.opened(found, group_id)) reload_all();
+  if (!health_.may_serve()) return;
 
   // Without a record to watch, any load shows whether loads work.
   const record_version expected = rollbacks_.next_probe().value_or(record_version{"-"});
@@ -158,11 +159,11 @@ bool store_watch::has_working_peer() {
   if (peers.empty()) return false;
   const auto first = static_cast<std::ptrdiff_t>(base::random_seed() % peers.size());
   std::rotate(peers.begin(), peers.begin() + first, peers.end());
-  peers.resize(std::min(peers.size(), max_peers_asked));
+  peers.resize(std::min(peers.size(), max_peers_queried));
   bool works = false;
-  // A question that can't be sent is treated like one that is lost.
+  // A query that can't be sent is treated like one that is lost.
   static_cast<void>(base::run_catching([&] {
-    const auto replies = messenger(cluster_).query({topic_, "", peers}, question_timeout);
+    const auto replies = messenger(cluster_).query({topic_, "", peers}, query_timeout);
     for (const auto& [name, text] : replies.value.responses)
       works = works || text == works_text;
   }));
@@ -187,9 +188,9 @@ bool store_watch::take_notice(const holder::notice& found, const record_version&
   return true;
 }
 
-std::string store_watch::trouble() {
+std::string store_watch::error_message() {
   const base::unique_lock lock(mutex_);
-  return standing_.trouble();
+  return health_.error_message();
 }
 
 std::string store_watch::removal_error() {

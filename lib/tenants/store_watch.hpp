@@ -1,5 +1,5 @@
-// The thread that looks after the state store as a whole. It checks that the store is the group's
-// and works, reads its clock, notices that it has gone back, and removes what has expired.
+// The thread that monitors the state store as a whole. It checks that the store is the group's
+// and works, reads its clock, detects rollbacks, and removes what has expired.
 #pragma once
 
 #include <atomic>
@@ -18,7 +18,7 @@
 
 namespace lifering::tenants_detail {
 
-/// Runs `store_standing` and `rollback_watch`. Thread-safe.
+/// Runs `store_health` and `rollback_watch`. Thread-safe.
 class store_watch {
  public:
   /// Receives the errors and losses that the watch finds, on its thread.
@@ -30,13 +30,13 @@ class store_watch {
   void start(std::shared_ptr<shared_leases> leases, ownership& keys);
   void stop();
 
-  /// See store_standing. may_serve() takes no lock.
+  /// See store_health. may_serve() takes no lock.
   bool may_serve() const { return may_serve_; }
-  std::string trouble();
+  std::string error_message();
   /// The error of the last removal of expired responses, if any.
   std::string removal_error();
 
-  /// An estimate of the store's clock, or 0 if the store has never answered. Takes no lock.
+  /// An estimate of the store's clock, or 0 if the store has never responded. Takes no lock.
   store_time time_at(base::time_point now) const;
   /// Takes a time that the store has just returned.
   void set_time(store_time time);
@@ -55,7 +55,7 @@ class store_watch {
   void advertise(const std::string& id);
   /// The ids that members advertise.
   std::set<std::string> ids_from_peers() const;
-  /// Whether one of a few other members says that the store works for it.
+  /// Whether one of a few other members reports that the store works for it.
   bool has_working_peer();
   void reload_all() LIFERING_REQUIRES(mutex_);
 
@@ -63,8 +63,8 @@ class store_watch {
   const std::shared_ptr<state_store> states_;
   const tenants_options& options_;
   const notice_handler on_notice_;
-  const std::string topic_;  ///< Of the question whether the store works.
-  /// The entry of member::services that has store_standing::group_id().
+  const std::string topic_;  ///< Of the query whether the store works.
+  /// The entry of member::services that has store_health::group_id().
   const std::string id_service_;
   // These two are used by the thread, and by stop() after it has exited.
   std::string advertised_id_;
@@ -79,7 +79,7 @@ class store_watch {
 
   base::mutex mutex_;
   std::condition_variable stop_wakeup_;
-  store_standing standing_ LIFERING_GUARDED_BY(mutex_);
+  store_health health_ LIFERING_GUARDED_BY(mutex_);
   rollback_watch rollbacks_ LIFERING_GUARDED_BY(mutex_);
   std::string removal_error_ LIFERING_GUARDED_BY(mutex_);
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;

@@ -14,21 +14,21 @@ namespace {
 
 /// The arguments of a blocking call or of a call with a callback.
 struct arguments {
-  shell& driver;
+  tenants_driver& driver;
   operation type;
   std::string_view key;
   std::string_view body;
   const request_options& options;
 
   /// The response, if it needs no waiting.
-  std::optional<result<std::string>> try_at_once() const {
+  std::optional<result<std::string>> try_inline() const {
     using outcome = result<std::string>;
-    const auto too_large = [](const char* part, std::size_t size, std::size_t limit) {
-      return outcome{{errc::message_too_large, part + (" is too large: " + std::to_string(size)) +
+    const auto too_large = [](const char* what, std::size_t size, std::size_t limit) {
+      return outcome{{errc::message_too_large, what + (" is too large: " + std::to_string(size)) +
                                                    " bytes; the limit is " + std::to_string(limit)},
                      {}};
     };
-    if (shell::is_in_tenant_function()) {
+    if (tenants_driver::is_in_tenant_function()) {
       return outcome{
           {errc::would_deadlock, "cannot send a request to tenant " + base::quoted(key) +
                                      " from inside a tenant's method, because nested requests can "
@@ -42,7 +42,7 @@ struct arguments {
     if (options.idempotency_key.size() > max_idempotency_key)
       return too_large("the idempotency key", options.idempotency_key.size(), max_idempotency_key);
     if (type != operation::read || options.timeout <= milliseconds::zero()) return std::nullopt;
-    return driver.read_at_once(key, body);
+    return driver.read_inline(key, body);
   }
 
   template <class Result>
@@ -55,15 +55,15 @@ struct arguments {
   }
 
   result<std::string> wait() const {
-    if (auto ready = try_at_once()) return *std::move(ready);
+    if (auto ready = try_inline()) return *std::move(ready);
     return base::wait_for_result(begin<result<std::string>>());
   }
 
   template <class Result>
   pending_call call(callback<Result>& done) const {
-    if (auto ready = try_at_once())
-      return base::answer_now(driver.callbacks(), done, *std::move(ready));
-    return base::answer_later(driver.callbacks(), done, begin<Result>());
+    if (auto ready = try_inline())
+      return base::complete_inline(driver.callbacks(), done, *std::move(ready));
+    return base::complete_async(driver.callbacks(), done, begin<Result>());
   }
 };
 
@@ -117,61 +117,61 @@ tenants::tenants(cluster& members, std::shared_ptr<lease_store> leases,
                             : "the state store is null; pass postgres_state_store(), "
                               "sqlite_state_store() or a custom state_store"});
   }
-  shell_ = std::make_shared<tenants_detail::shell>(members, std::move(states), std::move(make),
-                                                   std::move(options));
-  shell_->start(std::move(leases));
+  driver_ = std::make_shared<tenants_detail::tenants_driver>(members, std::move(states),
+                                                             std::move(make), std::move(options));
+  driver_->start(std::move(leases));
 }
 
 tenants::~tenants() {
   // In a forked child our threads don't exist and can't be joined, so the driver is leaked.
-  if (!shell_->is_in_forked_child()) shell_->stop();
+  if (!driver_->is_in_forked_child()) driver_->stop();
 }
 
 result<std::string> tenants::change(std::string_view key, std::string_view request,
                                     const request_options& options) {
-  return tenants_detail::arguments{*shell_, operation::change, key, request, options}.wait();
+  return tenants_detail::arguments{*driver_, operation::change, key, request, options}.wait();
 }
 
 pending_call tenants::change(std::string_view key, std::string_view request,
                              callback<result<std::string>> done) {
-  return tenants_detail::arguments{*shell_, operation::change, key, request, {}}.call(done);
+  return tenants_detail::arguments{*driver_, operation::change, key, request, {}}.call(done);
 }
 
 pending_call tenants::change(std::string_view key, std::string_view request,
                              const request_options& options, callback<result<std::string>> done) {
-  return tenants_detail::arguments{*shell_, operation::change, key, request, options}.call(done);
+  return tenants_detail::arguments{*driver_, operation::change, key, request, options}.call(done);
 }
 
 result<std::string> tenants::read(std::string_view key, std::string_view request,
                                   const request_options& options) {
-  return tenants_detail::arguments{*shell_, operation::read, key, request, options}.wait();
+  return tenants_detail::arguments{*driver_, operation::read, key, request, options}.wait();
 }
 
 pending_call tenants::read(std::string_view key, std::string_view request,
                            callback<result<std::string>> done) {
-  return tenants_detail::arguments{*shell_, operation::read, key, request, {}}.call(done);
+  return tenants_detail::arguments{*driver_, operation::read, key, request, {}}.call(done);
 }
 
 pending_call tenants::read(std::string_view key, std::string_view request,
                            const request_options& options, callback<result<std::string>> done) {
-  return tenants_detail::arguments{*shell_, operation::read, key, request, options}.call(done);
+  return tenants_detail::arguments{*driver_, operation::read, key, request, options}.call(done);
 }
 
 result<> tenants::erase(std::string_view key, const request_options& options) {
-  return tenants_detail::arguments{*shell_, operation::erase, key, "", options}.wait();
+  return tenants_detail::arguments{*driver_, operation::erase, key, "", options}.wait();
 }
 
 pending_call tenants::erase(std::string_view key, callback<result<>> done) {
-  return tenants_detail::arguments{*shell_, operation::erase, key, "", {}}.call(done);
+  return tenants_detail::arguments{*driver_, operation::erase, key, "", {}}.call(done);
 }
 
 pending_call tenants::erase(std::string_view key, const request_options& options,
                             callback<result<>> done) {
-  return tenants_detail::arguments{*shell_, operation::erase, key, "", options}.call(done);
+  return tenants_detail::arguments{*driver_, operation::erase, key, "", options}.call(done);
 }
 
 tenants_status tenants::status() const {
-  return shell_->status();
+  return driver_->status();
 }
 
 }  // namespace lifering

@@ -1,5 +1,5 @@
 // The conformance test for lease stores. Each case checks one rule of
-// <lifering/ownership/lease_store.hpp>, and uses a group (a namespace of records) of its own.
+// <lifering/ownership/lease_store.hpp>, and uses a separate group (a namespace of records).
 #include <algorithm>
 #include <atomic>
 #include <future>
@@ -78,7 +78,8 @@ class store_client {
   std::string group_;
 };
 
-/// Runs `work` on four threads at once. Each gets a client of its own, and its number from 0 to 3.
+/// Runs `work` on four threads concurrently. Each gets a separate client, and its number from 0
+/// to 3.
 void run_concurrently(const store_client& first,
                       const std::function<void(const store_client&, int)>& work) {
   std::vector<std::future<void>> runs;

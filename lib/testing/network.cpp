@@ -118,7 +118,7 @@ struct network::state {
   base::mutex mutex;  ///< Never held during a call into a member.
   std::map<std::string, endpoint> addresses LIFERING_GUARDED_BY(mutex);  ///< By the member's name.
   std::map<endpoint, host> hosts LIFERING_GUARDED_BY(mutex);
-  /// The pipes that have lost bytes to a partition, and whose readers have not been told yet.
+  /// The pipes that have lost bytes to a partition, and whose readers have not been notified yet.
   std::vector<std::weak_ptr<pipe>> broken LIFERING_GUARDED_BY(mutex);
   /// The number that the latest partition gave to one of its sides; see host::side.
   std::size_t last_side LIFERING_GUARDED_BY(mutex) = 0;
@@ -157,7 +157,7 @@ class memory_stream final : public transport_stream {
 
  private:
   /// Returns whether data still reaches the other end. After one send has been lost to a partition,
-  /// this stays false for good, because later bytes would leave a gap in the stream.
+  /// this stays false permanently, because later bytes would leave a gap in the stream.
   bool check_connection() { return intact_ = intact_ && is_connected_(out_); }
 
   const std::shared_ptr<pipe> in_;

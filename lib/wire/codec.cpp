@@ -28,8 +28,8 @@ struct reusable_message {
     constexpr std::size_t max_reused_size = 1500;
     constexpr int max_reused_items = 64;
     const int items = message.updates_size() + message.broadcasts_size();
-    const bool has_rows = message.has_view_rows() || message.has_view_delta();
-    if (encoded_size > max_reused_size || items > max_reused_items || has_rows)
+    const bool has_entries = message.has_view_rows() || message.has_view_delta();
+    if (encoded_size > max_reused_size || items > max_reused_items || has_entries)
       message = pb::Packet();
     message.Clear();
   }

@@ -52,7 +52,7 @@ swim::rank rank_in(bytes_view frame) noexcept;
 class codec {
  public:
   /// `cluster_id` has 1 to `swim::max_cluster_id` bytes. If `keys` is null, nothing is encrypted,
-  /// and encrypted packets are refused. `streams_only` indicates that this member sends its
+  /// and encrypted packets are rejected. `streams_only` indicates that this member sends its
   /// datagrams on streams. Packets of a member that differs in this are rejected as
   /// `wrong_transport`.
   explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr,
@@ -66,7 +66,7 @@ class codec {
   /// Whether packets are encrypted at this moment.
   bool encrypts() const { return keys_ && keys_->snapshot()->encrypts(); }
 
-  /// Whether unencrypted packets are refused at this moment.
+  /// Whether unencrypted packets are rejected at this moment.
   bool requires_encryption() const { return keys_ && keys_->mode() == encryption_mode::require; }
 
   /// Appends a datagram to `out`. The packet must keep the limits of swim/values/message.hpp and
@@ -120,7 +120,7 @@ class codec {
   const receipt& last_receipt() const noexcept { return receipt_; }
 
   /// Records that the sender of the packet that was decoded last has passed the handshake. From now
-  /// on, packets that it sent before that one are refused as replays.
+  /// on, packets that it sent before that one are rejected as replays.
   void mark_verified(const swim::sender& sender);
 
   /// Marks as verified the members that the sender of the last decoded packet has verified, so that

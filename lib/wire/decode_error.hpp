@@ -1,4 +1,4 @@
-// The reasons for which the codec refuses a packet. The driver counts them in the metric `dropped`.
+// The reasons for which the codec rejects a packet. The driver counts them in the metric `dropped`.
 #pragma once
 
 #include <cstdint>

@@ -25,7 +25,7 @@
 
 namespace lifering::wire {
 
-/// The version that this build speaks, and the oldest that it still reads.
+/// The version that this build writes, and the oldest that it still reads.
 inline constexpr std::uint8_t protocol_version = 1;
 inline constexpr std::uint8_t oldest_version = 1;
 /// The oldest protocol version that can read the packets of this build.
@@ -52,7 +52,7 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept;
 /// Splits `bytes`, which must be exactly one packet, into its parts.
 decode_error read_envelope(bytes_view bytes, envelope& out) noexcept;
 
-/// For a packet that was refused as `wrong_version`, returns text for an error message that shows
+/// For a packet that was rejected as `wrong_version`, returns text for an error message that shows
 /// the sender's protocol versions and ours.
 std::string describe_versions(bytes_view bytes);
 

@@ -21,7 +21,8 @@ bytes_view frame_reader::next(std::size_t max_frame) {
   if (error == decode_error::truncated) return {};
   if (error != decode_error::none || size > max_frame) {
     error_ = error != decode_error::none ? error : decode_error::over_limit;
-    std::copy_n(rest.begin(), std::min(rest.size(), refused_.size()), refused_.begin());
+    std::copy_n(rest.begin(), std::min(rest.size(), rejected_bytes_.size()),
+                rejected_bytes_.begin());
     buffer_.clear();
     begin_ = 0;
     return {};

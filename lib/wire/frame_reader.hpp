@@ -13,7 +13,7 @@
 namespace lifering::wire {
 
 /// Takes the bytes of a stream in pieces of any size, and returns complete frames. It allocates
-/// memory only for bytes that have arrived, and refuses a frame that is too large as soon as it has
+/// memory only for bytes that have arrived, and rejects a frame that is too large as soon as it has
 /// read the length. Not thread-safe.
 ///
 ///   reader.feed(arrived);
@@ -32,11 +32,11 @@ class frame_reader {
   /// The reason why the stream is invalid, or `none`. After an error, further bytes are ignored.
   decode_error error() const noexcept { return error_; }
 
-  /// After an error, the first bytes of the refused frame, for codec::explain().
-  bytes_view refused() const noexcept { return refused_; }
+  /// After an error, the first bytes of the rejected frame, for codec::explain().
+  bytes_view rejected_bytes() const noexcept { return rejected_bytes_; }
 
   /// The number of bytes that have arrived but have not been returned by next(). If it is not 0
-  /// when the stream ends, the last frame was cut off.
+  /// when the stream ends, the last frame was truncated.
   std::size_t buffered() const noexcept { return buffer_.size() - begin_; }
 
  private:
@@ -44,7 +44,7 @@ class frame_reader {
   std::size_t begin_ = 0;  // next() has already returned the bytes before this offset.
   decode_error error_ = decode_error::none;
   /// After an error, the first bytes of the invalid frame, for the error message.
-  std::array<std::uint8_t, envelope_prefix_size> refused_{};
+  std::array<std::uint8_t, envelope_prefix_size> rejected_bytes_{};
 };
 
 }  // namespace lifering::wire

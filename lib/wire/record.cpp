@@ -34,7 +34,7 @@ constexpr text_accessors accessors[]{{&pb::Record::name, &pb::Record::mutable_na
 static_assert(std::size(accessors) == swim::text_descriptions.size());
 
 /// Whether a record's unknown Protobuf fields are nested shallowly enough to be forwarded to peers.
-/// Protobuf refuses messages that are nested more than 100 deep. Forwarding can add levels, so
+/// Protobuf rejects messages that are nested more than 100 deep. Forwarding can add levels, so
 /// deeply nested fields could make our own packets unreadable.
 bool may_relay(const std::string& unknown_fields) {
   constexpr int max_depth = 8;

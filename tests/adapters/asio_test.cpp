@@ -65,8 +65,8 @@ struct slow_cache {
                          {.near_time = 1s, .load_timeout = 2 * patience}};
 };
 
-/// A seed that accepts connections and never answers.
-struct silent_seed {
+/// A seed that accepts connections and never responds.
+struct unresponsive_seed {
   asio::io_context context;
   asio::ip::tcp::acceptor acceptor{context,
                                    asio::ip::tcp::endpoint(asio::ip::address_v4::loopback(), 0)};
@@ -78,7 +78,7 @@ struct silent_seed {
 
 }  // namespace
 
-TEST_CASE("use_future waits for each operation of a member", "[async]") {
+TEST_CASE("each operation of a member accepts use_future as its completion token", "[async]") {
   cluster first(member_options("a"));
   cluster second(member_options("b"));
   auto joined = lifering::async_join(second.start(), seeds_of(first.start()), asio::use_future);
@@ -87,8 +87,8 @@ TEST_CASE("use_future waits for each operation of a member", "[async]") {
   CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
   CHECK(sent.get().error == errc::not_listening);
-  auto asked = lifering::async_query(second, {"topic", "", {"a"}}, patience, asio::use_future);
-  CHECK(asked.get().or_throw().declined == lifering::member_names{"a"});
+  auto queried = lifering::async_query(second, {"topic", "", {"a"}}, patience, asio::use_future);
+  CHECK(queried.get().or_throw().declined == lifering::member_names{"a"});
   CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
 }
 
@@ -121,7 +121,9 @@ TEST_CASE("a callback may be move-only, and runs on its associated executor", "[
   CHECK(called);
 }
 
-TEST_CASE("a ready answer is posted too, also from the handler's own executor", "[async]") {
+TEST_CASE(
+    "an immediate result is posted and not delivered inline, even on the handler's own executor",
+    "[async]") {
   asio::io_context loop;
   cluster member(member_options("a"));
   const monitor watch(member.start());
@@ -136,7 +138,7 @@ TEST_CASE("a ready answer is posted too, also from the handler's own executor", 
 }
 
 TEST_CASE("a call that is pending when the cluster is destroyed completes as canceled", "[async]") {
-  silent_seed seed;
+  unresponsive_seed seed;
   asio::io_context loop;
   std::error_code result;
   {
@@ -150,7 +152,9 @@ TEST_CASE("a call that is pending when the cluster is destroyed completes as can
   CHECK(result == errc::canceled);
 }
 
-TEST_CASE("a lambda without an executor, detached and an old strand are valid tokens", "[async]") {
+TEST_CASE(
+    "a plain lambda, detached and a handler on an io_context::strand are valid completion tokens",
+    "[async]") {
   slow_cache cache;
   const std::string_view key = "key";
   lifering::async_set(cache.values, key, "value", asio::use_future).get().or_throw();
@@ -212,7 +216,8 @@ TEST_CASE("an operation that throws leaves no work on the executor", "[async]") 
 }
 
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
-TEST_CASE("any cancellation ends a read, but only a terminal one ends a write", "[async]") {
+TEST_CASE("any cancellation type cancels a read, but only terminal cancellation cancels a write",
+          "[async]") {
   using asio::cancellation_type;
   const auto type =
       GENERATE(cancellation_type::terminal, cancellation_type::partial, cancellation_type::total);
@@ -235,8 +240,8 @@ TEST_CASE("any cancellation ends a read, but only a terminal one ends a write", 
   CHECK(errors[1] == (type == cancellation_type::terminal ? errc::canceled : std::error_code()));
 }
 
-TEST_CASE("a cancellation slot ends a join at once", "[async]") {
-  silent_seed seed;
+TEST_CASE("a cancellation signal cancels a pending join immediately", "[async]") {
+  unresponsive_seed seed;
   asio::io_context loop;
   cluster member(member_options("a"));
   member.start();
@@ -306,7 +311,7 @@ TEST_CASE("the default token is deferred, and works in a parallel group", "[asyn
 #endif
 
 #if TESTED_VERSION >= 103100
-TEST_CASE("cancel_after() needs no timer of the caller", "[async]") {
+TEST_CASE("the cancel_after() token cancels an operation that takes too long", "[async]") {
   slow_cache cache;
   asio::io_context loop;
   std::error_code error;

@@ -39,7 +39,8 @@ std::string value_in(const std::multimap<grpc::string_ref, grpc::string_ref>& me
 
 /// What the methods of one member do and have done.
 struct application {
-  /// Returns the request's text and the token from its metadata. Some texts ask for more.
+  /// Returns the request's text and the token from its metadata. Some texts trigger special
+  /// behavior.
   grpc::Status execute(grpc::ServerContextBase& call, const Request& request, Response& response) {
     call.AddInitialMetadata("member", name);
     call.AddTrailingMetadata("token-bin", value_in(call.client_metadata(), "token-bin"));
@@ -349,11 +350,11 @@ struct chat {
     context.AddMetadata("key", key);
     context.set_deadline(system_clock::now() + patience);
     stream = entry.stub->Chat(&context);
-    owner = say("hello").member();
+    owner = exchange("hello").member();
   }
   ~chat() { context.TryCancel(); }
 
-  Response say(const std::string& text) const {
+  Response exchange(const std::string& text) const {
     Request request;
     request.set_text(text);
     Response response;
@@ -389,7 +390,7 @@ int connections_at(const node& server) {
 
 // Unary calls.
 
-TEST_CASE("a call reaches its owner with its metadata and deadline, and returns the owner's") {
+TEST_CASE("a forwarded call keeps its metadata and deadline, and returns the owner's metadata") {
   three_members all({.kind = GENERATE(api::callback, api::blocking),
                      .router = {.service = GENERATE("", "grpc")}});
   const std::string token("binary\0\xff", 8);
@@ -526,7 +527,7 @@ TEST_CASE("a read is not sent to a third member after two have failed") {
   CHECK(all.a.app.executed == 0);
 }
 
-TEST_CASE("a write for an owner without a connection waits for the next owner") {
+TEST_CASE("a write whose owner has no connection waits until the key has a new owner") {
   three_members all({.router = {.routing_timeout = std::chrono::milliseconds::max()}});
   all.b.close_port();
   auto write = all.a.begin_call("Write", all.key_of({"b", "c"}));
@@ -545,7 +546,7 @@ TEST_CASE("a call that finds no reachable owner in time is marked as not execute
   CHECK(got.is_marked_not_executed);
 }
 
-TEST_CASE("an isolated member ends its forwarded calls, unless the isolation is brief") {
+TEST_CASE("an isolated member cancels its forwarded calls, unless the isolation is brief") {
   constexpr auto routing_timeout = 6s;
   three_members all({.router = {.routing_timeout = routing_timeout}});
   const auto has_connectivity = [&](lifering::connectivity expected) {
@@ -656,7 +657,7 @@ TEST_CASE("each kind of stream reaches the owner, through any member") {
   const chat chatting(entry, request.key());
   CHECK(chatting.owner == "b");
   for (int i = 0; i < 100; ++i)
-    REQUIRE(chatting.say(std::to_string(i)).text() == std::to_string(i));
+    REQUIRE(chatting.exchange(std::to_string(i)).text() == std::to_string(i));
   chatting.stream->WritesDone();
   CHECK(chatting.wait().ok());
 }
@@ -682,7 +683,7 @@ TEST_CASE("a stream ends with UNAVAILABLE when its key moves, and other streams 
   CHECK_FALSE(reader->Read(&response));
   CHECK_THAT(reader->Finish().error_message(), ContainsSubstring("the key has moved"));
   CHECK(eventually([&] { return all.b.app.canceled == 2; }));
-  CHECK(staying.say("still there").text() == "still there");
+  CHECK(staying.exchange("still there").text() == "still there");
   CHECK(chat(all.a, moving_key).owner == "c");
 }
 
@@ -695,7 +696,7 @@ TEST_CASE("a stream ends with UNAVAILABLE when the member that relays it has lef
   CHECK_THAT(chat(all.a, key).wait().error_message(), ContainsSubstring("has left"));
 }
 
-TEST_CASE("the owner never takes a canceled upload for a complete one") {
+TEST_CASE("the owner never mistakes a canceled upload for a complete one") {
   three_members all;
   constexpr int uploads = 50;
   for (int i = 1; i <= uploads; ++i) {

@@ -151,7 +151,7 @@ TEST_CASE("the event stream waits for the next event with an unlimited timeout")
 }
 
 TEST_CASE("a lease store accepts an unlimited timeout") {
-  const lifering_test::scratch_folder directory;
+  const lifering_test::scratch_directory directory;
   const auto store = file_lease_store(directory.path);
   // Concurrent writes wait for each other's lock.
   const auto write_all = [&](const std::string& prefix) {

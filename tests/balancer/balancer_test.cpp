@@ -14,7 +14,7 @@
 
 #include "balancer/machine.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/thrown_by.hpp"
 
 namespace balancer_test {
@@ -44,24 +44,26 @@ struct two_members {
   }
   options options_of(const std::string& name) {
     options given = with_few_segments(network.options(name));
-    given.protocol.tolerated_outage = 1min;  // A stalled member stays, and answers late.
+    given.protocol.tolerated_outage = 1min;  // A stalled member stays, and responds late.
     given.level = log_level::warning;
     given.log = log.sink();
     return given;
   }
-  /// Sends an operator's command from b, and returns the answer.
+  /// Sends an operator's command from b, and returns the response.
   std::string send_command(const char* command, const char* receiver) {
     auto replies = messenger(b).query({"lifering.balancer.operator", command, {receiver}}, 120s);
-    return replies.value.responses.emplace(receiver, "no answer").first->second;
+    return replies.value.responses.emplace(receiver, "no response").first->second;
   }
 
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   testing::network network;
   cluster a{options_of("a")}, b{options_of("b")};
 };
 
-TEST_CASE_METHOD(two_members, "a hot tenant is named, shared after a pause, and given back at last",
-                 "[balancer]") {
+TEST_CASE_METHOD(
+    two_members,
+    "a hot tenant appears in the metrics, is shared after resume(), and is released on destruction",
+    "[balancer]") {
   const balancer_options settings{.max_width = 2, .interval = 50ms};
   std::optional<balancer> balancer_a(std::in_place, a, settings),
       balancer_b(std::in_place, b, settings);
@@ -98,7 +100,8 @@ TEST_CASE_METHOD(two_members, "a hot tenant is named, shared after a pause, and 
   CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
 }
 
-TEST_CASE("peers are told of the load per second, of a slow start and of a pause", "[balancer]") {
+TEST_CASE("a balancer's reply reports its load per second, its warm-up and its pause",
+          "[balancer]") {
   testing::network network;
   options given = with_few_segments(network.options("a"));
   const bool warms_up = GENERATE(false, true);
@@ -122,18 +125,20 @@ TEST_CASE("peers are told of the load per second, of a slow start and of a pause
   CHECK(replies_with([](const auto& reply) { return !reply.accepts_offers; }));
 }
 
-TEST_CASE_METHOD(two_members, "the operator's pause is its own switch, and reaches late balancers",
-                 "[balancer]") {
+TEST_CASE_METHOD(
+    two_members,
+    "the operator's pause is independent of pause(), and reaches balancers that start later",
+    "[balancer]") {
   balancer balancer_a(a, {.interval = 10ms});
   balancer_a.pause();
   CHECK(send_command("status", "a") == "is paused by the application");
-  const auto streams = [](const std::vector<metric>& rows) {
-    return std::ranges::find(rows, "streams_opened", &metric::name)->value;
+  const auto streams = [](const std::vector<metric>& metrics) {
+    return std::ranges::find(metrics, "streams_opened", &metric::name)->value;
   };
   const double before = streams(monitor(b).stats());
   send_command("pause", "a");  // It changes the member, so it must go over a stream.
   CHECK(testing::eventually([&] { return streams(monitor(b).stats()) > before; }));
-  CHECK(testing::eventually([&] { return log.says("Control request from the member \"b\""); }));
+  CHECK(testing::eventually([&] { return log.contains("Control request from the member \"b\""); }));
   balancer_a.resume();
   CHECK(send_command("status", "a") ==
         "is paused by an operator; run 'lifering balancer resume' to resume it");
@@ -141,10 +146,11 @@ TEST_CASE_METHOD(two_members, "the operator's pause is its own switch, and reach
   CHECK(testing::eventually([&] { return value_of(b, "balancer_paused") == 1.0; }, 120s));
   CHECK(send_command("resume", "b").empty());
   CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 0.0; }, 120s));
-  CHECK(send_command("nonsense", "a") == "no answer");
+  CHECK(send_command("nonsense", "a") == "no response");
 }
 
-TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't arrive",
+TEST_CASE_METHOD(two_members,
+                 "a member backs off and reports it if the load that it accepted doesn't arrive",
                  "[balancer][long]") {
   const balancer balancer_a(a, {.interval = 100ms}), balancer_b(b, {.interval = 100ms});
   std::uint32_t segment = 0;
@@ -152,22 +158,21 @@ TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't
     ++segment;
   const std::string offer = encode(balancer_detail::offer_message{segment, 1, 2, 1000});
   const auto offer_until = [&](auto condition) {
-    const question asked{std::string(balancer_detail::topic), offer, {"a"}};
-    return testing::eventually([&] { return messenger(b).query(asked) && condition(); }, 120s);
+    const question req{std::string(balancer_detail::topic), offer, {"a"}};
+    return testing::eventually([&] { return messenger(b).query(req) && condition(); }, 120s);
   };
   CHECK(offer_until([&] { return value_of(a, "balancer_claims") == 1.0; }));
   CHECK(value_of(a, "balancer_offers_taken") > 0.0);
   CHECK(offer_until([&] { return value_of(a, "balancer_barred") == 1.0; }));
   CHECK(offer_until(
-      [&] { return log.says("The balancer will not accept new tenants for 1 s, because"); }));
+      [&] { return log.contains("The balancer will not accept new tenants for 1 s, because"); }));
   CHECK(offer_until([&] { return send_command("status", "a").starts_with("accepts only small"); }));
   CHECK(value_of(a, "balancer_usual_load") == 50.0);
   CHECK(value_of(a, "balancer_move_cost") == 1.0);
   CHECK(value_of(a, "balancer_shedding") == 0.0);
 }
 
-TEST_CASE("a new member learns of a pause before its first round, as a fast rollout needs",
-          "[balancer]") {
+TEST_CASE("a new member learns of the operator's pause before its first round", "[balancer]") {
   testing::network network;
   cluster old(with_few_segments(network.options("old")));
   const balancer old_balancer(old.start(), {.interval = 10min});
@@ -178,7 +183,8 @@ TEST_CASE("a new member learns of a pause before its first round, as a fast roll
   CHECK(testing::eventually([&] { return value_of(next, "balancer_paused") == 1.0; }, 120s));
 }
 
-TEST_CASE("the ten hottest tenants are named, even after a stop or without a start", "[balancer]") {
+TEST_CASE("the metrics show the ten hottest tenants, even if the member is stopped or not started",
+          "[balancer]") {
   testing::network network;
   cluster member(with_few_segments(network.options("a")));
   balancer load_balancer(member, {.interval = 10ms});
@@ -198,7 +204,7 @@ TEST_CASE("the ten hottest tenants are named, even after a stop or without a sta
   }));
 }
 
-TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
+TEST_CASE("a balancer rejects invalid options, and placements other than slots", "[balancer]") {
   CHECK_FALSE(balancer_options{.tolerance = 0.02, .min_load = 0.001}.validate());
   CHECK(balancer_options{.tolerance = 2}.validate()->text ==
         "tolerance is 2, but must be between 0.02 and 1");
@@ -254,8 +260,10 @@ TEST_CASE_METHOD(two_members, "the balancer is paused while the lease store is s
   CHECK(testing::eventually([&] { return send_command("status", "a").empty(); }, 120s));
 }
 
-TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants and shares none",
-                 "[balancer][long]") {
+TEST_CASE_METHOD(
+    two_members,
+    "with ownership, the balancer moves tenants on the ownership ring and never shares one",
+    "[balancer][long]") {
   const auto store = std::make_shared<testing::memory_lease_store>();
   const balancer_options settings{.max_width = 2, .interval = 200ms};
   balancer balancer_a(a, settings), balancer_b(b, settings);
@@ -282,8 +290,8 @@ TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants a
   for (const std::string& tenant : tenants) {
     const std::uint32_t segment = a.ring("ownership").segment(tenant);
     const std::string half = encode(balancer_detail::offer_message{segment, 2, 1, 1e9});
-    const question asked{std::string(balancer_detail::topic), half, {"b"}};
-    const std::string reply = messenger(a).query(asked, 120s).value.responses.at("b");
+    const question req{std::string(balancer_detail::topic), half, {"b"}};
+    const std::string reply = messenger(a).query(req, 120s).value.responses.at("b");
     CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_accepted);
   }
 }

@@ -25,8 +25,8 @@ struct measured_member {
     for (int round = 0; round < 3; ++round)
       run_round({});
   }
-  /// Runs a round with these loads besides our own 1000. Both peers report 1000, and that moves
-  /// cost nothing.
+  /// Runs a round with these loads besides our own 1000. Both peers report a load of 1000
+  /// and no extra cost for moves.
   std::optional<question> run_round(std::vector<segment_load> loads) {
     loads.push_back({own_segment, 1000});
     balancer.begin_round(ring.view(), loads);
@@ -47,7 +47,7 @@ struct measured_member {
     return first;
   }
   bool accepts(const std::string& from, const std::string& payload) {
-    const auto reply = balancer.answer(ring.view(), from, payload);
+    const auto reply = balancer.handle_query(ring.view(), from, payload);
     return reply && decode_reply(*reply).value().has_accepted;
   }
 
@@ -57,7 +57,7 @@ struct measured_member {
 };
 
 // Members of different versions read each other's messages, so these recordings are never changed.
-TEST_CASE("recorded messages keep their meaning, also with the fields of a later version",
+TEST_CASE("recorded messages still decode, even with extra fields from a later version",
           "[balancer]") {
   const std::string later = GENERATE("", "\x7a\4more");
   const std::string offer = lifering_test::bytes_from_hex("08f0a204 1002 18dc0b 20a846");
@@ -79,8 +79,9 @@ TEST_CASE("recorded messages keep their meaning, also with the fields of a later
   CHECK_FALSE(decode_reply(later));
 }
 
-TEST_CASE("an offer is accepted only if it is valid, fits, and comes from an assignee",
-          "[balancer]") {
+TEST_CASE(
+    "an offer is accepted only if it is valid, within the load limit, and from the segment's owner",
+    "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
   const std::string good = encode(offer_message{segment, 1, 100, 1150});
@@ -106,13 +107,14 @@ TEST_CASE("a member claims its segment before it offers a share of it", "[balanc
   a.balancer.begin_round(a.ring.view(), std::vector{segment_load{segment, 1000}});
   const std::string idle = encode(
       reply_message{.load = 0, .is_representative = true, .accepts_offers = true, .cost = {1, 1}});
-  const auto asked = a.balancer.resume(a.ring.view(), {{{"b", idle}, {"c", idle}}, {}, {}});
-  CHECK(decode_offer(asked.value().payload).value().fan_out == 2);
+  const auto req = a.balancer.resume(a.ring.view(), {{{"b", idle}, {"c", idle}}, {}, {}});
+  CHECK(decode_offer(req.value().payload).value().fan_out == 2);
   CHECK(a.balancer.claims().segments == std::vector{segment});
 }
 
-TEST_CASE("load that is a round late is kept, and load that never comes is given back",
-          "[balancer]") {
+TEST_CASE(
+    "an accepted segment is kept if its load is one round late, and released if it never arrives",
+    "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
   const bool arrives = GENERATE(false, true);
@@ -125,16 +127,18 @@ TEST_CASE("load that is a round late is kept, and load that never comes is given
   CHECK(a.accepts_load(a.segment_of("b", segment + 1), 10) == arrives);
 }
 
-TEST_CASE("a member whose load never arrives waits longer each time, and recovers", "[balancer]") {
+TEST_CASE(
+    "the backoff doubles each time that accepted load doesn't arrive, and ends once offers stop",
+    "[balancer]") {
   measured_member a;
   std::uint32_t segment = 0;
   std::vector<unsigned> backoff_lengths;
   for (int round = 0; round < 150; ++round) {
-    const bool was_refusing = a.balancer.backoff().refusing_rounds() > 0;
+    const bool was_rejecting = a.balancer.backoff().rejecting_rounds() > 0;
     a.accepts_load(segment = a.segment_of("b", segment + 1), 50);
     a.run_round({});
-    if (!was_refusing && a.balancer.backoff().refusing_rounds() > 0)
-      backoff_lengths.push_back(a.balancer.backoff().refusing_rounds());
+    if (!was_rejecting && a.balancer.backoff().rejecting_rounds() > 0)
+      backoff_lengths.push_back(a.balancer.backoff().rejecting_rounds());
   }
   CHECK(backoff_lengths == std::vector<unsigned>{6, 12, 24, 48, 96});
   for (int round = 0; round < 150; ++round)
@@ -142,8 +146,9 @@ TEST_CASE("a member whose load never arrives waits longer each time, and recover
   CHECK_FALSE(a.balancer.backoff().is_limited());
 }
 
-TEST_CASE("a segment that is costly after its move stays, and its new assignee accepts no more",
-          "[balancer]") {
+TEST_CASE(
+    "a segment whose load spikes after a move stays, and its new owner rejects further offers",
+    "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
   REQUIRE(a.accepts_load(segment, 100));
@@ -157,12 +162,12 @@ TEST_CASE("a segment that is costly after its move stays, and its new assignee a
   CHECK(a.balancer.load() == 2000);  // The high load has lasted too long to be a cold cache.
 }
 
-TEST_CASE("a member that is offered only one hot tenant also waits longer each time",
+TEST_CASE("the backoff also doubles for a single hot tenant, and is reset once its load arrives",
           "[balancer]") {
   offer_backoff blocked;
   for (const unsigned expected : {6U, 12U, 24U}) {
     blocked.end_round(0, 1.5);
-    CHECK(blocked.refusing_rounds() == expected);
+    CHECK(blocked.rejecting_rounds() == expected);
     while (!blocked.allows(1.5))
       blocked.end_round(0, 0);
   }
@@ -170,11 +175,12 @@ TEST_CASE("a member that is offered only one hot tenant also waits longer each t
   for (int round = 0; round < 10; ++round)
     blocked.end_round(0, 0);
   blocked.end_round(0, 1.5);
-  CHECK(blocked.refusing_rounds() == 6);
+  CHECK(blocked.rejecting_rounds() == 6);
 }
 
-TEST_CASE("the wait for a cold cache doubles, and is short again after a quiet time",
-          "[balancer]") {
+TEST_CASE(
+    "the wait for a cold cache doubles if it was too short, and is halved after a quiet period",
+    "[balancer]") {
   measured_member a;
   const int calm_rounds = GENERATE(10, 800);
   const std::uint32_t first = a.segment_of("b"), second = a.segment_of("b", first + 1);
@@ -187,7 +193,8 @@ TEST_CASE("the wait for a cold cache doubles, and is short again after a quiet t
   CHECK(std::round(a.balancer.load()) == (calm_rounds == 800 ? 1600 : 1400));
 }
 
-TEST_CASE("a cost of moves that forbids every move doesn't last", "[balancer]") {
+TEST_CASE("a move cost estimate that prevents every move decays until a move is possible",
+          "[balancer]") {
   measured_member a;
   // One segment is enough to be overloaded, but too large to be shared at this cost.
   const std::vector<segment_load> loads{{a.own_segment, 3000}};
@@ -202,7 +209,8 @@ TEST_CASE("a cost of moves that forbids every move doesn't last", "[balancer]") 
   CHECK(rounds < 400);
 }
 
-TEST_CASE("claims are limited, and those that never reach the ring are forgotten", "[balancer]") {
+TEST_CASE("the number of claims is limited, and claims that never appear in the ring are dropped",
+          "[balancer]") {
   measured_member a;
   for (std::uint32_t i = 0, segment = 0; i < 100; ++i) {
     segment = a.segment_of("b", segment + 1);
@@ -213,8 +221,10 @@ TEST_CASE("claims are limited, and those that never reach the ring are forgotten
   CHECK(a.balancer.claims().segments.empty());
 }
 
-TEST_CASE("a change of the ring drops the claims, and keeps both pauses and the count of offers",
-          "[balancer]") {
+TEST_CASE(
+    "change_ring() drops the claims, but keeps both kinds of pause and the count of accepted "
+    "offers",
+    "[balancer]") {
   measured_member a;
   REQUIRE(a.accepts_load(a.segment_of("b"), 100));
   const bool is_cluster_wide = GENERATE(false, true);
@@ -226,15 +236,15 @@ TEST_CASE("a change of the ring drops the claims, and keeps both pauses and the 
   CHECK(a.balancer.accepted_offers() == 1);
 }
 
-TEST_CASE("a new member asks eight random peers for the pause command, and obeys the newest",
+TEST_CASE("a new member queries eight random peers for the pause command, and adopts the newest",
           "[balancer]") {
   machine balancer("a", {}, base::rng(1));
   std::vector<std::string> peers;
   for (char name = 'b'; name <= 'z'; ++name)
     peers.emplace_back(1, name);
-  const std::vector<std::string> asked = balancer.ask_for_pause_command(peers).to;
-  CHECK(asked.size() == 8);
-  CHECK_FALSE(std::ranges::is_sorted(asked));
+  const std::vector<std::string> recipients = balancer.make_pause_query(peers).to;
+  CHECK(recipients.size() == 8);
+  CHECK_FALSE(std::ranges::is_sorted(recipients));
 
   const auto reply = [](pause_command pause) {
     return encode(reply_message{
@@ -246,7 +256,7 @@ TEST_CASE("a new member asks eight random peers for the pause command, and obeys
   CHECK(balancer.is_cluster_paused());
 }
 
-TEST_CASE("of two members that evacuate at once, the one with the greater name stops",
+TEST_CASE("if two members evacuate concurrently, the one whose name sorts later stops",
           "[balancer]") {
   const std::string other = GENERATE("a", "c");
   hash_ring ring(placement_options::slots(10));
@@ -276,8 +286,9 @@ TEST_CASE("of two members that evacuate at once, the one with the greater name s
   CHECK(balancer.claims().claims_only == (other == "c"));
 }
 
-TEST_CASE("random replies and ever new keys leave the state machine's memory bounded",
-          "[balancer]") {
+TEST_CASE(
+    "the state machine's memory stays bounded under random replies and constantly changing keys",
+    "[balancer]") {
   measured_member a;
   base::rng random(2);
   const auto junk = [&] {
@@ -299,11 +310,11 @@ TEST_CASE("random replies and ever new keys leave the state machine's memory bou
     std::vector<segment_load> loads{{a.segment_of("a"), 100}};
     for (std::uint32_t i = 0; i < 800; ++i)
       loads.push_back({1000 + round * 800 + i, 10});
-    int questions = 0;
-    for (auto asked = a.balancer.begin_round(a.ring.view(), loads); asked; ++questions) {
-      REQUIRE(questions <= 32);
-      offers += asked->payload.empty() ? 0 : 1;
-      asked =
+    int queries = 0;
+    for (auto req = a.balancer.begin_round(a.ring.view(), loads); req; ++queries) {
+      REQUIRE(queries <= 32);
+      offers += req->payload.empty() ? 0 : 1;
+      req =
           a.balancer.resume(a.ring.view(), {{{"b", junk()}, {"c", junk()}, {"x", junk()}}, {}, {}});
     }
     REQUIRE(a.balancer.tracked_segments() < 3000);
@@ -334,7 +345,8 @@ double load_of(const counter::round_totals& counted, std::string_view key) {
 
 }  // namespace
 
-TEST_CASE("the counter is exact for a round's first requests, and names segments", "[balancer]") {
+TEST_CASE("the counter is exact for a round's first requests, and records a sample key as a label",
+          "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   const std::string first(500, 'x'), second = colliding_with(first);
   for (const std::uint32_t cost : {UINT32_MAX, 1U, 3U}) {
@@ -352,7 +364,9 @@ TEST_CASE("the counter is exact for a round's first requests, and names segments
   CHECK(costs->collect(1).loads.empty());
 }
 
-TEST_CASE("the sample of a busy round is small, and true for any mix of costs", "[balancer]") {
+TEST_CASE(
+    "in a busy round, the counter samples few requests but stays accurate for any mix of costs",
+    "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   // The three tenants cost the same. They come in a fixed order, which the sample must not follow.
   constexpr int passes = 500, each_total = passes * 1024;
@@ -373,7 +387,8 @@ TEST_CASE("the sample of a busy round is small, and true for any mix of costs", 
   CHECK(counted.loads.size() < 50);  // Most of the late keys were skipped.
 }
 
-TEST_CASE("the counter loses nothing and mixes up no key while threads count", "[balancer]") {
+TEST_CASE("the counter loses no cost and corrupts no key when threads add concurrently",
+          "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   const std::string keys[] = {"aaaaaaaa", colliding_with("aaaaaaaa")};
   double total = 0;

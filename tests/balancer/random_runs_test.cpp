@@ -176,22 +176,22 @@ class random_cluster {
 
   void run_round(member& self) {
     if (round_ == self.fault_end) end_fault(static_cast<std::size_t>(&self - members_.data()));
-    auto asked = self.balancer->begin_round(ring_, count_loads(self));
-    while (asked) {
+    auto req = self.balancer->begin_round(ring_, count_loads(self));
+    while (req) {
       query_result replies;
-      digest_.add(asked->payload);
-      for (const std::string& name : asked->to) {
+      digest_.add(req->payload);
+      for (const std::string& name : req->to) {
         machine& peer = *members_.at(static_cast<std::size_t>(name[0] - 'a')).balancer;
-        const std::string reply = peer.answer(ring_, self.node.name, asked->payload).value();
+        const std::string reply = peer.handle_query(ring_, self.node.name, req->payload).value();
         digest_.add(name).add(reply);
         if (!random_.chance(1, 30)) replies.responses[name] = reply;  // Some replies are lost.
       }
       if (random_.chance(1, 8)) publish_claims();
       if (random_.chance(1, 100)) break;  // The I/O driver may abandon a round.
-      asked = self.balancer->resume(ring_, replies);
+      req = self.balancer->resume(ring_, replies);
     }
     const wanted_claims wanted = self.balancer->claims();
-    // The ring would refuse any other claims.
+    // The ring would reject any other claims.
     REQUIRE(std::ranges::adjacent_find(wanted.segments, std::greater_equal()) ==
             wanted.segments.end());
     REQUIRE((wanted.segments.empty() || wanted.segments.back() < 1024));
@@ -235,7 +235,7 @@ TEST_CASE("balancers make only valid claims under random events", "[balancer][lo
   }
 }
 
-TEST_CASE("one seed decides all that the balancers do", "[balancer][long]") {
+TEST_CASE("two balancer runs with the same seed make the same decisions", "[balancer][long]") {
   const scenario setup{"constant events", {1, 2, 1, 2, 1}, 3, 80, 40, 1, 2, 200};
   const std::uint64_t first = random_cluster(setup).run();
   CHECK(random_cluster(setup).run() == first);

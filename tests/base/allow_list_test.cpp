@@ -9,7 +9,7 @@ bool allows(const std::vector<std::string>& texts, const std::string& address) {
   return allow_list(texts).allows(*endpoint::parse(address, 1));
 }
 
-TEST_CASE("A network holds the addresses that share its prefix, and no others", "[allow]") {
+TEST_CASE("a network allows exactly the addresses that have its prefix", "[allow]") {
   CHECK(allows({"10.0.0.0/8"}, "10.255.255.255"));
   CHECK_FALSE(allows({"10.0.0.0/8"}, "11.0.0.0"));
   CHECK_FALSE(allows({"10.0.0.0/8"}, "9.255.255.255"));
@@ -25,26 +25,27 @@ TEST_CASE("A network holds the addresses that share its prefix, and no others", 
   CHECK(allows({"::1"}, "[::1]:1"));
 }
 
-TEST_CASE("An IPv4 address is one address, however it is written", "[allow]") {
+TEST_CASE("an IPv4 address and its IPv4-mapped IPv6 form match the same networks", "[allow]") {
   CHECK(allows({"10.0.0.0/8"}, "[::ffff:10.1.2.3]:1"));
   CHECK(allows({"::ffff:10.0.0.0/104"}, "10.1.2.3"));
   CHECK_FALSE(allows({"::ffff:10.0.0.0/104"}, "11.1.2.3"));
 }
 
-TEST_CASE("All of one family is nothing of the other", "[allow]") {
+TEST_CASE("0.0.0.0/0 allows no IPv6 address, and ::/0 allows no IPv4 address", "[allow]") {
   CHECK(allows({"0.0.0.0/0"}, "203.0.113.9"));
   CHECK_FALSE(allows({"0.0.0.0/0"}, "[2001:db8::1]:1"));
   CHECK(allows({"::/0"}, "[2001:db8::1]:1"));
   CHECK_FALSE(allows({"::/0"}, "203.0.113.9"));
 }
 
-TEST_CASE("Without a list all are allowed, with one those of any of its networks", "[allow]") {
+TEST_CASE("an empty list allows every address, and any other list allows only its networks",
+          "[allow]") {
   CHECK(allows({}, "203.0.113.9"));
   CHECK(allows({"10.0.0.0/8", "203.0.113.0/24"}, "203.0.113.9"));
   CHECK_FALSE(allows({"10.0.0.0/8", "203.0.113.0/24"}, "203.0.114.9"));
 }
 
-TEST_CASE("What is not a network is refused with a message that names it", "[allow]") {
+TEST_CASE("an invalid network is rejected with a message that quotes it", "[allow]") {
   for (const std::string text :
        {"", "/", "10.0.0.0/33", "10.0.0.1/8", "10.0.0/8", "10.0.0.0/", "10.0.0.0/8x", "10.0.0.0/-1",
         "10.0.0.0/0008", "10.0.0.0:80", "[::1]", "::1/129", "2001:db8::1/64", "fe80::1%2", "name",

@@ -11,7 +11,7 @@ namespace {
 
 /// The limit on a machine with 64 CPUs that has these files.
 unsigned cpu_limit_with(const std::map<std::string, std::string>& files) {
-  const lifering_test::scratch_folder root;
+  const lifering_test::scratch_directory root;
   for (const auto& [name, content] : files) {
     std::filesystem::create_directories(std::filesystem::path(root / name).parent_path());
     std::ofstream(root / name) << content << '\n';
@@ -37,7 +37,7 @@ TEST_CASE("the CPU limit is the lowest quota of the cgroup and its ancestors", "
   }
 }
 
-TEST_CASE("a thread that computes is runnable, and one that waits is not", "[base]") {
+TEST_CASE("is_runnable() is true for a running thread, and false for a blocked one", "[base]") {
   using namespace lifering::base;
   CHECK(is_runnable(thread_id()));
   std::promise<pid_t> started;

@@ -1,4 +1,4 @@
-// Addresses as text: what is read, what it means, how it is written, and what is refused.
+// Parsing, classifying and formatting addresses.
 #include <lifering/cluster/endpoint.hpp>
 #include <string>
 
@@ -7,13 +7,14 @@
 using lifering::endpoint;
 using namespace std::string_literals;
 
-TEST_CASE("an address is read, and written in the one form that is read back alike", "[base]") {
-  struct row {
+TEST_CASE("a parsed address is formatted in a canonical form that parses to the same address",
+          "[base]") {
+  struct example {
     std::string text;
     std::string written;
     bool v4;
   };
-  const row rows[] = {
+  const example examples[] = {
       {"1.2.3.4:7946", "1.2.3.4:7946", true},
       {"1.2.3.4", "1.2.3.4:99", true},
       {"0.0.0.0:0", "0.0.0.0:0", true},
@@ -33,7 +34,7 @@ TEST_CASE("an address is read, and written in the one form that is read back ali
       {"[febf:ffff:ffff:ffff:ffff:ffff:255.255.255.255%4294967295]:65535",
        "[febf:ffff:ffff:ffff:ffff:ffff:ffff:ffff%4294967295]:65535", false},
   };
-  for (const row& expected : rows) {
+  for (const example& expected : examples) {
     CAPTURE(expected.text);
     const auto read = endpoint::parse(expected.text, 99);
     REQUIRE(read);
@@ -43,7 +44,7 @@ TEST_CASE("an address is read, and written in the one form that is read back ali
   }
 }
 
-TEST_CASE("a malformed address is refused, never guessed at", "[base]") {
+TEST_CASE("a malformed address is rejected", "[base]") {
   const std::string bad[] = {
       "",
       ":",
@@ -98,7 +99,7 @@ TEST_CASE("a malformed address is refused, never guessed at", "[base]") {
   }
 }
 
-TEST_CASE("an IPv4 address has one identity, however it was written", "[base]") {
+TEST_CASE("an IPv4 address equals its IPv4-mapped IPv6 form", "[base]") {
   const endpoint plain = endpoint::v4({10, 0, 0, 1}, 80);
   CHECK(endpoint::parse("10.0.0.1:80") == plain);
   CHECK(endpoint::parse("[::ffff:10.0.0.1]:80") == plain);
@@ -108,12 +109,13 @@ TEST_CASE("an IPv4 address has one identity, however it was written", "[base]") 
   CHECK(endpoint::parse("[::10.0.0.1]:80") != plain);
 }
 
-TEST_CASE("kinds of address are told apart, in both families", "[base]") {
-  struct row {
+TEST_CASE("unspecified, loopback and multicast addresses are recognized in IPv4 and IPv6",
+          "[base]") {
+  struct example {
     const char* text;
     bool unspecified, loopback, multicast;
   };
-  const row rows[] = {
+  const example examples[] = {
       {"0.0.0.0", true, false, false},
       {"::", true, false, false},
       {"::ffff:0.0.0.0", true, false, false},
@@ -132,7 +134,7 @@ TEST_CASE("kinds of address are told apart, in both families", "[base]") {
       {"fe80::1", false, false, false},
       {"0.0.0.1", false, false, false},
   };
-  for (const row& expected : rows) {
+  for (const example& expected : examples) {
     CAPTURE(expected.text);
     const endpoint read = *endpoint::parse(expected.text);
     CHECK(read.is_unspecified() == expected.unspecified);

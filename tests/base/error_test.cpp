@@ -1,4 +1,4 @@
-// What people read: error messages and the words for states, phases, events and levels.
+// Error messages, and the names of states, phases, events and levels.
 #include <lifering/cluster/event.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/cluster/message.hpp>
@@ -12,7 +12,7 @@
 
 using namespace lifering;
 
-TEST_CASE("every error has a message of its own", "[base]") {
+TEST_CASE("every error code has a distinct message", "[base]") {
   std::set<std::string> messages;
   const int last = static_cast<int>(errc::undecodable_state);
   for (int value = 1; value <= last; ++value) {
@@ -27,7 +27,7 @@ TEST_CASE("every error has a message of its own", "[base]") {
   CHECK(error_category().message(last + 1) == "unknown error");
 }
 
-TEST_CASE("errors are of our category and convert to std::error_code by themselves", "[base]") {
+TEST_CASE("an errc converts implicitly to a std::error_code of lifering's category", "[base]") {
   const std::error_code code = errc::name_in_use;
   CHECK(std::string(code.category().name()) == "lifering");
   CHECK(&code.category() == &error_category());
@@ -36,7 +36,7 @@ TEST_CASE("errors are of our category and convert to std::error_code by themselv
   CHECK(code != std::error_code(static_cast<int>(errc::name_in_use), std::generic_category()));
 }
 
-TEST_CASE("an error compares equal to the standard condition of its class", "[base]") {
+TEST_CASE("an error code compares equal to its equivalent std::errc condition", "[base]") {
   const auto [code, condition] = GENERATE(
       table<std::error_code, std::errc>({{errc::timed_out, std::errc::timed_out},
                                          {errc::no_seed_responded, std::errc::timed_out},
@@ -56,7 +56,8 @@ TEST_CASE("an error compares equal to the standard condition of its class", "[ba
   CHECK_FALSE(error_category().default_error_condition(0));
 }
 
-TEST_CASE("only a rejected call has certainly not taken effect", "[base]") {
+TEST_CASE("may_have_taken_effect() is false only for errors that mean that the call was rejected",
+          "[base]") {
   for (const errc code : {errc::empty_key, errc::idempotency_key_reused, errc::busy,
                           errc::would_deadlock, errc::unknown_member, errc::not_listening}) {
     CAPTURE(code);
@@ -71,7 +72,7 @@ TEST_CASE("only a rejected call has certainly not taken effect", "[base]") {
   CHECK(may_have_taken_effect({}));
 }
 
-TEST_CASE("the throwing overload throws the code and the message, and nothing for no problem",
+TEST_CASE("throw_if() throws a problem's code and message, and does nothing without a problem",
           "[base]") {
   CHECK_NOTHROW(throw_if(std::nullopt));
   try {
@@ -86,7 +87,8 @@ TEST_CASE("the throwing overload throws the code and the message, and nothing fo
   }
 }
 
-TEST_CASE("every enumerator has its own name", "[base]") {
+TEST_CASE("to_string() names every enumerator, and returns unknown for a value out of range",
+          "[base]") {
   const auto names = [](auto last) {
     std::string all;
     for (int value = 0; value <= static_cast<int>(last) + 1; ++value)

@@ -13,8 +13,7 @@ namespace {
 
 constexpr std::uint64_t largest = std::numeric_limits<std::uint64_t>::max();
 
-/// value^power as a product of doubles would lose digits; logarithms in long double have 64 bits,
-/// which leaves 2^-52 of doubt at these sizes.
+/// The reference value. A long double has 64 bits, which leaves an error of 2^-52 at these sizes.
 long double log2_exactly(std::uint64_t value) {
   return std::log2(static_cast<long double>(value));
 }
@@ -26,12 +25,12 @@ TEST_CASE("log2 of a power of two is exact", "[base]") {
     CHECK(log2_q16(std::uint64_t{1} << power) == power << 16);
 }
 
-TEST_CASE("log2 in 1/65536 is never above the truth and at most one step below its layer",
+TEST_CASE("log2_q16() is never above the exact result rounded down, and at most 1/65536 below it",
           "[base]") {
   const auto check = [](std::uint64_t value) {
-    const auto layer = static_cast<std::uint32_t>(std::floor(log2_exactly(value) * 65536));
+    const auto floored = static_cast<std::uint32_t>(std::floor(log2_exactly(value) * 65536));
     const std::uint32_t ours = log2_q16(value);
-    return ours <= layer && ours + 1 >= layer;
+    return ours <= floored && ours + 1 >= floored;
   };
   for (std::uint64_t value = 1; value < 70'000; ++value) {
     if (!check(value)) FAIL_CHECK(value);
@@ -42,7 +41,7 @@ TEST_CASE("log2 in 1/65536 is never above the truth and at most one step below i
   }
 }
 
-TEST_CASE("log2 never falls as its argument rises", "[base]") {
+TEST_CASE("log2_q16() never decreases as its argument increases", "[base]") {
   std::uint32_t before = 0;
   for (std::uint64_t value = 1; value < 70'000; ++value) {
     const std::uint32_t now = log2_q16(value);
@@ -53,7 +52,7 @@ TEST_CASE("log2 never falls as its argument rises", "[base]") {
   CHECK(log2_q16(largest) < 64u << 16);
 }
 
-TEST_CASE("log10 in thousandths is within one of the truth everywhere", "[base]") {
+TEST_CASE("log10_thousandths() is within one thousandth of the exact result", "[base]") {
   const auto check = [](std::uint64_t value) {
     const long double exact = std::log10(static_cast<long double>(value)) * 1000;
     return std::abs(exact - static_cast<long double>(log10_thousandths(value))) <= 1.01L;
@@ -79,7 +78,7 @@ TEST_CASE("log10 of a power of ten is exact", "[base]") {
   CHECK(log10_thousandths(128) == 2107);
 }
 
-TEST_CASE("ceil_log10 counts the tens exactly", "[base]") {
+TEST_CASE("ceil_log10() is exact at and just above every power of ten", "[base]") {
   CHECK(ceil_log10(1) == 0);
   std::uint64_t power = 1;
   for (unsigned digits = 1; digits < 20; ++digits) {
@@ -92,7 +91,7 @@ TEST_CASE("ceil_log10 counts the tens exactly", "[base]") {
   CHECK(ceil_log10(largest) == 20);
 }
 
-TEST_CASE("ceil_log2 counts the doublings exactly", "[base]") {
+TEST_CASE("ceil_log2() is exact at and around every power of two", "[base]") {
   CHECK(ceil_log2(1) == 0);
   CHECK(ceil_log2(2) == 1);
   for (unsigned power = 2; power < 64; ++power) {

@@ -16,7 +16,9 @@ using pointer = lifering::base::intrusive_ptr<const owned>;
 
 }  // namespace
 
-TEST_CASE("Each pointer is one owner for as long as it points", "[base]") {
+TEST_CASE(
+    "copying, moving, assigning and resetting an intrusive_ptr keep the reference count correct",
+    "[base]") {
   const owned one;
   const owned other;
   pointer first(&one);
@@ -42,7 +44,7 @@ TEST_CASE("Each pointer is one owner for as long as it points", "[base]") {
   CHECK(other.owners.value() == 1);
 }
 
-TEST_CASE("Removing the last owner is reported", "[base]") {
+TEST_CASE("reference_count::remove() returns true only for the last reference", "[base]") {
   lifering::base::reference_count owners;
   owners.add();
   owners.add();

@@ -15,68 +15,72 @@ namespace {
 
 namespace fs = std::filesystem;
 
-/// A folder with a file "victim", which no write may change.
-struct shared_folder {
-  shared_folder() { std::ofstream(victim) << "precious"; }
+/// A directory with a file "victim", which no write may change.
+struct shared_directory {
+  shared_directory() { std::ofstream(victim) << "precious"; }
 
-  const lifering_test::scratch_folder scratch;
+  const lifering_test::scratch_directory scratch;
   const fs::path path = scratch.path;
   const fs::path victim = path / "victim";
   const fs::path file = path / "file";
 };
 
-TEST_CASE("A file is read whole or up to a limit, and an error leaves no content") {
-  const shared_folder folder;
+TEST_CASE(
+    "read_file() reads a whole file or up to a limit, and returns no content after an error") {
+  const shared_directory directory;
   const std::string written(10'000, 'x');
-  REQUIRE(!create_file(folder.file, written));
-  CHECK(create_file(folder.file, "again") == std::errc::file_exists);
+  REQUIRE(!create_file(directory.file, written));
+  CHECK(create_file(directory.file, "again") == std::errc::file_exists);
   std::string content = "old";
-  CHECK((!read_file(folder.file, content) && content == written));
-  CHECK((!read_file(folder.file, content, 5000) && content.size() == 5000));
-  CHECK(read_file(folder.path, content) == std::errc::is_a_directory);
+  CHECK((!read_file(directory.file, content) && content == written));
+  CHECK((!read_file(directory.file, content, 5000) && content.size() == 5000));
+  CHECK(read_file(directory.path, content) == std::errc::is_a_directory);
   CHECK(content.empty());
-  CHECK(read_file(folder.path / "missing", content) == std::errc::no_such_file_or_directory);
+  CHECK(read_file(directory.path / "missing", content) == std::errc::no_such_file_or_directory);
 }
 
-TEST_CASE("Replacing a file follows no link, under its own name or a temporary one") {
-  const shared_folder folder;
+TEST_CASE(
+    "replace_file() follows no link that was planted at the file's name or at a temporary name") {
+  const shared_directory directory;
   const std::string planted = GENERATE("file", "file.new", "file.tmp", "file.XXXXXX");
   const std::string kind = GENERATE("symbolic", "hard", "dangling");
   CAPTURE(planted, kind);
   if (kind == "hard") {
-    fs::create_hard_link(folder.victim, folder.path / planted);
+    fs::create_hard_link(directory.victim, directory.path / planted);
   } else {
-    fs::create_symlink(kind == "dangling" ? folder.path / "absent" : folder.victim,
-                       folder.path / planted);
+    fs::create_symlink(kind == "dangling" ? directory.path / "absent" : directory.victim,
+                       directory.path / planted);
   }
-  REQUIRE_FALSE(replace_file(folder.file, "ours"));
-  CHECK(lifering_test::content_of(folder.file) == "ours");
-  CHECK_FALSE(fs::is_symlink(folder.file));
-  CHECK(lifering_test::content_of(folder.victim) == "precious");
-  CHECK_FALSE(fs::exists(folder.path / "absent"));
+  REQUIRE_FALSE(replace_file(directory.file, "ours"));
+  CHECK(lifering_test::content_of(directory.file) == "ours");
+  CHECK_FALSE(fs::is_symlink(directory.file));
+  CHECK(lifering_test::content_of(directory.victim) == "precious");
+  CHECK_FALSE(fs::exists(directory.path / "absent"));
 }
 
-TEST_CASE("Rewriting a file keeps its mode, and refuses a link or another user's file") {
-  const shared_folder folder;
-  fs::create_symlink(folder.victim, folder.file);
+TEST_CASE(
+    "rewrite_file() keeps the owner's and group's mode, and rejects a symlink or another user's "
+    "file") {
+  const shared_directory directory;
+  fs::create_symlink(directory.victim, directory.file);
   for (const auto how : {replacement::dry_run, replacement::real})
-    CHECK(rewrite_file(folder.file, "secret", how) == std::errc::too_many_symbolic_link_levels);
-  CHECK(lifering_test::content_of(folder.victim) == "precious");
+    CHECK(rewrite_file(directory.file, "secret", how) == std::errc::too_many_symbolic_link_levels);
+  CHECK(lifering_test::content_of(directory.victim) == "precious");
 
-  fs::remove(folder.file);
-  std::ofstream(folder.file) << "old";
-  fs::permissions(folder.file, fs::perms{0644});
-  CHECK_FALSE(rewrite_file(folder.file, "secret", replacement::dry_run));
-  CHECK(lifering_test::content_of(folder.file) == "old");
-  CHECK_FALSE(rewrite_file(folder.file, "secret", replacement::real));
-  CHECK(lifering_test::content_of(folder.file) == "secret");
-  CHECK(fs::status(folder.file).permissions() == fs::perms{0640});
-  CHECK(std::distance(fs::directory_iterator(folder.path), {}) == 2);
+  fs::remove(directory.file);
+  std::ofstream(directory.file) << "old";
+  fs::permissions(directory.file, fs::perms{0644});
+  CHECK_FALSE(rewrite_file(directory.file, "secret", replacement::dry_run));
+  CHECK(lifering_test::content_of(directory.file) == "old");
+  CHECK_FALSE(rewrite_file(directory.file, "secret", replacement::real));
+  CHECK(lifering_test::content_of(directory.file) == "secret");
+  CHECK(fs::status(directory.file).permissions() == fs::perms{0640});
+  CHECK(std::distance(fs::directory_iterator(directory.path), {}) == 2);
 
-  if (::geteuid() == 0 && ::chown(folder.file.c_str(), 65534, 65534) == 0) {
-    CHECK(rewrite_file(folder.file, "newer", replacement::real) ==
+  if (::geteuid() == 0 && ::chown(directory.file.c_str(), 65534, 65534) == 0) {
+    CHECK(rewrite_file(directory.file, "newer", replacement::real) ==
           std::errc::operation_not_permitted);
-    CHECK(lifering_test::content_of(folder.file) == "secret");
+    CHECK(lifering_test::content_of(directory.file) == "secret");
   }
 }
 

@@ -1,4 +1,4 @@
-// The random generator: its published answers, and that its helpers favour nobody.
+// The random generator: its known outputs, and that its helpers have no bias.
 #include "base/rng.hpp"
 
 #include <algorithm>
@@ -17,11 +17,11 @@ using lifering::base::rng;
 TEST_CASE("the generator is xoshiro256** seeded through splitmix64", "[base]") {
   // Computed by a second implementation that also reproduces the authors' test vector for the
   // state {1, 2, 3, 4}. The seeds have every bit off, few on, and every bit on.
-  struct row {
+  struct example {
     std::uint64_t seed;
-    std::array<std::uint64_t, 6> answers;
+    std::array<std::uint64_t, 6> outputs;
   };
-  const row rows[] = {
+  const example examples[] = {
       {0,
        {0x99ec5f36cb75f2b4u, 0xbf6e1f784956452au, 0x1a5f849d4933e6e0u, 0x6aa594f1262d2d2cu,
         0xbba5ad4a1f842e59u, 0xffef8375d9ebcacau}},
@@ -35,21 +35,21 @@ TEST_CASE("the generator is xoshiro256** seeded through splitmix64", "[base]") {
        {0x8f5520d52a7ead08u, 0xc476a018caa1802du, 0x81de31c0d260469eu, 0xbf658d7e065f3c2fu,
         0x913593fda1bca32au, 0xbb535e93941ba525u}},
   };
-  for (const row& expected : rows) {
+  for (const example& expected : examples) {
     CAPTURE(expected.seed);
     rng random(expected.seed);
-    for (const std::uint64_t answer : expected.answers)
-      CHECK(random.next() == answer);
+    for (const std::uint64_t output : expected.outputs)
+      CHECK(random.next() == output);
   }
 }
 
-TEST_CASE("a copy of a generator goes on alike, and on its own", "[base]") {
+TEST_CASE("a copy of a generator continues the same sequence independently", "[base]") {
   rng first(7);
   first.next();
   rng second = first;
-  const std::uint64_t answer = first.next();
+  const std::uint64_t output = first.next();
   first.next();
-  CHECK(second.next() == answer);
+  CHECK(second.next() == output);
 }
 
 TEST_CASE("below() stays below its bound and reaches every value", "[base]") {
@@ -64,7 +64,8 @@ TEST_CASE("below() stays below its bound and reaches every value", "[base]") {
   }
 }
 
-TEST_CASE("below() has no bias, not even where a modulo would show it most", "[base]") {
+TEST_CASE("below() has no bias, even for a bound at which a modulo would be most biased",
+          "[base]") {
   // With a bound of 3 * 2^62 a modulo gives the lowest third of the values half of all draws, and
   // a multiplication without rejection gives it to the multiples of 3.
   constexpr std::uint64_t third = std::uint64_t{1} << 62;
@@ -86,7 +87,7 @@ TEST_CASE("below() has no bias, not even where a modulo would show it most", "[b
   CHECK(residues[0] < 10408);
 }
 
-TEST_CASE("chance() is as likely as its fraction says", "[base]") {
+TEST_CASE("chance() returns true with the given probability", "[base]") {
   rng random(11);
   int hits = 0;
   for (int i = 0; i < 40'000; ++i)
@@ -123,7 +124,7 @@ TEST_CASE("a shuffle yields every order equally often", "[base]") {
   CHECK(sum < 58.6);
 }
 
-TEST_CASE("a shuffle of none or one leaves it alone and draws nothing", "[base]") {
+TEST_CASE("shuffling zero or one element changes nothing and draws no random number", "[base]") {
   rng random(17);
   rng untouched(17);
   std::vector<int> none;

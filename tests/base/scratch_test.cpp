@@ -30,7 +30,7 @@ struct counted {
 
 }  // namespace
 
-TEST_CASE("A returned scratch object is reused unchanged", "[base]") {
+TEST_CASE("a returned scratch object is reused unchanged", "[base]") {
   const one_kind* first = nullptr;
   {
     const scratch<one_kind> taken;
@@ -42,14 +42,14 @@ TEST_CASE("A returned scratch object is reused unchanged", "[base]") {
   CHECK(again->text == "left behind");
 }
 
-TEST_CASE("A scratch object with clear() is reused empty, with its capacity", "[base]") {
+TEST_CASE("a scratch object with clear() is reused empty, with its capacity", "[base]") {
   { scratch<std::vector<int>>()->assign(100, 7); }
   const scratch<std::vector<int>> again;
   CHECK(again->empty());
   CHECK(again->capacity() >= 100);
 }
 
-TEST_CASE("Scratch objects that are borrowed at the same time are distinct", "[base]") {
+TEST_CASE("scratch objects that are borrowed at the same time are distinct", "[base]") {
   constexpr int many = 100;
   std::vector<scratch<counted>> taken(many);
   std::set<const counted*> distinct;
@@ -62,7 +62,8 @@ TEST_CASE("Scratch objects that are borrowed at the same time are distinct", "[b
   CHECK(counted::made > 0);
 }
 
-TEST_CASE("A scratch object is used by one thread at a time, and another may return it", "[base]") {
+TEST_CASE("a scratch object is used by one thread at a time, and another thread may return it",
+          "[base]") {
   constexpr int rounds = 2'000;
   std::vector<std::thread> threads;
   for (int t = 0; t < 4; ++t) {

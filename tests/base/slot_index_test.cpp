@@ -1,4 +1,4 @@
-// The index of slots, against a map.
+// Compares slot_index with std::map.
 #include "base/containers/slot_index.hpp"
 
 #include <cstdint>
@@ -11,12 +11,13 @@
 using lifering::base::rng;
 using lifering::base::slot_index;
 
-TEST_CASE("An index of slots finds what a map finds, while things come and go", "[base]") {
+TEST_CASE("slot_index finds the same elements as std::map under random insertions and removals",
+          "[base]") {
   // Few different hashes make long runs, which gaps and the table's end cut through.
   const std::uint64_t hashes = GENERATE(7U, 60U, 1'000'000U);
   rng random(hashes);
   slot_index index;
-  std::map<std::uint32_t, std::uint64_t> model;  // By slot, what stands there.
+  std::map<std::uint32_t, std::uint64_t> model;  // The content of each slot.
   std::vector<std::uint64_t> content(200);
   // Among hashes with one home bucket, some share their tag and some don't.
   const auto hash_of = [&](std::uint32_t slot) {

@@ -1,4 +1,4 @@
-// That no child process keeps a socket of the library.
+// Checks that no child process inherits a socket of the library.
 #include "base/system/sockets.hpp"
 
 #include <fcntl.h>
@@ -21,7 +21,8 @@ bool is_open_in_forked_child(int number) {
   return WEXITSTATUS(status) == 1;
 }
 
-TEST_CASE("Our sockets are closed on exec and in a forked child, and stay open in the parent") {
+TEST_CASE(
+    "the library's sockets are closed on exec and in a forked child, and stay open in the parent") {
   const descriptor listening(open_socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK));
   sockaddr_un storage{AF_UNIX, {}};
   auto* const address = reinterpret_cast<sockaddr*>(&storage);
@@ -43,7 +44,8 @@ TEST_CASE("Our sockets are closed on exec and in a forked child, and stay open i
   CHECK(::recv(incoming.get(), &byte, 1, 0) == 1);
 }
 
-TEST_CASE("A forked child keeps a socket of the application that has the number of a former one") {
+TEST_CASE(
+    "a forked child keeps an application's socket that reuses the descriptor of a library socket") {
   const int former = descriptor(open_socket(AF_UNIX, SOCK_STREAM)).get();
   const descriptor of_application(::socket(AF_UNIX, SOCK_STREAM, 0));
   REQUIRE(of_application.get() == former);

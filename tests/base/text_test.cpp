@@ -7,7 +7,7 @@
 using namespace lifering;
 using namespace lifering::base;
 
-TEST_CASE("a quoted value can't break out of its quotes, and a long one is cut", "[base]") {
+TEST_CASE("quoted() escapes special characters and truncates a long value", "[base]") {
   CHECK(lifering::base::quoted("") == "\"\"");
   CHECK(lifering::base::quoted("10.0.0.1:80") == "\"10.0.0.1:80\"");
   CHECK(lifering::base::quoted("a\"b\\c\n\xc3\xa4\x7f") == "\"a\\x22b\\x5cc\\x0a\\xc3\\xa4\\x7f\"");
@@ -17,16 +17,17 @@ TEST_CASE("a quoted value can't break out of its quotes, and a long one is cut",
   CHECK(quoted_start(std::string(65, 'x')) == '"' + std::string(64, 'x') + "...\"");
 }
 
-TEST_CASE("what is logged is one line, whatever an unknown sender put into it", "[base]") {
-  std::string heard;
-  const logger log([&](log_level, std::string_view line) { heard = line; }, log_level::info);
+TEST_CASE("the logger escapes control characters, so that each message is one line", "[base]") {
+  std::string logged;
+  const logger log([&](log_level, std::string_view line) { logged = line; }, log_level::info);
   log(log_level::info, "refused: a\nb\x1b[2J\t\x7f \xc3\xa4");
-  CHECK(heard == "refused: a\\x0ab\\x1b[2J\\x09\\x7f \xc3\xa4");
+  CHECK(logged == "refused: a\\x0ab\\x1b[2J\\x09\\x7f \xc3\xa4");
   log(log_level::debug, "below the threshold");
-  CHECK(heard.starts_with("refused"));
+  CHECK(logged.starts_with("refused"));
 }
 
-TEST_CASE("a file's name is shown, unless it may be a key", "[text]") {
+TEST_CASE("quoted_path() shows a path, but hides text that looks like an encryption key",
+          "[text]") {
   using lifering::base::quoted_path;
   for (const std::string path :
        {"/var/lib/lifering/node1/peers", "/home/Anna/Shop2/secrets/Key.txt"})

@@ -12,7 +12,7 @@
 
 using lifering_test::blocked_signals;
 
-TEST_CASE("a thread for our own code blocks signals, except those of crashes and profilers") {
+TEST_CASE("a library thread blocks all signals except those for crashes and profilers") {
   const auto ours = blocked_signals();
   std::set<int> blocked;
   lifering::base::start_thread("test", [&] { blocked = blocked_signals(); }).join();
@@ -54,7 +54,7 @@ TEST_CASE("flush() also waits for the tasks that tasks have posted") {
   CHECK(remaining == 0);
 }
 
-TEST_CASE("a suppressed SIGPIPE is not delivered later, and the mask is as it was") {
+TEST_CASE("a suppressed SIGPIPE is not delivered later, and the signal mask is restored") {
   const auto blocked = lifering_test::made_while_blocking(SIGUSR1, [] {
     {
       const lifering::base::sigpipe_suppressed suppressed;

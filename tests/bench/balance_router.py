@@ -16,7 +16,7 @@ import time
 INSTANCES, TENANTS, SKEW = 6, 300, 1.2
 SETTLING, BETWEEN_RESTARTS = 60, 5  # In seconds.
 
-# wrk draws tenants by Zipf's law, and prints every five seconds how many answers each instance gave.
+# wrk draws tenants by Zipf's law, and prints every five seconds how many responses each instance sent.
 SCRIPT = """
 local sums, total, served, since = {}, 0, {}, os.time()
 for rank = 1, %d do total = total + rank ^ -%f; sums[rank] = total end
@@ -44,7 +44,7 @@ def start(number):
     """Number 0 is the router."""
     words = [sys.argv[1], "instance" if number else "router", f"n{number}", f"127.0.0.1:{17000 + number}",
              f"127.0.0.1:{18000 + number}"]
-    # The least load is low, so that the balancer also acts on a machine that manages few requests.
+    # The minimum load is low, so that the balancer also acts on a machine that manages few requests.
     words += ["127.0.0.1:17000", "--min-load", "10"] if number else ["--timeout", "5000"]
     processes[number] = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     if processes[number].stdout.readline() != "ready\n":

@@ -2,7 +2,7 @@
 // figures depend only on the seed. bench_balancer.py makes the table and the plot from them.
 //
 //     bench_balancer [SEED [WORKLOAD...]]
-//     bench_balancer hardships [NAME [MEMBERS...]]   bursts, broken members and so on; five seeds
+//     bench_balancer faults [NAME [MEMBERS...]]      bursts, broken members and so on; five seeds
 //     bench_balancer count                   the time of balancer::count() beside that of a lookup
 //
 // A workload is a number from 0 to 5, or MEMBERS,TENANTS,SKEW[,WEIGHT...], such as 12,5000,1.1,1,2.
@@ -60,7 +60,7 @@ void busy(balancing_setup setup, bool shares) {
     }
     if (minute % 10 == 4) {
       crashed = static_cast<member_id>(1 + draws.below(setup.members));
-      all.net.stop(crashed, presence::refusing);
+      all.net.stop(crashed, presence::port_closed);
     }
     if (minute % 10 == 6) all.net.start(crashed);
     const auto figures = all.run(60);
@@ -93,7 +93,7 @@ void still(const balancing_setup& setup) {
   std::printf(" load_moved=%.2f", 100 * (all.load_moved - before) * 60 / measured_minutes);
   all.jump(all.tenants().size() - 1, 1);
   std::printf(" jump=%d", all.seconds_until_balanced(240));
-  all.net.stop(all.assignees(0)[0], presence::refusing);
+  all.net.stop(all.assignees(0)[0], presence::port_closed);
   std::printf(" crash=%d", all.seconds_until_balanced(240));
 }
 
@@ -103,49 +103,49 @@ void print_trace(const balancing_setup& setup) {
   std::printf(" trace=");
   for (int second = 0; second < 360; ++second) {
     if (second == 120) all.jump(all.tenants().size() - 1, 1);
-    if (second == 240) all.net.stop(all.assignees(0)[0], presence::refusing);
+    if (second == 240) all.net.stop(all.assignees(0)[0], presence::port_closed);
     std::printf("%.2f,", all.run(1).busiest);
   }
 }
 
 /// Prints the figures of five seeds: the means, and the worst ratio to the ring with the same seed.
-void compare_with_ring(const hardship& kind, member_id members) {
+void compare_with_ring(const fault_case& kind, member_id members) {
   constexpr std::uint64_t seeds = 5;
-  std::vector<hardship_figures> ring;
+  std::vector<fault_case_figures> ring;
   for (const std::string scheme : {"ring", "one_owner", "shared"}) {
-    hardship_figures mean;
+    fault_case_figures mean;
     double worst_ratio = 0;
     for (std::uint64_t seed = 1; seed <= seeds; ++seed) {
       std::optional options = balancer_options{.max_width = scheme == "shared" ? members : 1};
       if (scheme == "ring") options.reset();
-      const hardship_figures run = run_hardship(kind, members, seed, options);
+      const fault_case_figures run = run_fault_case(kind, members, seed, options);
       if (scheme == "ring") ring.push_back(run);
       worst_ratio = std::max(worst_ratio, run.p95 / ring[seed - 1].p95);
       mean.p95 += run.p95 / seeds;
       mean.worst += run.worst / seeds;
       mean.tenants_moved += run.tenants_moved / seeds;
     }
-    std::printf(
-        "hardship=%s members=%u scheme=%s p95=%.2f worst=%.2f worst_ratio=%.2f moves=%.2f\n",
-        kind.name, members, scheme.c_str(), mean.p95, mean.worst, worst_ratio, mean.tenants_moved);
+    std::printf("fault=%s members=%u scheme=%s p95=%.2f worst=%.2f worst_ratio=%.2f moves=%.2f\n",
+                kind.name, members, scheme.c_str(), mean.p95, mean.worst, worst_ratio,
+                mean.tenants_moved);
     std::fflush(stdout);
   }
 }
 
-/// `words` are the command's arguments after "hardships".
-void run_hardships(const std::vector<std::string>& words) {
+/// `words` are the command's arguments after "faults".
+void run_fault_cases(const std::vector<std::string>& words) {
   std::vector<member_id> sizes{5, 8, 12, 40};
   if (words.size() > 1) sizes.clear();
   for (std::size_t i = 1; i < words.size(); ++i)
     sizes.push_back(static_cast<member_id>(std::stoul(words[i])));
-  for (const hardship& kind : hardships()) {
+  for (const fault_case& kind : fault_cases()) {
     if (!words.empty() && words[0] != "all" && words[0] != kind.name) continue;
     for (const member_id members : sizes)
       compare_with_ring(kind, members);
   }
 }
 
-/// The processor time of one call of `work`, when `threads` threads together make `calls` calls in
+/// The CPU time of one call of `work`, when `threads` threads together make `calls` calls in
 /// each round. `end_round` runs between the rounds, and is not timed.
 double nanoseconds(int threads, std::size_t calls, const std::vector<std::string>& keys, auto work,
                    auto end_round) {
@@ -209,8 +209,8 @@ int main(int argc, char** argv) {
     time_counting();
     return 0;
   }
-  if (!words.empty() && words[0] == "hardships") {
-    run_hardships({words.begin() + 1, words.end()});
+  if (!words.empty() && words[0] == "faults") {
+    run_fault_cases({words.begin() + 1, words.end()});
     return 0;
   }
   if (words.empty()) words = {"1"};

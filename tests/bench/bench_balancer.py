@@ -39,12 +39,12 @@ def measure(workload):
     return {each["scheme"]: each for each in run((sys.argv[2:] or ["1"])[0], str(workload))}
 
 
-def print_hardships(runs):
+def print_faults(runs):
     sizes = list(dict.fromkeys(each["members"] for each in runs))
     print("\n| ring; one owner; shared |", " | ".join(f"{size} members" for size in sizes), "| worst ratio |")
     print("|---|" + "--:|" * (len(sizes) + 1))
-    for name in dict.fromkeys(each["hardship"] for each in runs):
-        own = [each for each in runs if each["hardship"] == name]
+    for name in dict.fromkeys(each["fault"] for each in runs):
+        own = [each for each in runs if each["fault"] == name]
         cells = ["; ".join(each["p95"] for each in own if each["members"] == size) for size in sizes]
         print(f"| `{name}` |", " | ".join(cells), "|", max(float(each["worst_ratio"]) for each in own if each["scheme"] != "ring"), "|")
 
@@ -75,11 +75,11 @@ def plot(result):
 
 
 with concurrent.futures.ThreadPoolExecutor(2) as pool:  # The largest workload takes longest, so it starts first.
-    hardships = pool.submit(run, "hardships")
+    faults = pool.submit(run, "faults")
     results = list(pool.map(measure, range(5, -1, -1)))[::-1]
 print("| members, tenants, skew |", " | ".join(map(title, results)), "|")
 print("|---|" + "--:|" * len(results))
 for label, scheme, name in ROWS:
     print(f"| {label} |", " | ".join(result[scheme][name] for result in results), "|")
-print_hardships(hardships.result())
+print_faults(faults.result())
 (pathlib.Path(__file__).resolve().parents[2] / "examples/guide/balancer.svg").write_text(plot(results[1]))

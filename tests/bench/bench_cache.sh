@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# lifering-cache beside memcached with one thread: the servers' processor time for a get of 1 KiB, with 50 connections and
+# lifering-cache beside memcached with one thread: the servers' CPU time for a get of 1 KiB, with 50 connections and
 # one request each at a time; and how long 300,000 entries take to leave.
 # The servers take turns, since the speed of a shared machine drifts; each figure is a median, with the range beside it.
 #
@@ -37,17 +37,17 @@ load() {
   grep -q 'get_misses: 0' "$work/result"
 }
 
-# processor_nanoseconds N...
-processor_nanoseconds() {
+# cpu_nanoseconds N...
+cpu_nanoseconds() {
   for n; do cat "/proc/${pids[n]}"/task/*/schedstat; done | awk '{ sum += $1 } END { printf "%.0f", sum }'
 }
 
 # cost N...: their nanoseconds for a get at the first. One request in a hundred is a set, which gives the gets their keys.
 cost() {
   local before
-  before=$(processor_nanoseconds "$@")
+  before=$(cpu_nanoseconds "$@")
   load "$1" "$gets" 1024 0.01 0.99 1k
-  echo $((($(processor_nanoseconds "$@") - before) / gets))
+  echo $((($(cpu_nanoseconds "$@") - before) / gets))
 }
 
 # report FILE_OF_THOUSANDTHS TITLE

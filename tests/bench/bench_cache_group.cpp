@@ -1,5 +1,5 @@
 // What the nodes of a large cache pay to agree on who takes part. Times are virtual, and all
-// figures but those of the processor depend only on the arguments.
+// figures but CPU times depend only on the arguments.
 //
 //     bench_cache_group NODES [SEED [SHARD_BITS [REPLACEMENTS [MILLISECONDS FOR EACH]]]]
 //
@@ -21,7 +21,7 @@ void measure(large_cache& world, const char* name, std::size_t times, auto chang
   for (auto& each : world.nodes)
     each.bytes_sent = 0;
   const auto began = world.now;
-  const std::clock_t processor = std::clock();
+  const std::clock_t cpu_start = std::clock();
   change();
   world.run_until_balanced();
   const std::chrono::duration<double> took = world.now - began;
@@ -34,7 +34,7 @@ void measure(large_cache& world, const char* name, std::size_t times, auto chang
     sum += kilobytes;
     most = std::max(most, kilobytes);
   }
-  const double milliseconds = 1e3 * static_cast<double>(std::clock() - processor) / CLOCKS_PER_SEC;
+  const double milliseconds = 1e3 * static_cast<double>(std::clock() - cpu_start) / CLOCKS_PER_SEC;
   std::printf("%-8s %10.1f %10.1f %10.1f %14.1f %10.2f\n", name, took.count(), sum / running, most,
               milliseconds / running / static_cast<double>(times),
               static_cast<double>(mallinfo2().uordblks) / 0x1p20 / running);

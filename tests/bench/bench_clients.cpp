@@ -1,10 +1,10 @@
-// How fast one member tells many clients of a change, and what that costs the member.
+// How fast one member notifies many clients of a change, and what that costs the member.
 //
 //     bench_clients [CLIENTS [MEMBERS]]        by default 1000 and 5
 //
-// The member that serves is a process of its own. This process has the other members and the
+// The member that serves is a separate process. This process has the other members and the
 // ring_clients. A change is a drain or its end, and its time runs until the last client has the new
-// ring, so it includes the gossip. Meanwhile a probe keeps asking the member for /ready.
+// ring, so it includes the gossip. Meanwhile a probe keeps polling the member's /ready.
 #include <arpa/inet.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -42,7 +42,7 @@ double milliseconds_since(steady_clock::time_point start) {
   return std::chrono::duration<double, std::milli>(steady_clock::now() - start).count();
 }
 
-double processor_milliseconds(pid_t process) {
+double cpu_milliseconds(pid_t process) {
   clockid_t clock{};
   timespec used{};
   ::clock_getcpuclockid(process, &clock);
@@ -55,10 +55,11 @@ double time_of_probe() {
   const int socket = ::socket(AF_INET, SOCK_STREAM, 0);
   const sockaddr_in to{AF_INET, htons(control_port), {htonl(INADDR_LOOPBACK)}, {}};
   constexpr std::string_view request = "GET /ready HTTP/1.0\r\n\r\n";
-  char answer[12];
+  char response[12];
   if (::connect(socket, reinterpret_cast<const sockaddr*>(&to), sizeof to) != 0 ||
       ::send(socket, request.data(), request.size(), MSG_NOSIGNAL) < 0 ||
-      ::recv(socket, answer, sizeof answer, MSG_WAITALL) != sizeof answer || answer[9] != '2')
+      ::recv(socket, response, sizeof response, MSG_WAITALL) != sizeof response ||
+      response[9] != '2')
     std::puts("a probe failed");
   ::close(socket);
   return milliseconds_since(start);
@@ -87,10 +88,10 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
   };
   await_ring_of(member_count);
 
-  auto used = processor_milliseconds(server);
+  auto used = cpu_milliseconds(server);
   std::this_thread::sleep_for(10s);
   std::printf("at rest, the member uses %.1f %% of a processor\n",
-              (processor_milliseconds(server) - used) / 100);
+              (cpu_milliseconds(server) - used) / 100);
 
   std::vector<double> probes;
   std::jthread prober([&](const std::stop_token& stop) {
@@ -99,15 +100,15 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
   });
   for (int change = 0; change < 10; ++change, std::this_thread::sleep_for(1s)) {
     const auto start = steady_clock::now();
-    used = processor_milliseconds(server);
-    const auto used_here = processor_milliseconds(::getpid());
+    used = cpu_milliseconds(server);
+    const auto used_here = cpu_milliseconds(::getpid());
     change % 2 == 0 ? changing.drain() : changing.serve();
     await_ring_of(member_count - (change % 2 == 0 ? 1 : 0));
     std::printf(
         "%zu clients had the change after %.0f ms; the member computed for %.0f ms, and "
         "this process for %.0f ms\n",
-        client_count, milliseconds_since(start), processor_milliseconds(server) - used,
-        processor_milliseconds(::getpid()) - used_here);
+        client_count, milliseconds_since(start), cpu_milliseconds(server) - used,
+        cpu_milliseconds(::getpid()) - used_here);
   }
   prober = {};
   std::ranges::sort(probes);
@@ -149,7 +150,7 @@ int main(int argc, char** argv) {
   files.rlim_cur = files.rlim_max;
   ::setrlimit(RLIMIT_NOFILE, &files);
 
-  int lifeline[2];  // The server ends when this process closes its end of the pipe.
+  int lifeline[2];  // The server exits when this process closes its end of the pipe.
   if (::pipe(lifeline) != 0) return 1;
   const pid_t server = ::fork();
   ::close(lifeline[server == 0 ? 1 : 0]);

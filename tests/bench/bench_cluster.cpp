@@ -13,9 +13,9 @@
 //     idle   a core's share, packets and bytes (as the loopback device counts them) per member and
 //            second; resident memory per member, and what of it is the ring's table
 //     crash  one member stops without a leave: seconds until the first and the last survivor
-//            reported it. Its host refuses what is sent to it; after `-mute`, it swallows it
-//     mass   the last `mass` members end together: seconds until every survivor reported them all
-//     end    failures reported about members that had not ended
+//            reported it. Its port is closed; after `-mute`, its host is unresponsive
+//     mass   the last `mass` members crash together: seconds until every survivor reported them all
+//     end    failures reported about members that had not crashed
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -54,7 +54,7 @@ struct plan {
   unsigned n = 100;
   unsigned idle = 15;  ///< Seconds.
   unsigned kills = 3;  ///< Members that crash, one after the other.
-  unsigned mute = 0;   ///< Further crashes, whose hosts are silent afterwards.
+  unsigned mute = 0;   ///< Further crashes, whose hosts are unresponsive afterwards.
   unsigned mass = 0;
   unsigned port = 20000;
   unsigned limit = 120;     ///< Seconds, for anything that is waited for.
@@ -66,7 +66,7 @@ double seconds_since(clock_type::time_point then) {
   return std::chrono::duration<double>(clock_type::now() - then).count();
 }
 
-double processor_seconds() {
+double cpu_seconds() {
   rusage usage{};
   getrusage(RUSAGE_SELF, &usage);
   const auto seconds = [](const timeval& t) {
@@ -133,9 +133,9 @@ class observer {
   std::map<std::string, clock_type::time_point> lost_;
 };
 
-/// Takes a dead member's port and answers nothing: to its peers, a process that is frozen.
-struct mute_host {
-  mute_host(asio::io_context& context, unsigned port)
+/// Takes a dead member's port and never responds, so its peers see a process that hangs.
+struct unresponsive_host {
+  unresponsive_host(asio::io_context& context, unsigned port)
       : datagrams(context, {asio::ip::make_address("127.0.0.1"), static_cast<std::uint16_t>(port)}),
         streams(context, {asio::ip::make_address("127.0.0.1"), static_cast<std::uint16_t>(port)}) {}
 
@@ -156,7 +156,7 @@ class testbed {
 
  private:
   struct member {
-    std::unique_ptr<observer> sees = std::make_unique<observer>();
+    std::unique_ptr<observer> events = std::make_unique<observer>();
     std::unique_ptr<lifering::cluster> cluster;
     bool ended = false;
   };
@@ -168,9 +168,9 @@ class testbed {
 
   plan plan_;
   lifering::cluster_detail::shared_threads threads_;
-  asio::io_context context_;  ///< Of the mute hosts. Nobody runs it.
+  asio::io_context context_;  ///< Of the unresponsive hosts. Nobody runs it.
   std::vector<member> members_;
-  std::vector<std::unique_ptr<mute_host>> mutes_;
+  std::vector<std::unique_ptr<unresponsive_host>> unresponsive_hosts_;
   std::set<std::string> ended_;
   std::size_t next_;
   std::map<std::string, std::uint64_t> traced_;  ///< The sum of each counter at the last trace().
@@ -197,7 +197,8 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
     if (plan_.encryption != 0) options.keys = keys;
     auto& one = members_[i];
     one.cluster = threads_.make_member(options);
-    one.cluster->on_event([sees = one.sees.get()](const lifering::event& e) { sees->note(e); });
+    one.cluster->on_event(
+        [events = one.events.get()](const lifering::event& e) { events->note(e); });
     one.cluster->start();
   }
 }
@@ -209,7 +210,7 @@ testbed::~testbed() {
 
 bool testbed::join() {
   const auto since = clock_type::now();
-  const double used = processor_seconds();
+  const double used = cpu_seconds();
   const std::string seed = "127.0.0.1:" + std::to_string(plan_.port);
   for (std::size_t i = 1; i < members_.size(); ++i) {
     members_[i].cluster->join({seed}, std::chrono::seconds(plan_.limit),
@@ -218,7 +219,7 @@ bool testbed::join() {
   const double issued = seconds_since(since);
   const auto complete = [&] {
     return std::ranges::all_of(members_, [&](const member& each) {
-      return each.sees->present() == static_cast<int>(plan_.n);
+      return each.events->present() == static_cast<int>(plan_.n);
     });
   };
   bool all = complete();
@@ -239,7 +240,7 @@ bool testbed::join() {
       R"({"what":"join","n":%u,"issued_s":%.4f,"all_see_all_s":%.4f,"complete":%s,"cpu_s":%.3f,)"
       R"("rings":%.2f})"
       "\n",
-      plan_.n, issued, took, all ? "true" : "false", processor_seconds() - used,
+      plan_.n, issued, took, all ? "true" : "false", cpu_seconds() - used,
       static_cast<double>(rings) / plan_.n);
   std::fflush(stdout);
   return all;
@@ -250,10 +251,11 @@ void testbed::trace(double seconds) {
   std::map<std::string, std::uint64_t> sums;
   double known = 0;
   for (const auto& each : members_) {
-    known += each.sees->present();
-    for (const auto& row : lifering::monitor(*each.cluster).stats())
-      if (row.counter)
-        sums[row.name + std::string(row.label("reason"))] += static_cast<std::uint64_t>(row.value);
+    known += each.events->present();
+    for (const auto& metric : lifering::monitor(*each.cluster).stats())
+      if (metric.counter)
+        sums[metric.name + std::string(metric.label("reason"))] +=
+            static_cast<std::uint64_t>(metric.value);
   }
   std::fprintf(stderr, "%.1f s: members know %.0f;", seconds, known / plan_.n);
   for (const auto& [name, sum] : sums) {
@@ -266,7 +268,7 @@ void testbed::trace(double seconds) {
 void testbed::idle() {
   // After a change, members confirm each other's rings and keep the old ones for some seconds.
   std::this_thread::sleep_for(std::chrono::seconds(12));
-  const double used = processor_seconds();
+  const double used = cpu_seconds();
   const auto before = loopback();
   std::this_thread::sleep_for(std::chrono::seconds(plan_.idle));
   const auto after = loopback();
@@ -275,7 +277,7 @@ void testbed::idle() {
   std::printf(R"({"what":"idle","cpu_percent":%.5f,"bytes_per_s":%.1f,"packets_per_s":%.3f,)"
               R"("rss_kib":%.1f,"ring_kib":%.1f})"
               "\n",
-              100 * (processor_seconds() - used) / per, (after.bytes - before.bytes) / per,
+              100 * (cpu_seconds() - used) / per, (after.bytes - before.bytes) / per,
               (after.packets - before.packets) / per, resident_kib() / plan_.n, ring_kib);
   std::fflush(stdout);
 }
@@ -290,8 +292,8 @@ void testbed::crash(bool mute) {
   const auto since = clock_type::now();
   end_member(--next_);
   if (mute) {
-    mutes_.push_back(
-        std::make_unique<mute_host>(context_, plan_.port + static_cast<unsigned>(next_)));
+    unresponsive_hosts_.push_back(
+        std::make_unique<unresponsive_host>(context_, plan_.port + static_cast<unsigned>(next_)));
   }
   await_loss(mute ? "mute" : "crash", {name_of(static_cast<unsigned>(next_))}, since);
 }
@@ -318,7 +320,7 @@ void testbed::await_loss(const char* what, const std::vector<std::string>& victi
     all = true;
     for (const auto& each : members_) {
       if (each.ended) continue;
-      const auto lost = each.sees->lost();
+      const auto lost = each.events->lost();
       for (const auto& victim : victims) {
         const auto seen = lost.find(victim);
         all = all && seen != lost.end();
@@ -339,7 +341,7 @@ void testbed::end() {
   std::size_t wrong = 0;
   for (const auto& each : members_) {
     if (each.ended) continue;
-    for (const auto& [name, when] : each.sees->lost())
+    for (const auto& [name, when] : each.events->lost())
       wrong += ended_.contains(name) ? 0U : 1U;
   }
   std::printf(R"({"what":"end","wrong_failures":%zu})"

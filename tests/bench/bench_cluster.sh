@@ -9,10 +9,10 @@
 #                                [--only lifering|matched|default] [--plot FILE.svg]
 #
 # The build tree (default build/release) needs -DLIFERING_BUILD_BENCHMARKS=ON; memberlist comes from Debian's packages
-# golang-go and golang-github-hashicorp-memberlist-dev. As root, each cluster gets a network namespace of its own, and
+# golang-go and golang-github-hashicorp-memberlist-dev. As root, each cluster gets a separate network namespace, and
 # they run side by side, started a few seconds apart. With --loss, the loopback device there drops that share of all
-# packets (needs nftables). K processes crash on a living host, and K more vanish with their host, which then doesn't
-# even refuse packets. What isn't complete after --limit seconds (120) is given up. Use an otherwise idle machine.
+# packets (needs nftables). K processes crash on a running host, and K more on an unreachable one, which doesn't
+# even report a closed port. What isn't complete after --limit seconds (120) is given up. Use an otherwise idle machine.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -46,7 +46,7 @@ trap 'rm -rf "$work"' EXIT
 cp "$root/tests/bench/yardstick/memberlist/main.go" "$work/"
 (cd "$work" && GO111MODULE=off GOPATH=/usr/share/gocode:$work/go go build -o memberlist main.go)
 
-# A namespace of its own in any case, so that nothing else counts as traffic.
+# A separate namespace in any case, so that nothing else counts as traffic.
 inside='ip link set lo up
 if [[ $1 != 0 ]]; then
   nft add table inet bench
@@ -61,7 +61,7 @@ run() {
   local name=$1
   shift
   [[ -z $only || $only == "$name" ]] || return 0
-  # The pause lets the previous cluster finish joining, which is the only part that needs much of a processor.
+  # The pause lets the previous cluster finish joining, which is the only part that needs much CPU time.
   ((${#results[@]} == 0)) || sleep 6
   results+=("$work/$name")
   # The exit code is ignored, because a join that isn't complete within the limit is a result too.

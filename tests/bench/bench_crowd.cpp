@@ -15,7 +15,7 @@ namespace {
 constexpr char usage[] = R"(bench_crowd MEMBERS SEED STEP...
 
   idle                      three quiet seconds
-  crash, vanish, leave      one member goes, until all know
+  crash, power-off, leave   one member goes, until all know
   join                      the member that has gone last comes back, until all have it in their ring
   rollout:RATE:SECONDS[:N]  RATE members in a second leave and restart; every Nth crashes instead
 )";
@@ -39,8 +39,8 @@ bool play(crowd& in, const std::string& step, member_id& next_to_go) {
     in.roll(rate, std::chrono::seconds(length), crash_every);
     return true;
   }
-  if (step == "crash" || step == "vanish") {
-    in.all.stop(next_to_go++, step == "crash" ? presence::refusing : presence::silent);
+  if (step == "crash" || step == "power-off") {
+    in.all.stop(next_to_go++, step == "crash" ? presence::port_closed : presence::unreachable);
   } else if (step == "leave") {
     in.leave(next_to_go++, false);
   } else if (step == "join" && next_to_go > first_to_go) {

@@ -2,17 +2,17 @@
 //
 //     bench_loader INDEX MEMBERS MEBIBYTES REPLICAS [joining]
 //
-// It prints a line when it has started, answers each command on stdin with a number, and hands its
-// entries over at the end of the input.
+// It prints a line when it has started, responds to each command on stdin with a number, and hands
+// its entries off at the end of the input.
 //   settle                              waits until all members have their shares
-//   keys PREFIX COUNT all|own|foreign   chooses keys by their owner; answers how many
+//   keys PREFIX COUNT all|own|foreign   chooses keys by their owner; prints how many
 //   shuffle                             puts the keys into a random order
-//   get PASSES THREADS                  gets each key once in each pass; answers the seconds
+//   get PASSES THREADS                  gets each key once in each pass; prints the seconds
 //   many SIZE                           gets the keys with get_many(), so many at a time
-//   failures MILLISECONDS               gets all keys at once, one by one; answers how many fail
-//   ask MILLISECONDS                    begins a get of each key, and doesn't wait for it
-//   loader MILLISECONDS                 makes each load take so long, or with -1 fail at once
-//   loads                               answers how often the loader has been called
+//   failures MILLISECONDS               gets all keys concurrently, one per call; prints how many
+//   fail start MILLISECONDS                  begins a get of each key, and doesn't wait for it
+//   loader MILLISECONDS                 makes each load take so long, or with -1 fail immediately
+//   loads                               prints how often the loader has been called
 #include <algorithm>
 #include <atomic>
 #include <future>
@@ -30,7 +30,7 @@ std::string address(unsigned long index) {
   return "127.0.0.1:" + std::to_string(7700 + index);
 }
 
-// The threads divide each pass between them, and take another part in each, so all use all keys.
+// The threads divide each pass between them, and take another slice in each, so all use all keys.
 double get(lifering::cache& cache, std::span<const std::string> keys, std::size_t passes,
            std::size_t threads) {
   const auto began = std::chrono::steady_clock::now();
@@ -38,9 +38,9 @@ double get(lifering::cache& cache, std::span<const std::string> keys, std::size_
   for (std::size_t thread = 0; thread < threads; ++thread) {
     running.emplace_back([=, &cache] {
       for (std::size_t pass = 0; pass < passes; ++pass) {
-        const std::size_t part = (thread + pass) % threads;
-        const std::size_t end = (part + 1) * keys.size() / threads;
-        for (std::size_t i = part * keys.size() / threads; i < end; ++i) {
+        const std::size_t slice = (thread + pass) % threads;
+        const std::size_t end = (slice + 1) * keys.size() / threads;
+        for (std::size_t i = slice * keys.size() / threads; i < end; ++i) {
           if (const auto value = cache.get(keys[i]); !value) value.or_throw();
         }
       }
@@ -50,9 +50,9 @@ double get(lifering::cache& cache, std::span<const std::string> keys, std::size_
   return std::chrono::duration<double>(std::chrono::steady_clock::now() - began).count();
 }
 
-// Returns how many of the gets have failed, or 0 at once unless it `waits`.
-std::size_t ask(lifering::cache& cache, std::span<const std::string> keys,
-                std::chrono::milliseconds timeout, bool waits) {
+// Returns how many of the gets have failed, or 0 immediately unless it `waits`.
+std::size_t start_gets(lifering::cache& cache, std::span<const std::string> keys,
+                       std::chrono::milliseconds timeout, bool waits) {
   std::vector<std::future<bool>> failures;
   for (const std::string& key : keys) {
     std::promise<bool> failed;
@@ -127,10 +127,10 @@ int main(int argc, char** argv) {
           value.or_throw();
       }
       std::cout << 0 << std::endl;
-    } else if (command == "failures" || command == "ask") {
+    } else if (command == "failures" || command == "start") {
       long timeout = 0;
       std::cin >> timeout;
-      std::cout << ask(cache, keys, timeout * 1ms, command == "failures") << std::endl;
+      std::cout << start_gets(cache, keys, timeout * 1ms, command == "failures") << std::endl;
     } else if (command == "loader") {
       long time = 0;
       std::cin >> time;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """lifering::cache beside groupcache, and then lifering-cache beside memcached, in about three minutes.
 
-    tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|many|sick|memcached]...]
+    tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|many|unhealthy|memcached]...]
 
 It needs root, for network namespaces, and nftables. The tree, by default build/release, needs the targets bench_loader and lifering-cache-server.
 The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached and libmemcached-tools.
@@ -37,14 +37,14 @@ class Member:
         self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.process.stdout.readline()
 
-    def ask(self, *words):
+    def request(self, *words):
         print(*words, file=self.process.stdin, flush=True)
         return float(self.process.stdout.readline())
 
     def stop(self):
         self.process.communicate()
 
-    def processor_seconds(self):
+    def cpu_seconds(self):
         # This is the clock of clock_getcpuclockid(), which includes threads that have ended.
         return time.clock_gettime(~self.process.pid << 3 | 2)
 
@@ -81,7 +81,7 @@ def compare(title, unit, ours, theirs):
 
 
 def in_own_network(function):
-    """Runs the function in a new network namespace, so that both caches can use the same ports at once."""
+    """Runs the function in a new network namespace, so that both caches can use the same ports concurrently."""
     namespaces.isolate()
     return function()
 
@@ -90,18 +90,18 @@ def local(programs):
     clusters = [in_own_network(lambda: start_cluster(each, 2)) for each in programs]
     for count, order in itertools.product((2000, 200_000), ("load", "random")):
         nanoseconds, gains = ([], []), ([], [])
-        keys = [members[0].ask("keys user:", count, "own") for members in clusters]
+        keys = [members[0].request("keys user:", count, "own") for members in clusters]
         for members in clusters:
-            members[0].ask("get 1 32")
+            members[0].request("get 1 32")
             if order == "random":
-                members[0].ask("shuffle")
+                members[0].request("shuffle")
         for _ in range(TURNS):
             for side, (member, _) in enumerate(clusters):
                 passes = int(1_000_000 // keys[side])
-                before = member.processor_seconds()
-                alone = member.ask("get", passes, 1)
-                nanoseconds[side].append((member.processor_seconds() - before) / (passes * keys[side]) * 1e9)
-                gains[side].append(2 * alone / member.ask("get", 2 * passes, 2))
+                before = member.cpu_seconds()
+                alone = member.request("get", passes, 1)
+                nanoseconds[side].append((member.cpu_seconds() - before) / (passes * keys[side]) * 1e9)
+                gains[side].append(2 * alone / member.request("get", 2 * passes, 2))
         compare(f"a local hit among {count // 2} keys in {order} order", "ns", *nanoseconds)
         report("  hits of two threads, one thread = 1: lifering", gains[0])
         report("  hits of two threads, one thread = 1: groupcache", gains[1])
@@ -113,17 +113,17 @@ def remote(programs):
     for threads in (1, 16):
         microseconds = ([], [])
         for turn in range(TURNS):
-            for side, (asker, owner) in enumerate(clusters):
-                # Each key is asked for once, so that neither cache has a local copy of it.
+            for side, (requester, owner) in enumerate(clusters):
+                # Each key is requested once, so that neither cache has a local copy of it.
                 prefix = f"{threads}:{turn}:"
-                owner.ask("keys", prefix, 10_000, "own")
-                owner.ask("get 1 16")
-                keys = asker.ask("keys", prefix, 10_000, "foreign")
-                loads = owner.ask("loads")
-                before = asker.processor_seconds() + owner.processor_seconds()
-                asker.ask("get 1", threads)
-                used = asker.processor_seconds() + owner.processor_seconds() - before
-                if (asker.ask("loads"), owner.ask("loads")) != (0, loads):
+                owner.request("keys", prefix, 10_000, "own")
+                owner.request("get 1 16")
+                keys = requester.request("keys", prefix, 10_000, "foreign")
+                loads = owner.request("loads")
+                before = requester.cpu_seconds() + owner.cpu_seconds()
+                requester.request("get 1", threads)
+                used = requester.cpu_seconds() + owner.cpu_seconds() - before
+                if (requester.request("loads"), owner.request("loads")) != (0, loads):
                     sys.exit("a get that should have hit has called the loader")
                 microseconds[side].append(used / keys * 1e6)
         compare(f"a hit on another member, {threads} at a time", "microseconds of both", *microseconds)
@@ -135,8 +135,8 @@ def hit_rate_after_restart(program, full):
     count = 500 if full else 20_000
 
     def get(prefix, keys):
-        members[0].ask("keys", prefix, keys, "all")
-        members[0].ask("get 1 16")
+        members[0].request("keys", prefix, keys, "all")
+        members[0].request("get 1 16")
 
     get("hot", count)
     for turn in range(12 if full else 0):
@@ -149,7 +149,7 @@ def hit_rate_after_restart(program, full):
         settle([each])
         settle(members)
     get("hot", count)
-    loads = sum(each.ask("loads") for each in members)
+    loads = sum(each.request("loads") for each in members)
     stop(members)
     return 1 - loads / count
 
@@ -161,17 +161,17 @@ def restart(programs):
 
 
 def many(program):
-    asker, *owners = members = start_cluster(program, 3)
+    requester, *owners = members = start_cluster(program, 3)
     microseconds = ([], [])
     for turn, (side, command) in itertools.product(range(TURNS), enumerate(("get 1 1", "many 100"))):
         for each in owners:
-            each.ask("keys", f"{turn}:{side}:", 7500, "own")
-            each.ask("many 100")
-        keys = asker.ask("keys", f"{turn}:{side}:", 7500, "foreign")
-        before = sum(each.processor_seconds() for each in members)
-        asker.ask(command)
-        microseconds[side].append((sum(each.processor_seconds() for each in members) - before) / keys * 1e6)
-    if asker.ask("loads") != 0:
+            each.request("keys", f"{turn}:{side}:", 7500, "own")
+            each.request("many 100")
+        keys = requester.request("keys", f"{turn}:{side}:", 7500, "foreign")
+        before = sum(each.cpu_seconds() for each in members)
+        requester.request(command)
+        microseconds[side].append((sum(each.cpu_seconds() for each in members) - before) / keys * 1e6)
+    if requester.request("loads") != 0:
         sys.exit("a get that should have hit has called the loader")
     report("a hit on another of three members: microseconds, by get()", microseconds[0], 1)
     report("  by get_many() of 100", microseconds[1], 1)
@@ -179,12 +179,12 @@ def many(program):
     stop(members)
 
 
-def ask_at_once(members, prefix, count, timeout, first=None):
-    """Returns how many gets fail. The member `first` asks for the keys a moment before the others."""
+def get_concurrently(members, prefix, count, timeout, first=None):
+    """Returns how many gets fail. The member `first` requests the keys a moment before the others."""
     for each in members + [first] * bool(first):
-        each.ask("keys", prefix, count, "all")
+        each.request("keys", prefix, count, "all")
     if first:
-        first.ask("ask", timeout)
+        first.request("start", timeout)
         time.sleep(0.05)
     for each in members:
         print("failures", timeout, file=each.process.stdin, flush=True)
@@ -193,15 +193,15 @@ def ask_at_once(members, prefix, count, timeout, first=None):
 
 @contextlib.contextmanager
 def lost_large_packets(_):
-    subprocess.run(["nft", "add table ip sick; add chain ip sick out { type filter hook output priority 0; };"
-                    "add rule ip sick out tcp dport 8700 meta length > 200 drop"], check=True)
+    subprocess.run(["nft", "add table ip unhealthy; add chain ip unhealthy out { type filter hook output priority 0; };"
+                    "add rule ip unhealthy out tcp dport 8700 meta length > 200 drop"], check=True)
     yield
     subprocess.run(["nft", "flush ruleset"], check=True)
 
 
 @contextlib.contextmanager
 def starved_thread(member):
-    """Stops only the cache's thread, so the member still answers gossip's pings."""
+    """Stops only the cache's thread, so the member still acks gossip's pings."""
     attach, detach, any_thread = 16, 17, 0x40000000
     threads = Path(f"/proc/{member.process.pid}/task").iterdir()
     thread = next(int(each.name) for each in threads if (each / "comm").read_text() == "lifering-shards\n")
@@ -212,55 +212,55 @@ def starved_thread(member):
     ptrace(detach, thread, None, None)
 
 
-def failed_gets(program, title, timeout, joining=False, load_time=0, illness=contextlib.nullcontext):
-    """Three healthy members ask for 50 keys. The cluster is new, so they don't know yet that the fourth is unwell."""
-    ill, *healthy = members = start_cluster(program, 4, joining=joining)
-    ill.ask("loader", load_time)
-    with illness(ill):
+def failed_gets(program, title, timeout, joining=False, load_time=0, fault=contextlib.nullcontext):
+    """Three healthy members request 50 keys. The cluster is new, so they don't know yet that the fourth is unhealthy."""
+    faulty, *healthy = members = start_cluster(program, 4, joining=joining)
+    faulty.request("loader", load_time)
+    with fault(faulty):
         began = time.monotonic()
-        failed = ask_at_once(healthy, "key" * 100, 50, timeout, ill if load_time else None)
+        failed = get_concurrently(healthy, "key" * 100, 50, timeout, faulty if load_time else None)
         report(f"failed gets, {title}, timeout {timeout} ms", [failed], 0)
-        report("  seconds until the last answer", [time.monotonic() - began])
+        report("  seconds until the last response", [time.monotonic() - began])
     stop(members)
 
 
-def sick(program):
-    circumstances = {"all are joining": {"joining": True},
-                     "one loader fails": {"load_time": -1},
-                     "one loader hangs": {"load_time": 3_600_000},
-                     "an owner gets no large packets": {"illness": lost_large_packets},
-                     "an owner's thread is starved": {"illness": starved_thread}}
-    for (title, settings), timeout in itertools.product(circumstances.items(), (1000, 10_000)):
+def unhealthy(program):
+    cases = {"all are joining": {"joining": True},
+             "one loader fails": {"load_time": -1},
+             "one loader hangs": {"load_time": 3_600_000},
+             "an owner gets no large packets": {"fault": lost_large_packets},
+             "an owner's thread is starved": {"fault": starved_thread}}
+    for (title, settings), timeout in itertools.product(cases.items(), (1000, 10_000)):
         in_own_network(lambda: failed_gets(program, title, timeout, **settings))
 
-    ill, *healthy = members = in_own_network(lambda: start_cluster(program, 20))
+    faulty, *healthy = members = in_own_network(lambda: start_cluster(program, 20))
     for each in members:
-        each.ask("loader 3000")
+        each.request("loader 3000")
     for title, load_time in ("healthy members", 3000), ("members, one of which hangs", 3_600_000):
-        ill.ask("loader", load_time)
-        before = sum(each.ask("loads") for each in members)
-        failed = ask_at_once(healthy, f"{load_time}:", 1, 10_000, ill)
-        report(f"loads of 3 s for one key among 20 {title}", [sum(each.ask("loads") for each in members) - before], 0)
+        faulty.request("loader", load_time)
+        before = sum(each.request("loads") for each in members)
+        failed = get_concurrently(healthy, f"{load_time}:", 1, 10_000, faulty)
+        report(f"loads of 3 s for one key among 20 {title}", [sum(each.request("loads") for each in members) - before], 0)
         report("  failed gets", [failed], 0)
     stop(members)
 
 
 def main():
     tree = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE / "../../build/release"
-    parts = sys.argv[2:] or ["local", "remote", "restart", "many", "sick", "memcached"]
-    compared = [part for part in (local, remote, restart) if part.__name__ in parts]
+    benchmarks = sys.argv[2:] or ["local", "remote", "restart", "many", "unhealthy", "memcached"]
+    compared = [benchmark for benchmark in (local, remote, restart) if benchmark.__name__ in benchmarks]
     with tempfile.TemporaryDirectory() as work:
         yardstick = Path(work) / "groupcache"
         if compared:
             subprocess.run(["go", "build", "-o", yardstick, HERE / "yardstick/groupcache/main.go"], check=True,
                            env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode"})
-        for part in compared:
-            part([tree / "bin/bench_loader", yardstick])
-    if "many" in parts:
+        for benchmark in compared:
+            benchmark([tree / "bin/bench_loader", yardstick])
+    if "many" in benchmarks:
         in_own_network(lambda: many(tree / "bin/bench_loader"))
-    if "sick" in parts:
-        sick(tree / "bin/bench_loader")
-    if "memcached" in parts:
+    if "unhealthy" in benchmarks:
+        unhealthy(tree / "bin/bench_loader")
+    if "memcached" in benchmarks:
         in_own_network(lambda: subprocess.run(["bash", HERE / "bench_cache.sh", tree / "bin/lifering-cache"], check=True))
 
 

@@ -1,6 +1,6 @@
-// One real lifering::cluster among peers that are only played, through its `transport`. They answer
-// everything, and always claim the view and the ring of the real member. Costs are processor time
-// of the library's threads, so they bear a busy machine.
+// One real lifering::cluster among simulated peers, through its `transport`. They respond to
+// everything, and always claim the view and the ring of the real member. Costs are CPU time of the
+// library's threads, so a busy machine doesn't distort them.
 #include <malloc.h>
 
 #include <algorithm>
@@ -66,9 +66,9 @@ struct prepared_stream final : transport_stream {
   std::span<const std::uint8_t> rest;
 };
 
-class played_peers final : public transport {
+class simulated_peers final : public transport {
  public:
-  explicit played_peers(std::size_t members) : peers_(1) {
+  explicit simulated_peers(std::size_t members) : peers_(1) {
     while (peers_.size() < members)
       add();
     swim::packet frame = from(1);
@@ -76,16 +76,16 @@ class played_peers final : public transport {
     frame.body = swim::sync_reply{};
     codec_.encode_frame(frame, view_);
     for (std::size_t first = 1; first < members; first += 150) {
-      swim::view_rows part{{}, first + 150 >= members};
+      swim::view_entries chunk{{}, first + 150 >= members};
       for (std::size_t i = first; i < std::min(first + 150, members); ++i)
-        part.rows.push_back({peers_[i].record, 1});
-      frame.body = part;
+        chunk.entries.push_back({peers_[i].record, 1});
+      frame.body = chunk;
       codec_.encode_frame(frame, view_);
     }
   }
 
-  result<endpoint> open(const endpoint&, std::shared_ptr<listener> told) override {
-    member_ = std::move(told);
+  result<endpoint> open(const endpoint&, std::shared_ptr<listener> receiver) override {
+    member_ = std::move(receiver);
     return {{}, address_of(0xfffffe)};
   }
   std::error_code send(const endpoint& to, std::span<const std::uint8_t> what) override {
@@ -102,7 +102,7 @@ class played_peers final : public transport {
   }
   void close() override {}
 
-  /// Answers the member for that long, and probes it as its peers would.
+  /// Responds to the member for that long, and probes it as its peers would.
   void run(steady::duration time) {
     for (const auto end = steady::now() + time; steady::now() < end;) {
       std::unique_lock lock(mutex_);
@@ -110,7 +110,7 @@ class played_peers final : public transport {
       const auto sent = std::exchange(sent_, {});
       lock.unlock();
       for (const auto& [to, what] : sent)
-        answer(to, what);
+        respond(to, what);
       if (own_.epoch == 0 || steady::now() < next_probe_) continue;
       next_probe_ = steady::now() + 500ms;
       const std::size_t by = any();
@@ -134,20 +134,20 @@ class played_peers final : public transport {
     gossip(swim::update_kind::alive, add(), pause);
   }
 
-  /// The peers will answer GET /status as those of a healthy cluster.
-  void prepare_survey(const member_list& members) {
+  /// The peers will respond to GET /status as those of a healthy cluster.
+  void prepare_health_response(const member_list& members) {
     std::string all;
     for (const member& each : members)
       all += each.name + '\n' + std::to_string(each.epoch) + '\n';
-    survey_answer_ = encode(
-        control::survey_answer{.view_checksum = crc32(all), .next_member = {true, true}}, 100);
+    health_response_ = encode(
+        control::health_response{.view_checksum = crc32(all), .next_member = {true, true}}, 100);
     inspected_ = members[0].address;  // The real member has the last name, and tries the first.
     swim::packet frame = from(peer_at(inspected_));
     frame.body = swim::inspect_reply{0, inspected_, true};
     codec_.encode_frame(frame, inspection_);
   }
 
-  std::size_t questions = 0;
+  std::size_t queries = 0;
 
  private:
   struct peer {
@@ -181,7 +181,7 @@ class played_peers final : public transport {
       swim::packet made = from(by);
       swim::update& item = made.updates.emplace_back();
       item.kind = kind;
-      item.subject = about;
+      item.record = about;
       item.incarnation = about->incarnation;
       deliver(by, made);
     }
@@ -205,21 +205,21 @@ class played_peers final : public transport {
     member_->datagram_received(address_of(by), encoded);
   }
 
-  void answer(const endpoint& to, const bytes& what) {
-    swim::packet heard;
-    if (codec_.decode(what, heard) != wire::decode_error::none) std::abort();
-    own_ = heard.from;
-    for (const swim::update& item : heard.updates)
-      if (item.subject_name() == own_.name) own_incarnation_ = item.incarnation;
+  void respond(const endpoint& to, const bytes& what) {
+    swim::packet received;
+    if (codec_.decode(what, received) != wire::decode_error::none) std::abort();
+    own_ = received.from;
+    for (const swim::update& item : received.updates)
+      if (item.member_name() == own_.name) own_incarnation_ = item.incarnation;
     const std::size_t i = peer_at(to);
     if (peers_.at(i).is_gone) return member_->peer_refused(to);
     swim::packet reply = from(i);
-    if (const auto* ping = std::get_if<swim::ping>(&heard.body)) {
+    if (const auto* ping = std::get_if<swim::ping>(&received.body)) {
       reply.body = swim::ack{ping->sequence};
-    } else if (const auto* query = std::get_if<swim::query_request>(&heard.body)) {
-      ++questions;
-      reply.body = swim::query_reply{query->sequence, false, survey_answer_};
-    } else if (const auto* inspect = std::get_if<swim::inspect_request>(&heard.body)) {
+    } else if (const auto* query = std::get_if<swim::query_request>(&received.body)) {
+      ++queries;
+      reply.body = swim::query_reply{query->sequence, false, health_response_};
+    } else if (const auto* inspect = std::get_if<swim::inspect_request>(&received.body)) {
       reply.body = swim::inspect_reply{inspect->sequence, to, true};
     } else {
       return;
@@ -229,9 +229,9 @@ class played_peers final : public transport {
 
   std::deque<peer> peers_;  // The first is not used.
   wire::codec codec_{"shop"};
-  bytes view_;  ///< The seed's answer to a join.
+  bytes view_;  ///< The seed's response to a join.
   bool has_joined_ = false;
-  std::string survey_answer_;
+  std::string health_response_;
   endpoint inspected_;
   bytes inspection_;
   std::shared_ptr<listener> member_;
@@ -295,7 +295,7 @@ int main(int argc, char** argv) {
   std::setvbuf(stdout, nullptr, _IOLBF, 0);
   const std::size_t size = std::stoul(argv[1]);
   const std::vector<std::string> steps(argv + 2, argv + argc);
-  const auto others = std::make_shared<played_peers>(size);
+  const auto others = std::make_shared<simulated_peers>(size);
   const auto rest = [&] { others->run(5ms); };
   const auto roll = [&] { others->replace_one(size); };
 
@@ -327,18 +327,18 @@ int main(int argc, char** argv) {
       const auto left = during([&] { return member.leave(); }, roll);
       std::printf("leave: %.2f s %s\n", seconds_since(start), left.message.c_str());
     } else if (step == "status") {
-      others->prepare_survey(member.members());
+      others->prepare_health_response(member.members());
       const control::handler routes(member);
       for (const char* path : {"/status", "/overview"}) {
         const auto start = steady::now();
         const auto body = during([&] { return routes({"GET", path}).body; }, rest);
         std::printf("%s: %zu kB in %.2f s, %zu questions%s%s\n", path, body.size() / 1000,
-                    seconds_since(start), std::exchange(others->questions, 0),
+                    seconds_since(start), std::exchange(others->queries, 0),
                     body.starts_with(R"({"well":true)") ? ", well" : "",
                     body.find("Large clusters") != body.npos ? ", with advice" : "");
       }
     } else if (step.starts_with("serve:")) {
-      others->prepare_survey(member.members());
+      others->prepare_health_response(member.members());
       const auto read_line = [] { return std::cin.ignore(1000, '\n').good(); };
       for (bool rolls = false; during(read_line, [&] { rolls ? roll() : rest(); });)
         rolls = !rolls;

@@ -3,7 +3,7 @@
 //
 //     bench_ownership [enter] [leave] [balance]
 //
-//   enter    The processor time of enter() and the end of its guard, for keys here and elsewhere,
+//   enter    The CPU time of enter() and the end of its guard, for keys here and elsewhere,
 //            in the blocking form and with a callback.
 //   leave    The time of a leave with 100,000 keys, against the time that the database needs.
 //   balance  The busiest holder's load with a balancer, against what the largest tenant forces.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the processor time that a proxy needs for a request, with the ring table and with its own consistent hash.
+"""Compares the CPU time that a proxy needs for a request, with the ring table and with its own consistent hash.
 
     python3 -B tests/bench/bench_proxies.py haproxy|nginx [RUNS]
 
@@ -33,7 +33,7 @@ OWN_HASH = {
 }
 
 
-def processor_seconds(proxy):
+def cpu_seconds(proxy):
     fields = [pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in proxy.workers()]
     return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
 
@@ -41,11 +41,11 @@ def processor_seconds(proxy):
 def microseconds(kind, edits):
     with PROXIES[kind]([server.address], edits) as proxy:
         proxy.await_ring(server.table.tag)
-        (proxy.folder / "keys.lua").write_text(SCRIPT)
-        before = processor_seconds(proxy)
-        report = subprocess.check_output(["wrk", "-t1", "-c32", "-d2s", "-s", proxy.folder / "keys.lua", f"http://{proxy.address}/"], text=True)
+        (proxy.directory / "keys.lua").write_text(SCRIPT)
+        before = cpu_seconds(proxy)
+        report = subprocess.check_output(["wrk", "-t1", "-c32", "-d2s", "-s", proxy.directory / "keys.lua", f"http://{proxy.address}/"], text=True)
         assert "Non-2xx" not in report, report
-        return 1e6 * (processor_seconds(proxy) - before) / int(re.search(r"(\d+) requests in", report)[1])
+        return 1e6 * (cpu_seconds(proxy) - before) / int(re.search(r"(\d+) requests in", report)[1])
 
 
 names = list("abcde")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the guide's shop as three instances on this machine, with wrk and a PostgreSQL server of its own.
+"""Measures the guide's shop as three instances on this machine, with wrk and a dedicated PostgreSQL server.
 
     bench_shop.py speed SHOP [OTHER_SHOP...]    requests a second without a proxy, so that two thirds are forwarded
     bench_shop.py restart SHOP [CONNECTIONS]    2000 connections through HAProxy, while the instances restart one by one
@@ -20,20 +20,20 @@ from shops import EXAMPLES, HOSTS, Shops
 ROUNDS, SECONDS = 2, 4
 
 
-def processor_seconds(shops):
+def cpu_seconds(shops):
     fields = [pathlib.Path(f"/proc/{each.pid}/stat").read_text().rpartition(")")[2].split() for each in shops.running.values()]
     return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
 
 
 def load(shops):
-    """Returns the requests a second, and the instances' processor time for each request in microseconds."""
-    before = processor_seconds(shops)
+    """Returns the requests a second, and the instances' CPU time for each request in microseconds."""
+    before = cpu_seconds(shops)
     runs = [shops.start(["wrk", "-t1", "-c32", f"-d{SECONDS}s", "--timeout=20s", "-s", EXAMPLES / "services/load.lua",
                          f"http://{host}:8080"], stdout=subprocess.PIPE, text=True) for host in HOSTS.values()]
     reports = "".join(run.communicate()[0] for run in runs)
     assert not re.search("Socket errors|Non-2xx", reports), reports
     requests = sum(map(int, re.findall(r"(\d+) requests in", reports)))
-    return sum(map(float, re.findall(r"Requests/sec: +(\S+)", reports))), 1e6 * (processor_seconds(shops) - before) / requests
+    return sum(map(float, re.findall(r"Requests/sec: +(\S+)", reports))), 1e6 * (cpu_seconds(shops) - before) / requests
 
 
 def speed(programs):

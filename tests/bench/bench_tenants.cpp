@@ -48,23 +48,24 @@ double rate_of(lifering::tenants& counters, const std::string& kind, unsigned ke
                unsigned seconds) {
   constexpr int callers = 32;
   const auto began = std::chrono::steady_clock::now();
-  std::atomic<unsigned> answered = 0;
+  std::atomic<unsigned> responses = 0;
   const auto ended = std::make_shared<std::latch>(callers);
-  std::function<void()> ask = [&] {
+  std::function<void()> send_request = [&] {
     if (std::chrono::steady_clock::now() > began + std::chrono::seconds(seconds))
       return std::shared_ptr(ended)->count_down();
-    const auto done = [&](const lifering::result<std::string>& answer) {
-      answer ? void(++answered) : void(std::cerr << answer.message << '\n');
-      ask();
+    const auto done = [&](const lifering::result<std::string>& response) {
+      response ? void(++responses) : void(std::cerr << response.message << '\n');
+      send_request();
     };
     const std::string key = 't' + std::to_string(chance()() % keys);
     kind == "read" ? counters.read(key, "", done)
                    : counters.change(key, kind, {kind == "keyed" ? random_digits(36) : ""}, done);
   };
   for (int i = 0; i < callers; ++i)
-    ask();
+    send_request();
   ended->wait();
-  return answered / std::chrono::duration<double>(std::chrono::steady_clock::now() - began).count();
+  return responses /
+         std::chrono::duration<double>(std::chrono::steady_clock::now() - began).count();
 }
 
 }  // namespace

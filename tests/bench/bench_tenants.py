@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares three members of lifering::tenants with pgbench, on a PostgreSQL of its own that syncs to disk. The two take turns, each with
+"""Compares three members of lifering::tenants with pgbench, on a dedicated PostgreSQL server that syncs to disk. The two take turns, each with
 32 callers. Ours are all at one member, which doesn't hold the hot tenant.
 
     bench_tenants.py BENCH_TENANTS [ROUNDS [SECONDS]]
@@ -19,7 +19,7 @@ import servers
 ROUNDS, SECONDS = map(int, sys.argv[2:] + ["3", "4"][len(sys.argv) - 2:])
 HOSTS = [socket.inet_ntoa((127 << 24 | number << 22 | os.getpid()).to_bytes(4, "big")) for number in (1, 2, 3)]
 UPDATE = "UPDATE counters SET count = count + 1 WHERE key = :key"
-KEYED = (f"WITH changed AS ({UPDATE} RETURNING key) INSERT INTO answers "
+KEYED = (f"WITH changed AS ({UPDATE} RETURNING key) INSERT INTO responses "
          "SELECT key, gen_random_uuid()::text, repeat(md5(random()::text), 10)::bytea, now() FROM changed")
 CASES = [("reads of 1000 tenants", "read", 1000, "SELECT count FROM counters WHERE key = :key"),
          ("changes of 1000 tenants", "change", 1000, UPDATE), ("changes of 1000 tenants with keys", "keyed", 1000, KEYED),
@@ -32,7 +32,7 @@ def rate_of_pgbench(keys, statement):
     return float(re.search(r"^tps = (\S+)", report, re.M)[1])
 
 
-def ask(member, *words):
+def request(member, *words):
     print(*words, file=member.stdin, flush=True)
     return float(member.stdout.readline())
 
@@ -46,16 +46,16 @@ with contextlib.ExitStack() as cleanup:
     address = server.address_in(servers.HOST)
     assert server.query("SHOW fsync") == "on"
     server.query("CREATE TABLE counters (key int PRIMARY KEY, count bigint); INSERT INTO counters SELECT generate_series(1, 1000), 0;"
-                 "CREATE TABLE answers (tenant int, key text, answer bytea, at timestamptz, PRIMARY KEY (tenant, key))")
+                 "CREATE TABLE responses (tenant int, key text, response bytea, at timestamptz, PRIMARY KEY (tenant, key))")
     members = [servers.start(cleanup, [sys.argv[1], address, host, HOSTS[0]], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
                for host in HOSTS]
-    caller = [each for each in members if not ask(each, "holds")][0]
-    ask(caller, "change", 1000, 2)
+    caller = [each for each in members if not request(each, "holds")][0]
+    request(caller, "change", 1000, 2)
     for title, kind, keys, statement in CASES:
-        pairs = [(ask(caller, kind, keys, SECONDS), rate_of_pgbench(keys, statement)) for _ in range(ROUNDS)]
+        pairs = [(request(caller, kind, keys, SECONDS), rate_of_pgbench(keys, statement)) for _ in range(ROUNDS)]
         ours, theirs = map(statistics.median, zip(*pairs))
         ratios = ", ".join(f"{a / b:.2f}" for a, b in pairs)
         print(f"{title}: {ours:.0f} a second, and PostgreSQL alone {theirs:.0f}; the ratios are {ratios}", flush=True)
     before = log_size()
-    changes = ask(caller, "keyed", 1000, SECONDS) * SECONDS
+    changes = request(caller, "keyed", 1000, SECONDS) * SECONDS
     print(f"a change with a key writes {(log_size() - before) / changes:.0f} bytes of log")

@@ -40,7 +40,7 @@ swim::update make_update(content kind, std::uint64_t number) {
   record.service = "10.0.0.7:8080";
   record.metadata = std::string(64, 'm');
   made.incarnation = record.incarnation;
-  made.subject = swim::make_record(record);
+  made.record = swim::make_record(record);
   return made;
 }
 

@@ -60,7 +60,7 @@ def table(runs, members, loss):
              lambda r: f"{r['idle'][0]['packets_per_s']:.1f}, {r['idle'][0]['bytes_per_s']:.0f}"),
             ("memory per member", memory)]
     rows += [("crash known to all survivors, median / worst", lambda r: spread(r.get("crash"))),
-             ("the same, vanished host", lambda r: spread(r.get("mute"))),
+             ("the same, unreachable host", lambda r: spread(r.get("mute"))),
              ("failures reported about healthy members", lambda r: str(r["end"][0]["wrong_failures"]))]
     titles = " | ".join(title for title, _, _ in runs)
     print(f"| {members} members in one process{under} | {titles} |\n|---|" + "--:|" * len(runs))

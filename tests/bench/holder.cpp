@@ -4,8 +4,8 @@
 //
 // STORE is as tests/support/named_store.hpp reads it. All other options are the defaults. It leaves
 // when its standard input ends. Each line of its output is `EVENT TENANT TIME`, in seconds of the
-// monotonic clock, which all processes share. It answers each line of input with `requests COUNT
-// TIME`, which counts its calls of the store.
+// monotonic clock, which all processes share. It responds to each line of input with `requests
+// COUNT TIME`, which counts its calls of the store.
 #include <chrono>
 #include <cstdio>
 #include <iostream>

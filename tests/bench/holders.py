@@ -1,8 +1,8 @@
 """Whether a key of lifering::ownership ever has two holders, for how long it has none, and what holding costs the store.
 
-    python3 tests/bench/holders.py HOLDER [--kubernetes FOLDER] [--logs FOLDER] [SCENARIO...]
+    python3 tests/bench/holders.py HOLDER [--kubernetes DIRECTORY] [--logs DIRECTORY] [SCENARIO...]
 
-HOLDER is the program built from holder.cpp. Each instance is a process in a network namespace of its own, on a bridge.
+HOLDER is the program built from holder.cpp. Each instance is a process in a separate network namespace, on a bridge.
 The store is a PostgreSQL server on that bridge, or a kube-apiserver. Needs root, iproute2 and nftables. With 100 members,
 net.ipv4.neigh.default.gc_thresh3 must be above 10000. It takes about four minutes, and fails if a key had two holders
 or if a scenario didn't end with every key held.
@@ -11,7 +11,7 @@ An instance counts as a holder from `acquire` or a later `start` to the end of `
 frozen process can't run those in time, so it counts until its tenure was last valid, which it checks again when it wakes.
 
 A key counts as without a holder from the last work on it to the end of the next `acquire`. If its holder was killed,
-frozen or cut off, that time begins with the fault, since the others can't reach the holder from then on.
+frozen or isolated, that time begins with the fault, since the others can't reach the holder from then on.
 """
 import argparse
 import concurrent.futures
@@ -122,10 +122,10 @@ class Cluster:
             self.server = servers.Kubernetes(cleanup, arguments.kubernetes, STORE_IP)
             self.server.grant_leases()
             os.environ.update(self.server.environment)
-            self.store = f"kubernetes:{self.server.folder}"
+            self.store = f"kubernetes:{self.server.directory}"
         else:
             self.server = servers.Postgres(cleanup, "-h", STORE_IP, "-N", "150")
-            pathlib.Path(self.server.folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all trust\n")
+            pathlib.Path(self.server.directory, "data/pg_hba.conf").write_text("local all all trust\nhost all all all trust\n")
             self.server.query("SELECT pg_reload_conf()")
             self.store = "postgres:" + self.server.address_in(STORE_IP)
         self.hosts = [namespaces.Host(host, address(host)) for host in range(self.size + 2)]  # Two are spare.
@@ -141,7 +141,7 @@ class Cluster:
 
     def settle(self):
         """Waits until every tenant is held, and none has moved for three seconds. An instance that was away must have
-        come back by itself and taken its share. Only in large clusters can that share be empty."""
+        come back automatically and taken its share. Only in large clusters can that share be empty."""
         called = now()
 
         def is_settled():
@@ -228,8 +228,8 @@ def freeze(cluster, host, seconds):
     instance.process.send_signal(signal.SIGCONT)
 
 
-def cut_off(cluster, hosts, seconds):
-    """Moves the hosts to a bridge of their own, so that they reach neither the others nor the store."""
+def isolate(cluster, hosts, seconds):
+    """Moves the hosts to a separate bridge, so that they reach neither the others nor the store."""
     run("ip link add island up type bridge mcast_snooping 0")
     run("ip -batch -", "".join(f"link set {cluster.hosts[host].link} master island\n" for host in hosts))
     cluster.mark_failed(hosts)
@@ -238,7 +238,7 @@ def cut_off(cluster, hosts, seconds):
 
 
 def reject(cluster, victim):
-    """Firewalls between the victim and the others answer as if the ports were closed."""
+    """Firewalls between the victim and the others respond as if the ports were closed."""
     def rejecting(source):
         return f"{source} tcp flags & rst == 0 reject with tcp reset\n{source} meta l4proto udp reject"
     others = {host: rejecting(f"ip saddr {address(victim)}") for host in cluster.running if host != victim}
@@ -282,8 +282,8 @@ SCENARIOS = {
     "new-addresses": (3, lambda cluster: kill(cluster, [1, 2], seconds=3, back_at=[3, 4])),
     "store-down-20s": (4, stop_store),
     "frozen-8s": (4, lambda cluster: freeze(cluster, 3, 8)),
-    "cut-off-20s": (4, lambda cluster: cut_off(cluster, [3], 20)),
-    "two-against-two": (4, lambda cluster: cut_off(cluster, [2, 3], 8)),
+    "cut-off-20s": (4, lambda cluster: isolate(cluster, [3], 20)),
+    "two-against-two": (4, lambda cluster: isolate(cluster, [2, 3], 8)),
     "one-way-link": (4, lambda cluster: cluster.filter({0: f"ip saddr {address(1)} drop"}, victims=[], seconds=20)),
     "receives-nothing": (4, lambda cluster: cluster.filter({3: "drop"}, victims=[3])),
     "rejecting-firewall": (4, lambda cluster: reject(cluster, 3)),
@@ -322,8 +322,8 @@ def play_isolated(name):
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("holder")
 parser.add_argument("scenarios", nargs="*", default=list(SCENARIOS), help=", ".join(SCENARIOS))
-parser.add_argument("--kubernetes", help="use Kubernetes as the store; the folder has bin/kube-apiserver and bin/etcd")
-parser.add_argument("--logs", help="an existing folder for the events and the log of each scenario")
+parser.add_argument("--kubernetes", help="use Kubernetes as the store; the directory has bin/kube-apiserver and bin/etcd")
+parser.add_argument("--logs", help="an existing directory for the events and the log of each scenario")
 parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
 arguments = parser.parse_intermixed_args()
 if unknown := set(arguments.scenarios) - set(SCENARIOS):

@@ -2,15 +2,15 @@
 # Measures the sections "Membership and failure detection" and "Ring lookups" of examples/guide/measurements.md, in
 # about 15 minutes. Needs root and an otherwise idle machine.
 #
-#   tests/bench/measure_all.sh [BUILD TREE [OUTPUT FOLDER]]     default build/release and its subfolder measurements
+#   tests/bench/measure_all.sh [BUILD TREE [OUTPUT DIRECTORY]]     default build/release and its subdirectory measurements
 #
 # The tree needs these programs:
 #
 #   cmake --preset release -D LIFERING_BUILD_BENCHMARKS=ON -D LIFERING_BUILD_TESTS=ON
 #   cmake --build --preset release --target bench_cluster bench_ring lifering-agent lifering-cli measure_agents
 #
-# Each table gets a file in the output folder. The parts that mostly wait run side by side, each in a network namespace
-# of its own. The parts that need the processors run alone.
+# Each table gets a file in the output directory. The measurements that mostly wait run concurrently, each in a
+# separate network namespace. Those that need the CPUs run alone.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -22,7 +22,7 @@ for program in bench_cluster bench_ring lifering-agent lifering measure_agents; 
     exit 2
   fi
 done
-mkdir -p "$out" && rm -f "$out"/{cluster,loss,vanished,processes,many,ring,balance,errors}.txt
+mkdir -p "$out" && rm -f "$out"/{cluster,loss,unreachable,processes,many,ring,balance,errors}.txt
 
 # into TABLE COMMAND...: appends the command and its output to the table's file, in one piece.
 into() {
@@ -33,7 +33,7 @@ into() {
 }
 isolated() { unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
 compare() { bash "$here/bench_cluster.sh" --tree "$tree" "$@"; }
-vanish() { python3 "$here/vanished_hosts.py" "$tree/bin/lifering-agent" "$@"; }
+unplug_hosts() { python3 "$here/unreachable_hosts.py" "$tree/bin/lifering-agent" "$@"; }
 join_only() { isolated "$tree/bin/bench_cluster" -idle 0 -kills 0 "$@"; }
 
 echo "Measuring what needs the processors." >&2
@@ -47,8 +47,8 @@ into loss compare --members 60 --loss 20 --idle 600 --kills 5 --only lifering &
 sleep 10
 into cluster compare --kills 10 --plot "$out/cluster.svg"
 {
-  into vanished vanish
-  into vanished vanish --tolerated-outage 1000
+  into unreachable unplug_hosts
+  into unreachable unplug_hosts --tolerated-outage 1000
   into processes isolated "$tree/bin/measure_agents" 5 lan
   into processes isolated "$tree/bin/measure_agents" 50 lan
 } &

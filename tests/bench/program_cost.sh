@@ -6,7 +6,7 @@
 #
 # The program is lifering-agent, which says when it is ready. The time is from before fork() to the arrival of that line,
 # with the loading of all shared libraries. In parentheses, what of it a program takes that does nothing. On a busy machine
-# the least of the times means something, and the processor's time, of all threads to the end.
+# the least of the times means something, and the CPU time, of all threads to the end.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -21,7 +21,7 @@ done
 python3 - "$tree/bin" "${2:-50}" <<'PYTHON'
 import os, signal, statistics, subprocess, sys, tempfile, time
 
-folder, runs = sys.argv[1], int(sys.argv[2])
+directory, runs = sys.argv[1], int(sys.argv[2])
 
 def start(words, until_line):
     times, processor = [], []
@@ -43,10 +43,10 @@ def start(words, until_line):
 with tempfile.TemporaryDirectory() as work:
     for program in ("hello_cluster", "lifering-agent"):
         copy = os.path.join(work, program)
-        subprocess.run(["strip", "-o", copy, os.path.join(folder, program)], check=True)
+        subprocess.run(["strip", "-o", copy, os.path.join(directory, program)], check=True)
         print(f"{program}, stripped: {os.path.getsize(copy) / 1e6:.2f} MB (bound: 6)")
 
-agent = [os.path.join(folder, "lifering-agent"), "--name", "a", "--cluster", "cost", "--bind", "127.0.0.1:0"]
+agent = [os.path.join(directory, "lifering-agent"), "--name", "a", "--cluster", "cost", "--bind", "127.0.0.1:0"]
 (ready, processor), (nothing, _) = start(agent, True), start(["/bin/true"], False)
 print(f"start to ready, ms: least {ready[0]:.1f} ({nothing[0]:.1f}), median {statistics.median(ready):.1f} "
       f"({statistics.median(nothing):.1f}), longest {ready[-1]:.1f} ({nothing[-1]:.1f}) of {runs} runs (bound: 20)")

@@ -2,7 +2,7 @@
 
     python3 tests/bench/rollout.py AGENT [--members N] [--at-once K] [FLAGS FOR EVERY AGENT...]
 
-Needs root. When an agent has ended, every other is asked for the owner of a key that it had.
+Needs root. When an agent has exited, every other agent is queried for the owner of a key that it had.
 """
 import argparse
 import concurrent.futures
@@ -23,7 +23,7 @@ from servers import wait_until
 class Agent:
     def __init__(self, number, given, flags):
         self.name, self.failures = f"agent-{number}", 0
-        self.answers, self.asking = queue.Queue(), threading.Lock()
+        self.responses, self.request_lock = queue.Queue(), threading.Lock()
         self.process = subprocess.Popen(
             [given.agent, "--name", self.name, "--cluster", "bench", "--bind", f"127.0.0.1:{20000 + number}",
              "--join", "127.0.0.1:20000", "--log", "warning" if number else "error", *flags],
@@ -34,15 +34,15 @@ class Agent:
         for line in map(json.loads, self.process.stdout):
             self.failures += line.get("event") == "failed"
             if "event" not in line:
-                self.answers.put(line)
-        self.answers.put({})
+                self.responses.put(line)
+        self.responses.put({})
 
-    def ask(self, command):
-        """The answer, which is empty if the agent has ended."""
-        with self.asking:
+    def request(self, command):
+        """Returns the response, which is empty if the agent has exited."""
+        with self.request_lock:
             try:
                 print(command, file=self.process.stdin, flush=True)
-                return self.answers.get(timeout=30)
+                return self.responses.get(timeout=30)
             except (BrokenPipeError, queue.Empty):
                 return {}
 
@@ -52,19 +52,19 @@ def roll(given, flags, agents):
     for number in range(given.members + 1):  # The first is the seed, and stays.
         agents.append(Agent(number, given, flags))
         time.sleep(0.05)
-    wait_until(lambda: all(len(each.ask("members")["members"]) == len(agents) for each in agents), "all see all")
+    wait_until(lambda: all(len(each.request("members")["members"]) == len(agents) for each in agents), "all see all")
     staying = set(agents)
 
     def replace(number):
         old = agents[number]
-        key = next(key for key in range(10**6) if old.ask(f"owner {key}")["owner"] == old.name)
+        key = next(key for key in range(10**6) if old.request(f"owner {key}")["owner"] == old.name)
         staying.remove(old)
         began = time.monotonic()
         old.process.terminate()
         code, took = old.process.wait(), time.monotonic() - began
-        still_routing = sum(each.ask(f"owner {key}").get("owner") == old.name for each in list(staying))
+        still_routing = sum(each.request(f"owner {key}").get("owner") == old.name for each in list(staying))
         agents.append(new := Agent(given.members + number, given, flags))
-        wait_until(lambda: len(new.ask("members")["members"]) > given.members // 2, "the new agent has joined")
+        wait_until(lambda: len(new.request("members")["members"]) > given.members // 2, "the new agent has joined")
         staying.add(new)
         return took, code, still_routing
 

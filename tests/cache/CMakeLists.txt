@@ -7,7 +7,7 @@ endif()
 lifering_test(cache_basics SOURCES basics_test.cpp driver_test.cpp LINKS lifering::cache WAITS)
 lifering_test(cache SOURCES loader_test.cpp members_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_callbacks SOURCES callbacks_test.cpp LINKS lifering::cache LABELS long WAITS)
-# This test replaces malloc_trim(), so it needs a program of its own.
+# This test replaces malloc_trim(), so it needs a separate program.
 lifering_test(cache_drivers SOURCES network_test.cpp node_driver_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 
@@ -21,7 +21,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
     string(REGEX REPLACE "_test$" "" subject ${file})
     lifering_add_cases(cache_machine.${subject} cache_machine_test "[#${file}]" ${source} LABELS unit long)
   endforeach()
-  if(NOT LIFERING_SANITIZE)  # The same stories run under the sanitizers in the library's mode.
+  if(NOT LIFERING_SANITIZE)  # The same scenarios run under the sanitizers in the library's mode.
     lifering_add_test(cache_machine.program COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
       LABELS long PROPERTIES ENVIRONMENT LIFERING_CACHE_PROGRAM=1 ENVIRONMENT_MODIFICATION LIFERING_RUNS=set:12 FAIL_REGULAR_EXPRESSION "No tests ran")
   endif()
@@ -33,7 +33,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   set(cases binary_protocol binary_replies bootstrap_expect borrowed_memory delayed_flush exit_codes greedy_client protocol
     rolling_restart service_manager split_input statistics text_replies unreachable_owner values_are_never_commands web_requests)
   if(NOT LIFERING_SANITIZE)
-    list(APPEND cases client_limit descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
+    list(APPEND cases client_limit crash_and_freeze descriptor_reserve fragmentation memcaslap memccapable memory meta_commands pinned_pages
       pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
@@ -47,7 +47,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
 
   if(NOT LIFERING_SANITIZE AND TARGET lifering-cli)
     add_library(unusual_host MODULE EXCLUDE_FROM_ALL unusual_host.cpp)
-    foreach(case sidecar_broken_link sidecar_survivor_of_two sidecar_ends_first sidecar_and_allow_list
+    foreach(case sidecar_broken_link sidecar_survivor_of_two sidecar_exits_first sidecar_and_allow_list
         without_ipv6 bindv6only suspend wrong_clock)
       lifering_add_test(cache.${case}
         COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/hosts_test.py $<TARGET_FILE:lifering-cache-server>

@@ -7,7 +7,9 @@
 namespace lifering {
 namespace {
 
-TEST_CASE("a cache can't be made before its member's start, and only loads after its stop") {
+TEST_CASE(
+    "a cache node requires a started member, and after the member stops, gets work but writes "
+    "fail") {
   testing::network network;
   cluster member(network.options("a"));
   CHECK(lifering_test::thrown_by([&] { return cache_node(member); }) == errc::not_started);
@@ -39,7 +41,9 @@ void check_range(const char* name, Value Options::*option, std::type_identity_t<
   }
 }
 
-TEST_CASE("each option may be at either end of its range, and is named if it is beyond") {
+TEST_CASE(
+    "validate() accepts each option at both ends of its range, and reports one that is out of "
+    "range") {
   const std::chrono::years decade{10};
   check_range("memory", &cache_node_options::memory, 64 << 10, SIZE_MAX);
   check_range("replicas", &cache_node_options::replicas, 1, 8);
@@ -58,7 +62,9 @@ TEST_CASE("each option may be at either end of its range, and is named if it is 
   check_range("loaders", &cache_options::loaders, 1, 1024);
 }
 
-TEST_CASE("a constructor refuses what is invalid or taken, each with its code") {
+TEST_CASE(
+    "the constructors throw the matching error code for an invalid or used name, address or "
+    "option") {
   std::atomic<int> loads = 0;
   const std::string bind = lifering_test::own_host() + ":65000";
   caching_member a({.name = "a", .cluster = "test", .bind = bind, .level = log_level::off}, loads);
@@ -87,7 +93,8 @@ TEST_CASE("a constructor refuses what is invalid or taken, each with its code") 
   CHECK(cache_error("other", cache::loader{}) == errc::invalid_option);
 }
 
-TEST_CASE("two members share their loads, their changes and, when one leaves, its entries") {
+TEST_CASE(
+    "two members share loaded and written values, and a leaving member hands off its entries") {
   testing::network network;
   std::atomic<int> loads = 0;
   caching_member a(network.options("a"), loads);
@@ -134,7 +141,7 @@ TEST_CASE("two members share their loads, their changes and, when one leaves, it
   CHECK(a.values->get("key"));
 }
 
-TEST_CASE("a bad key or value is returned as an error, and a look into memory counts no miss") {
+TEST_CASE("an invalid key or value causes an error, and a get with a timeout of 0 counts no miss") {
   testing::network network;
   std::atomic<int> loads = 0;
   caching_member a(network.options("a"), loads);

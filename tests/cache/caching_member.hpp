@@ -10,15 +10,15 @@ namespace lifering {
 
 using namespace std::chrono_literals;
 
-/// No timeout is reached on a loaded machine.
-inline cache_node_options unhurried_node() {
+/// Node options whose timeouts are too long to be reached even on a busy machine.
+inline cache_node_options long_node_timeouts() {
   return {.shard_bits = 4, .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
 }
 
 /// Its loader numbers the loads of all members.
 struct caching_member {
   caching_member(const options& settings, std::atomic<int>& loads,
-                 const cache_node_options& of_node = unhurried_node(),
+                 const cache_node_options& of_node = long_node_timeouts(),
                  const cache_options& of_cache = {.near_time = 1ms, .load_timeout = 1min})
       : member(settings) {
     member.start();

@@ -1,4 +1,4 @@
-// The cache's forms with a callback, on the in-memory network.
+// The cache's callback overloads, on the in-memory network.
 #include <algorithm>
 #include <array>
 #include <atomic>
@@ -48,11 +48,11 @@ struct single_member {
   std::optional<cache> values;
 };
 
-/// Receives the answer of one call.
+/// Receives the result of one call.
 template <class Result>
 struct awaited {
   auto callback() {
-    return [kept = promise](Result answer) { kept->set_value(std::move(answer)); };
+    return [kept = promise](Result outcome) { kept->set_value(std::move(outcome)); };
   }
   bool is_ready() const { return future.wait_for(0s) == std::future_status::ready; }
 
@@ -71,13 +71,13 @@ std::size_t allocations_of(const auto& call) {
   return least;
 }
 
-TEST_CASE("a local hit calls back inside the call, and allocates no more than the blocking form") {
+TEST_CASE("a local hit runs its callback inline, and allocates no more than a blocking get") {
   single_member a;
   cache& values = *a.values;
   values.get("key").or_throw();
-  int answers = 0;
+  int completions = 0;
   const auto count = [&, ballast = std::array<char, 200>{}](const auto&) {
-    answers += 1 + ballast[0];
+    completions += 1 + ballast[0];
   };
   CHECK(allocations_of([&] { return values.get("key"); }) == 1);  // The value.
   CHECK(allocations_of([&] { values.get("key", count); }) == 1);
@@ -86,27 +86,27 @@ TEST_CASE("a local hit calls back inside the call, and allocates no more than th
         }) <= allocations_of([&] {
           return values.get_many({"key", "key"});
         }));
-  CHECK(answers == 40);
+  CHECK(completions == 40);
 
   values.get("", count);
   values.get("missing", 0ms, count);
   values.get_many({"missing too"}, 0ms, count);
   values.set("", "value", count);
   values.remove("", count);
-  CHECK(answers == 45);
+  CHECK(completions == 45);
 }
 
-TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack") {
+TEST_CASE("a long chain of calls made from callbacks doesn't overflow the stack") {
   single_member a;
   std::atomic<int> failures = 0;
   std::latch ended(1);
   std::function<void(int)> next = [&](int left) {
     if (left == 0) return ended.count_down();
-    const auto go_on = [&, left](const result<>& outcome) {
+    const auto on_done = [&, left](const result<>& outcome) {
       failures += !outcome;
       next(left - 1);
     };
-    left % 50'000 == 0 ? a.values->remove("key", go_on) : a.values->get("key", go_on);
+    left % 50'000 == 0 ? a.values->remove("key", on_done) : a.values->get("key", on_done);
   };
   next(200'000);
   ended.wait();
@@ -115,7 +115,7 @@ TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack")
   a.values.reset();  // This waits for the last callback, which still uses `next`.
 }
 
-TEST_CASE("a canceled get frees its place among the waiting callers, and its load goes on") {
+TEST_CASE("a canceled get stops counting towards max_requests, and its load continues") {
   single_member a({.max_requests = 2});
   cache& values = *a.values;
   awaited<result<std::string>> staying;
@@ -126,7 +126,7 @@ TEST_CASE("a canceled get frees its place among the waiting callers, and its loa
     CHECK(values.get("slow").error == errc::busy);
     first.cancel();
     awaited<cache::results> many;
-    values.get_many({"", "slow"}, many.callback()).cancel();  // The first has its outcome at once.
+    values.get_many({"", "slow"}, many.callback()).cancel();  // The empty key fails immediately.
     CHECK(one.future.get().error == errc::canceled);
     CHECK(many.future.get().at(1).error == errc::canceled);
   }
@@ -136,7 +136,7 @@ TEST_CASE("a canceled get frees its place among the waiting callers, and its loa
   CHECK(values.stats().loads == 1);
 }
 
-TEST_CASE("no callback waits for a loader, not even while its cache is being destroyed") {
+TEST_CASE("blocked loaders delay no other callback, even while the cache is being destroyed") {
   single_member a;
   awaited<result<std::string>> slow;
   a.values->get("slow", slow.callback());

@@ -1,5 +1,5 @@
 // The cache's I/O drivers give their state machines each input and option, carry out each of their
-// effects, and give back what a call has taken. The simulator has its own driver, so it can't show
+// effects, and release each call's resources. The simulator has its own driver, so it can't show
 // that.
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -13,9 +13,9 @@
 
 #include "cache/caching_member.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
-namespace lifering::cache_shell_test {
+namespace lifering::cache_driver_test {
 namespace {
 
 using testing::eventually;
@@ -43,7 +43,7 @@ struct group {
     return members.back();
   }
 
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   testing::network network;
   std::atomic<int> loads = 0;
   std::list<caching_member> members;
@@ -61,7 +61,7 @@ void get_200_keys(caching_member& through) {
     through.values->get(std::to_string(key)).or_throw();
 }
 
-TEST_CASE("a connection ends when its encryption key is removed, and returns with the new one") {
+TEST_CASE("a connection closes when its encryption key is removed, and reopens with the new key") {
   group all;
   const auto with_keyring = [&](const std::string& name) {
     options given = all.options_of(name);
@@ -79,12 +79,12 @@ TEST_CASE("a connection ends when its encryption key is removed, and returns wit
   const options of_b = with_keyring("b");
   caching_member& b = all.add(of_b);
   replace_key(*of_a.keys);
-  CHECK(eventually([&] { return all.log.says("closed the connection to peer"); }));
+  CHECK(eventually([&] { return all.log.contains("closed the connection to peer"); }));
   replace_key(*of_b.keys);
   CHECK(eventually([&] { return !!b.values->set(key_of(a), "value"); }, 1min));
 }
 
-TEST_CASE("a node's connections send without delay") {
+TEST_CASE("a node's connections have TCP_NODELAY set") {
   group all;
   options given{.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off};
   caching_member& a = all.add(given);
@@ -99,16 +99,16 @@ TEST_CASE("a node's connections send without delay") {
     if (::getpeername(socket, reinterpret_cast<sockaddr*>(&there), &size) != 0) continue;
     ::getsockname(socket, reinterpret_cast<sockaddr*>(&here), &size);
     if (ntohs(here.sin_port) != port && ntohs(there.sin_port) != port) continue;
-    int sends_at_once = 0;
-    size = sizeof sends_at_once;
-    ::getsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &sends_at_once, &size);
-    CHECK(sends_at_once != 0);
+    int has_no_delay = 0;
+    size = sizeof has_no_delay;
+    ::getsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &has_no_delay, &size);
+    CHECK(has_no_delay != 0);
     ++ends;
   }
   CHECK(ends >= 2);  // The one that has dialed, and the one that has accepted.
 }
 
-TEST_CASE("silent connections to a node displace the oldest of their kind") {
+TEST_CASE("at the limit for unauthenticated connections, a new one closes the oldest") {
   group all;
   caching_member& a =
       all.add({.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off});
@@ -118,14 +118,14 @@ TEST_CASE("silent connections to a node displace the oldest of their kind") {
     char ignored[256];
     return ::recv(socket, ignored, sizeof ignored, MSG_DONTWAIT) == 0;
   };
-  std::vector<int> silent(129);
-  for (int& each : silent) {
+  std::vector<int> idle(129);
+  for (int& each : idle) {
     each = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     REQUIRE(::connect(each, reinterpret_cast<const sockaddr*>(&to), sizeof to) == 0);
   }
-  CHECK(eventually([&] { return is_closed(silent[0]); }, 15s));  // The handshake may take 20 s.
-  CHECK(!is_closed(silent[1]));
-  std::ranges::for_each(silent, ::close);
+  CHECK(eventually([&] { return is_closed(idle[0]); }, 15s));  // The handshake may take 20 s.
+  CHECK(!is_closed(idle[1]));
+  std::ranges::for_each(idle, ::close);
 }
 
 TEST_CASE("a loader's error reaches the caller with its code, however it is reported") {
@@ -138,7 +138,7 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
     if (load.key() == "plain") throw std::runtime_error("no such user");
     if (load.key() == "failed") load.fail("", denied);
     if (load.key() == "large") load.finish(std::string(17 << 20, 'v'));
-    if (load.key() != "dropped") load.finish("only the first answer counts");
+    if (load.key() != "dropped") load.finish("only the first call counts");
   };
   cache values(*a.node, "failing", async_loader{start}, {.load_timeout = 1min});
   CHECK(values.get("thrown").error == denied);
@@ -151,9 +151,9 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
   CHECK(values.stats().load_failures == 7);  // No error is cached.
 }
 
-TEST_CASE("the nodes follow their members' zones, weights and phases, and clear() reaches all") {
+TEST_CASE("shard placement follows zones, weights and drains, and clear() reaches all nodes") {
   group all;
-  cache_node_options twice = unhurried_node();
+  cache_node_options twice = long_node_timeouts();
   twice.replicas = 2;
   const auto add = [&](const std::string& name, const std::string& zone) -> caching_member& {
     options given = all.options_of(name);
@@ -176,12 +176,12 @@ TEST_CASE("the nodes follow their members' zones, weights and phases, and clear(
   CHECK(all.loads == 400);
 }
 
-TEST_CASE("a get gives its place among the waiting callers back, however it ends") {
+TEST_CASE("a get stops counting towards max_requests after a timeout, an error or a cancellation") {
   group all;
-  cache_node_options few = unhurried_node();
+  cache_node_options few = long_node_timeouts();
   few.max_requests = 4;
   cache& values = *all.add(all.options_of("a"), few).values;
-  CHECK(values.clear());  // It has more shards to ask than places.
+  CHECK(values.clear());  // It has more shards to clear than `max_requests`.
   const auto ignore = [](const auto&) {};
   for (int round = 0; round < 10; ++round) {
     const std::string number = std::to_string(round);
@@ -203,10 +203,10 @@ TEST_CASE("a get gives its place among the waiting callers back, however it ends
   CHECK(values.stats().misses == misses + 5);
 }
 
-TEST_CASE("each change waits until the near cache entries have expired") {
+TEST_CASE("set(), remove() and clear() wait until the near cache entries have expired") {
   group all;
   cache& values =
-      *all.add(all.options_of("a"), unhurried_node(), cache_options{.near_time = 80ms}).values;
+      *all.add(all.options_of("a"), long_node_timeouts(), cache_options{.near_time = 80ms}).values;
   const auto time_of = [](auto change) {
     const auto began = std::chrono::steady_clock::now();
     change().or_throw();
@@ -218,9 +218,9 @@ TEST_CASE("each change waits until the near cache entries have expired") {
 }
 
 TEST_CASE(
-    "a member keeps near cache entries of other members' values, in an eighth of its memory") {
+    "another member's value enters the near cache only if it fits in an eighth of the memory") {
   group all;
-  cache_node_options small = unhurried_node();
+  cache_node_options small = long_node_timeouts();
   small.memory = 80'000;
   const cache_options lasting{.near_time = 1min, .load_timeout = 1min};
   caching_member& a = all.add(all.options_of("a"), small, lasting);
@@ -232,8 +232,7 @@ TEST_CASE(
   CHECK(bool(a.values->get(key, 0ms)) == (size < 10'000));
 }
 
-TEST_CASE(
-    "a large near cache entry that has expired is used again only while its value is the same") {
+TEST_CASE("a large near cache entry that has expired is reused only if its value is unchanged") {
   group all;
   caching_member& a = all.add(all.options_of("a"));
   caching_member& b = all.add(all.options_of("b"));
@@ -249,10 +248,10 @@ TEST_CASE(
   CHECK(all.loads == 0);
 }
 
-TEST_CASE("a hit shortly before the expiry has the value loaded anew, so that nobody waits") {
+TEST_CASE("a hit shortly before the expiry reloads the value in the background, without a miss") {
   group all;
   const cache_options ahead{.expiry = 400ms, .refresh_ahead = 200ms, .load_timeout = 1min};
-  cache& values = *all.add(all.options_of("a"), unhurried_node(), ahead).values;
+  cache& values = *all.add(all.options_of("a"), long_node_timeouts(), ahead).values;
   values.set("key", "expires like a loaded value").or_throw();
   // On a busy machine the value may expire all the same, and the next one is tried.
   CHECK(eventually([&] {
@@ -263,7 +262,8 @@ TEST_CASE("a hit shortly before the expiry has the value loaded anew, so that no
   }));
 }
 
-TEST_CASE("a cache and a node wait for the callbacks of the calls that their destructors end") {
+TEST_CASE(
+    "the destructors of a cache and a node fail pending calls, and wait for their callbacks") {
   group all;
   std::atomic<int> returned = 0;
   const auto slow = [&](const auto&) {
@@ -271,7 +271,7 @@ TEST_CASE("a cache and a node wait for the callbacks of the calls that their des
     ++returned;
   };
   caching_member& a =
-      all.add(all.options_of("a"), unhurried_node(), cache_options{.near_time = 300ms});
+      all.add(all.options_of("a"), long_node_timeouts(), cache_options{.near_time = 300ms});
   const std::vector<std::error_code> all_stopped(3, errc::stopped);
   std::vector<std::error_code> errors = all_stopped;
   cache& ending = *a.values;
@@ -292,7 +292,7 @@ TEST_CASE("a cache and a node wait for the callbacks of the calls that their des
   CHECK(extension(a.member).component_reports().empty());
 }
 
-TEST_CASE("the metrics are the counters of the node and of its cache") {
+TEST_CASE("the metrics match the counters of the node and of its cache") {
   group all;
   caching_member& a = all.add(all.options_of("a"));
   get_200_keys(a);
@@ -323,4 +323,4 @@ TEST_CASE("the metrics are the counters of the node and of its cache") {
 }
 
 }  // namespace
-}  // namespace lifering::cache_shell_test
+}  // namespace lifering::cache_driver_test

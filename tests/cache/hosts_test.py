@@ -43,20 +43,20 @@ class Instance:
         with self.clocks.open("r+b") as file:
             file.write(struct.pack("qq", self.wall_clock, seconds))
 
-    def talk(self, commands):
+    def exchange(self, commands):
         with socket.create_connection((self.host.ip, 11211), PATIENCE) as connection:
             connection.sendall(f"{commands}quit\r\n".encode())
             return connection.makefile().read()
 
     def stat(self, name):
-        words = self.talk("stats\r\n").split()
+        words = self.exchange("stats\r\n").split()
         return int(words[words.index(name) + 1])
 
     def stores(self, keys, expiry=0):
-        return self.talk("".join(f"set {key} 0 {expiry} 1\r\nx\r\n" for key in keys)).count("STORED") == len(keys)
+        return self.exchange("".join(f"set {key} 0 {expiry} 1\r\nx\r\n" for key in keys)).count("STORED") == len(keys)
 
     def hits(self):
-        return self.talk(f"get {' '.join(KEYS)}\r\n").count("VALUE")
+        return self.exchange(f"get {' '.join(KEYS)}\r\n").count("VALUE")
 
 
 def start(count, *arguments, **settings):
@@ -67,7 +67,7 @@ def start(count, *arguments, **settings):
 
 
 def sidecar_broken_link():
-    """The sidecars acknowledge all that the two send each other. A third instance must relay it before one of them is removed."""
+    """If sidecars hide a broken link between two instances, a third instance relays their messages, and neither is removed."""
     instances = start(4, has_sidecar=True)
     one, other = instances[2:]
     with one.host.firewall(f"ip saddr {other.host.ip} drop", f"ip daddr {other.host.ip} drop"):
@@ -76,11 +76,11 @@ def sidecar_broken_link():
 
 
 def sidecar_survivor_of_two():
-    """A sidecar resets its client whether the peer has crashed or is cut off. Only a crash allows the younger one to go on."""
+    """A sidecar resets its client whether the peer has crashed or is partitioned. The younger of two instances keeps serving only after a crash."""
     older, younger = start(2, "--replicas 2 --take-all-when-isolated", has_sidecar=True)
     theirs = f"ip saddr {younger.host.ip}"
     with older.host.firewall(f"{theirs} meta l4proto udp drop", f"{theirs} tcp flags & rst == 0 reject with tcp reset", hooks=["input"]):
-        wait_until(lambda: "failed" in younger.log.read_text(), "gossip has given the older one up")
+        wait_until(lambda: "failed" in younger.log.read_text(), "gossip has declared the older one failed")
         assert not younger.stores(KEYS[:1]) and not younger.stat("serving")
     wait_until(lambda: all(each.stat("balanced") and each.stat("nodes") == 2 for each in (older, younger)), "both are back")
     began = time.monotonic()
@@ -90,7 +90,8 @@ def sidecar_survivor_of_two():
     assert younger.hits() == len(KEYS)
 
 
-def sidecar_ends_first():
+def sidecar_exits_first():
+    """An instance whose sidecar has already stopped still exits cleanly, and its peers serve all keys."""
     first, _, leaving = start(3, "--replicas 2", has_sidecar=True)
     leaving.sidecar.stop()
     leaving.process.terminate()
@@ -99,6 +100,7 @@ def sidecar_ends_first():
 
 
 def sidecar_and_allow_list():
+    """If the allow list rejects a sidecar's address, the log and the status report it."""
     first = Instance(1, "--allow 10.9.0.0/24 --control /run/first.sock", has_sidecar=True).wait_until_ready()
     Instance(2, has_sidecar=True)
     status = [pathlib.Path(sys.argv[1]).with_name("lifering"), "status", "--at", "/run/first.sock"]
@@ -107,14 +109,17 @@ def sidecar_and_allow_list():
 
 
 def without_ipv6():
+    """Instances that bind to [::] form a cluster on hosts without IPv6."""
     start(2, "--bind [::]:7946 --peers [::]:8946", WITHOUT_IPV6=1)
 
 
 def bindv6only():
+    """Instances that bind to [::] accept IPv4 even if the host has set bindv6only."""
     start(2, "--bind [::]:7946 --peers [::]:8946", v6only=True)
 
 
 def suspend():
+    """Entries also expire during the time in which the host is suspended."""
     instance, = start(1)
     assert instance.stores(KEYS[1:], 3600) and instance.hits() == len(KEYS)
     instance.suspend_for(DAY)
@@ -122,7 +127,7 @@ def suspend():
 
 
 def wrong_clock():
-    """The newcomer's clock is a day behind. It must not count as the older one, and a Unix time means what it does where it arrives."""
+    """A new instance whose clock is a day behind doesn't count as the older one, and interprets a Unix expiry time by its own clock."""
     older = Instance(1).wait_until_ready()
     younger = Instance(2, wall_clock=-DAY).wait_until_ready()
     assert younger.stores(KEYS, int(time.time()) - DAY + 3600) and older.hits() == len(KEYS)

@@ -12,10 +12,10 @@
 #include <mutex>
 #include <thread>
 
-#include "cache/shards/loopback.hpp"
 #include "cache/driver/cache_driver.hpp"
+#include "cache/shards/loopback.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace lifering_test {
 namespace {
@@ -26,7 +26,7 @@ bool holds_eventually(const std::function<bool()>& condition) {
   return lifering::testing::eventually(condition, long_wait);
 }
 
-/// Keeps the loads of an asynchronous loader, so that the test can answer them.
+/// Keeps the loads of an asynchronous loader, so that the test can complete them.
 class held_loads {
  public:
   lifering::async_loader loader() {
@@ -55,7 +55,7 @@ class held_loads {
 /// Keeps a node's thread from running for as long as it exists.
 class frozen_node {
  public:
-  explicit frozen_node(detail::node_shell& node) {
+  explicit frozen_node(detail::node_driver& node) {
     const auto frozen = std::make_shared<std::promise<void>>();
     auto has_frozen = frozen->get_future();
     asio::post(node.io(), [frozen, thawed = thaw_.get_future()] {
@@ -108,8 +108,8 @@ struct cache_world {
 
   lifering::cache& operator[](std::size_t index) { return *members[index].cache; }
 
-  detail::node_shell& node(std::size_t index) {
-    return detail::cache_shell::of((*this)[index]).node();
+  detail::node_driver& node(std::size_t index) {
+    return detail::cache_driver::of((*this)[index]).node();
   }
 
   std::string key_of(std::size_t index) {
@@ -119,8 +119,8 @@ struct cache_world {
     return key;
   }
 
-  /// Begins a get of another member's key with a very long timeout, and waits until it has had an
-  /// answer.
+  /// Begins a get of another member's key with a very long timeout, and waits until it has had a
+  /// response.
   auto begin_to_wait(std::size_t index, const std::string& key) {
     const auto sent = [&] { return members[index].node->stats().forwarded; };
     const auto before = sent();
@@ -132,18 +132,18 @@ struct cache_world {
   double metric(const std::string& name) {
     double sum = 0;
     for (auto& each : members) {
-      for (const auto& row : lifering::extension(each.member).component_metrics())
-        sum += row.name == name ? row.value : 0;
+      for (const auto& sample : lifering::extension(each.member).component_metrics())
+        sum += sample.name == name ? sample.value : 0;
     }
     return sum;
   }
 
-  log_memory log;
+  log_recorder log;
   lifering::testing::network network;
   std::deque<caching_member> members;
 };
 
-TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
+TEST_CASE("when a get times out, its load continues for the other callers") {
   held_loads held;
   cache_world world(1, held.loader());
   auto waiting = async_get(world[0], "key", asio::use_future);
@@ -151,12 +151,12 @@ TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
   CHECK(world[0].get("key", milliseconds{1}).error == lifering::errc::timed_out);
   CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error == lifering::errc::timed_out);
   held.await(0).finish("value");
-  held.await(0).fail("only the first answer counts");
+  held.await(0).fail("only the first call counts");
   CHECK(waiting.get().or_throw() == "value");
   CHECK(held.size() == 1);
 }
 
-TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded without it") {
+TEST_CASE("an unresponsive owner is reported, and its keys are loaded locally") {
   auto settings = long_timeouts();
   settings.peer_timeout = milliseconds{200};
   cache_world world(
@@ -173,12 +173,12 @@ TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded 
              report().summary.find("no response from \"0\"") != std::string::npos;
     }));
     CHECK(holds_eventually(
-        [&] { return world.log.says("cache: requests are not getting a response from"); }));
+        [&] { return world.log.contains("cache: requests are not getting a response from"); }));
   }
   CHECK(holds_eventually([&] { return !report().degraded; }));
 }
 
-TEST_CASE("a load that hangs is given up, and its thread is replaced") {
+TEST_CASE("a load that hangs is abandoned, and its thread is replaced") {
   std::latch released(1);
   std::atomic<int> loads = 0;
   const auto load = [&](const std::string&) {
@@ -191,7 +191,7 @@ TEST_CASE("a load that hangs is given up, and its thread is replaced") {
   released.count_down();
 }
 
-TEST_CASE("callers stop waiting for another member's load once they take half of the places") {
+TEST_CASE("a member stops waiting for another's load once its callers reach half of max_requests") {
   held_loads held;
   auto settings = long_timeouts();
   settings.max_requests = 4;
@@ -203,7 +203,7 @@ TEST_CASE("callers stop waiting for another member's load once they take half of
   CHECK(crowd.get().at(3).value == "value");
 }
 
-TEST_CASE("another member takes a load over when gossip has lost the loading member") {
+TEST_CASE("another member takes over a load when the loading member fails") {
   held_loads held;
   cache_world world(3, held.loader());
   const std::string key = world.key_of(0);
@@ -215,7 +215,7 @@ TEST_CASE("another member takes a load over when gossip has lost the loading mem
   CHECK(waiting.get().or_throw() == "value");
 }
 
-TEST_CASE("get_many gives the batch loader all missing keys at once") {
+TEST_CASE("get_many() passes all missing keys to the batch loader in one call") {
   std::atomic<std::size_t> calls = 0;
   std::atomic<std::size_t> loaded = 0;
   const auto load = [&](std::vector<lifering::pending_load> loads) {
@@ -242,7 +242,7 @@ TEST_CASE("get_many gives the batch loader all missing keys at once") {
   CHECK(calls == 1);
 }
 
-TEST_CASE("a loader chooses each key's expiry, and may say that a key has no value") {
+TEST_CASE("a loader can set each key's expiry, and can report that a key is not found") {
   std::atomic<int> loads = 0;
   const auto load = [&](const std::string& key) -> lifering::loaded {
     const std::string number = std::to_string(++loads);
@@ -266,7 +266,7 @@ TEST_CASE("a loader chooses each key's expiry, and may say that a key has no val
   CHECK(world[0].get("huge").error == std::errc::value_too_large);
 }
 
-TEST_CASE("set replaces near cache entries, and wins against a load that is under way") {
+TEST_CASE("set() replaces near cache entries, and is not overwritten by a load in progress") {
   held_loads held;
   cache_world world(2, held.loader(), {.near_time = milliseconds{20}, .load_timeout = long_wait});
   const std::string key = world.key_of(0);
@@ -281,21 +281,22 @@ TEST_CASE("set replaces near cache entries, and wins against a load that is unde
 }
 
 TEST_CASE(
-    "a load lock that arrives after a remove() is returned, and not filled with an older value") {
+    "a load lock that is granted after a remove() is released without storing the old value") {
   held_loads held;
   auto settings = long_timeouts();
   settings.peer_timeout = std::chrono::seconds{1};
   cache_world world(3, held.loader(), {.near_time = {}, .load_timeout = 2 * long_wait}, settings);
   const std::string key = world.key_of(0);
-  detail::node_shell& asker = world.node(1);
+  detail::node_driver& requester = world.node(1);
 
-  // The link is cut between the owner's "miss" and the request for a load lock. If a slow machine
-  // makes us cut it earlier, the asker never requests a load lock, and all checks still hold.
+  // The network is partitioned between the owner's "miss" and the request for a load lock. If a
+  // slow machine makes that happen earlier, the requester never requests a load lock, and all
+  // checks still hold.
   std::optional<frozen_node> owner_frozen(world.node(0));
   auto loading = async_get(world[1], key, asio::use_future);
-  REQUIRE(holds_eventually([&] { return asker.stats().forwarded != 0 || held.size() != 0; }));
+  REQUIRE(holds_eventually([&] { return requester.stats().forwarded != 0 || held.size() != 0; }));
   {
-    const frozen_node asker_frozen(asker);
+    const frozen_node requester_frozen(requester);
     owner_frozen.reset();
     std::this_thread::sleep_for(milliseconds{100});
     world.network.partition({"1"});
@@ -306,7 +307,7 @@ TEST_CASE(
   load.finish("old");
   CHECK(loading.get().or_throw() == "old");
 
-  // A write through the same connection follows whatever the asker has sent before.
+  // A write through the same connection follows whatever the requester has sent before.
   std::string other = "other";
   while (world[1].owner(other) != "0")
     other += '+';
@@ -316,9 +317,10 @@ TEST_CASE(
   CHECK(later.get().or_throw() == "new");
 }
 
-TEST_CASE("a node's thread runs other handlers until the node is destroyed") {
+TEST_CASE(
+    "after its member stops, a node's thread keeps running handlers until the node is destroyed") {
   cache_world world(1, [](const std::string& key) { return key; });
-  detail::node_shell& node = world.node(0);
+  detail::node_driver& node = world.node(0);
   world.members[0].member.stop();
   REQUIRE(
       holds_eventually([&] { return read_key(node, "key", {}).error == lifering::errc::stopped; }));
@@ -332,7 +334,9 @@ TEST_CASE("a node's thread runs other handlers until the node is destroyed") {
   CHECK(has_run);
 }
 
-TEST_CASE("a member with other shard_bits only loads, and says why, until the others are gone") {
+TEST_CASE(
+    "a member with different shard_bits bypasses the cache and reports why, until its peers are "
+    "gone") {
   std::atomic<int> loads = 0;
   const auto load = [&](const std::string&) { return std::to_string(++loads); };
   auto settings = long_timeouts();
@@ -341,9 +345,9 @@ TEST_CASE("a member with other shard_bits only loads, and says why, until the ot
   settings.shard_bits = 6;
   caching_member odd(world.network.options("odd"), settings);
   lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = long_wait});
-  const auto names_the_setting = Catch::Matchers::ContainsSubstring(
+  const auto mentions_the_setting = Catch::Matchers::ContainsSubstring(
       "shard_bits mismatch: the peer has 5, but this node has 6");
-  CHECK_THAT(cache.remove("key").message, names_the_setting);
+  CHECK_THAT(cache.remove("key").message, mentions_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
   const auto report = [&] { return lifering::extension(odd.member).component_reports()["cache"]; };
@@ -355,7 +359,8 @@ TEST_CASE("a member with other shard_bits only loads, and says why, until the ot
   CHECK(holds_eventually([&] { return !!cache.set("key", "value"); }));
 }
 
-TEST_CASE("a destroyed cache leaves its loads to other members, and they may still be answered") {
+TEST_CASE(
+    "another member takes over a destroyed cache's load, and finishing that load late is safe") {
   held_loads held;
   {
     cache_world world(2, held.loader());
@@ -372,7 +377,7 @@ TEST_CASE("a destroyed cache leaves its loads to other members, and they may sti
   held.await(0).finish("late");
 }
 
-TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
+TEST_CASE("a cache can be destroyed while its loader calls get() for other keys") {
   lifering::cache* own = nullptr;
   std::latch began(1);
   std::error_code last_error;
@@ -392,7 +397,7 @@ TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
   CHECK(last_error == lifering::errc::stopped);
 }
 
-TEST_CASE("hits without a lock never show a replaced value while their shard moves") {
+TEST_CASE("lock-free hits never return a replaced value while their shard moves") {
   const unsigned replicas = GENERATE(1U, 2U);
   cache_world world(
       2, [](const std::string&) { return "0"; }, {.near_time = {}, .load_timeout = long_wait},
@@ -429,7 +434,7 @@ TEST_CASE("hits without a lock never show a replaced value while their shard mov
   CHECK(old_values == 0);
 }
 
-TEST_CASE("hits without a lock end with the lease") {
+TEST_CASE("lock-free hits stop when the lease expires") {
   auto settings = long_timeouts();
   settings.lease = milliseconds{500};
   settings.peer_timeout = milliseconds{500};
@@ -443,11 +448,12 @@ TEST_CASE("hits without a lock end with the lease") {
   REQUIRE(holds_eventually([&] { return !!world[0].set(key, "new"); }));
   CHECK(world[2].get(key).value != "old");
   world.network.heal();
-  CHECK(holds_eventually([&] { return world.log.says("continued serving without this node"); }));
+  CHECK(
+      holds_eventually([&] { return world.log.contains("continued serving without this node"); }));
   CHECK(holds_eventually([&] { return !!world[2].remove(key); }));
 }
 
-TEST_CASE("hits without a lock keep their entry from eviction") {
+TEST_CASE("lock-free hits protect their entry from eviction") {
   const auto load = [](const std::string&) { return std::string(1000, 'v'); };
   auto settings = long_timeouts();
   settings.memory = 64 << 10;

@@ -41,7 +41,7 @@ struct two_caches {
   std::optional<lifering::cache> b;
 };
 
-TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
+TEST_CASE("concurrent gets of a key cause one load, even if the key moves during the load") {
   two_caches both;
   both.held = true;
   std::vector<std::future<lifering::result<std::string>>> values;
@@ -57,7 +57,7 @@ TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
   CHECK(both.loads == 1);
 }
 
-TEST_CASE("a member that leaves can change keys all the while, and afterwards") {
+TEST_CASE("a member can remove keys during and after its leave") {
   two_caches both({.near_time = {}});
   auto left = std::async([&] { return both.first.leave(long_wait); });
   for (bool has_left = false; !has_left;) {
@@ -69,7 +69,7 @@ TEST_CASE("a member that leaves can change keys all the while, and afterwards") 
   CHECK(left.get());
 }
 
-TEST_CASE("a member can change keys after a leave that has run out of time") {
+TEST_CASE("a member can set keys after its leave has timed out") {
   auto slow = long_timeouts();
   slow.move_bytes_per_second = 1;
   two_caches both({.near_time = {}}, slow);
@@ -88,7 +88,8 @@ TEST_CASE("a member can change keys after a leave that has run out of time") {
 }
 
 TEST_CASE(
-    "clear() empties one cache on all members, with its near cache entries and its running loads") {
+    "clear() empties only its own cache on all members, including near entries and loads in "
+    "progress") {
   two_caches both;
   lifering::cache words(both.node_a, "number", [](const std::string&) { return "loaded"; });
   words.set("skey", "kept").or_throw();

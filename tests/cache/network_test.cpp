@@ -69,20 +69,24 @@ struct peer_end {
 struct node_under_test final : network::listener {
   explicit node_under_test(std::chrono::milliseconds lease = 1min)
       : identity(identity_of(1, lease)) {
-    links.start();
+    connections.start();
   }
   ~node_under_test() {
-    links.stop();
+    connections.stop();
     io.restart();
     io.run();
   }
 
   void on_connected(node_id to) override { events.push_back("connected " + std::to_string(to)); }
   void on_disconnected(node_id to) override { events.push_back("lost " + std::to_string(to)); }
-  void on_refused(const std::string& at, instant) override { events.push_back("refused " + at); }
-  void on_unanswered(const std::string& at, instant) override { events.push_back("closed " + at); }
+  void on_port_closed(const std::string& at, instant) override {
+    events.push_back("port closed " + at);
+  }
+  void on_handshake_aborted(const std::string& at, instant) override {
+    events.push_back("closed " + at);
+  }
   void on_incompatible_group(const std::string& text, bool) override { events.push_back(text); }
-  void on_turned_away(const std::string&) override { events.push_back("turned away"); }
+  void on_source_rejected(const std::string&) override { events.push_back("source rejected"); }
   void on_error(const std::string& text) override { events.push_back(text); }
   void on_messages(node_id from, std::vector<message>& messages) override {
     for (const message& each : messages)
@@ -107,7 +111,7 @@ struct node_under_test final : network::listener {
   }
 
   void expect(peer_end& at, const lines& expected) {
-    links.flush();
+    connections.flush();
     run_until([&] { return at.received.size() >= expected.size(); });
     REQUIRE(std::exchange(at.received, {}) == expected);
   }
@@ -130,18 +134,18 @@ struct node_under_test final : network::listener {
     return socket;
   }
 
-  /// Makes the node dial the address, and answers there as this peer.
-  peer_end& answer_at(const std::string& address, const credentials& peer) {
+  /// Makes the node dial the address, and accepts the connection as this peer.
+  peer_end& accept_as(const std::string& address, const credentials& peer) {
     tcp::acceptor at = listen_at(address);
     wanted.insert(address);
-    links.maintain(wanted, {});
+    connections.maintain(wanted, {});
     return ends.emplace_back(accept(at), peer, false);
   }
 
   /// Dials the node as this peer, and waits for the node's hello or for the connection's end.
   peer_end& dial_as(const credentials& peer, const char* source = "127.0.0.1") {
     tcp::socket socket(io, {asio::ip::make_address(source), 0});
-    socket.connect({asio::ip::address_v4::loopback(), links.port().local().port});
+    socket.connect({asio::ip::address_v4::loopback(), connections.port().local().port});
     peer_end& made = ends.emplace_back(std::move(socket), peer, true);
     REQUIRE(run_until([&] { return made.frames.peer() != 0 || made.is_closed; }));
     return made;
@@ -156,7 +160,8 @@ struct node_under_test final : network::listener {
   asio::io_context io;
   const credentials identity;
   lines events;
-  network links{io, {.allow = {"127.0.0.1"}}, *endpoint::parse("127.0.0.1:0"), identity, *this};
+  network connections{
+      io, {.allow = {"127.0.0.1"}}, *endpoint::parse("127.0.0.1:0"), identity, *this};
   std::set<std::string> wanted;
   std::list<peer_end> ends;
 };
@@ -175,32 +180,33 @@ struct connected_pair {
   }
 
   node_under_test node;
-  peer_end& dialed = await_handshake(node.answer_at(peer_address(2), identity_of(2)));
+  peer_end& dialed = await_handshake(node.accept_as(peer_address(2), identity_of(2)));
   peer_end& accepted = node.dial_as(identity_of(2));
 };
 
-TEST_CASE_METHOD(connected_pair, "messages take the dialed connection, and pings the other one") {
-  node.links.send(2, numbered(7));
-  node.links.send(2, {0, ping{}});
-  node.links.send_back(2, numbered(8));
-  node.links.send(3, numbered(9));
+TEST_CASE_METHOD(connected_pair,
+                 "messages use the dialed connection, and pings use the accepted one") {
+  node.connections.send(2, numbered(7));
+  node.connections.send(2, {0, ping{}});
+  node.connections.send_back(2, numbered(8));
+  node.connections.send(3, numbered(9));
   node.expect(accepted, {"ping", "8"});
   node.expect(dialed, {"7"});
 
-  // A ping gets its receipt at once. If it comes the wrong way, the other connection is tested.
+  // A ping gets its receipt immediately. If it comes the wrong way, the other connection is tested.
   node.deliver(dialed, {0, ping{}});
   node.deliver(accepted, {0, ping{}});
-  node.links.send(2, numbered(10));
+  node.connections.send(2, numbered(10));
   node.expect(dialed, {"keepalive", "10"});
   CHECK(node.run_until([&] { return dialed.receipts == 1 && accepted.receipts == 1; }));
 
   // Other receipts wait for maintain().
   node.deliver(accepted, numbered(2));
-  node.links.send_back(2, numbered(11));
+  node.connections.send_back(2, numbered(11));
   node.expect(accepted, {"11"});
   CHECK(accepted.receipts == 1);
   CHECK(node.run_until([&] {
-    node.links.maintain(node.wanted, {});
+    node.connections.maintain(node.wanted, {});
     return accepted.receipts == 2;
   }));
   CHECK(dialed.receipts == 1);
@@ -208,70 +214,70 @@ TEST_CASE_METHOD(connected_pair, "messages take the dialed connection, and pings
   // The peer's newer connection replaces the earlier one, which is tested.
   peer_end& newer = node.dial_as(identity_of(2));
   node.deliver(newer, numbered(3));
-  node.links.send(2, {0, ping{}});
+  node.connections.send(2, {0, ping{}});
   node.expect(newer, {"ping"});
   node.expect(accepted, {"keepalive"});
 
   newer.socket.shutdown(tcp::socket::shutdown_send);
   node.expect_closed(newer);
-  node.links.send(2, {0, ping{}});
+  node.connections.send(2, {0, ping{}});
   node.expect(dialed, {"ping"});
   dialed.socket.close();
   node.expect({"lost 2"});
-  CHECK(!node.links.has_dialed(2));
+  CHECK(!node.connections.has_dialed(2));
 }
 
 TEST_CASE_METHOD(connected_pair,
                  "messages that are larger than the socket's buffer stay in order") {
   const message large{1, response{.body = std::string(6 << 20, 'x')}};
-  node.links.send(2, large);
-  node.links.flush();
-  node.links.send(2, numbered(2));
-  node.links.flush();
+  node.connections.send(2, large);
+  node.connections.flush();
+  node.connections.send(2, numbered(2));
+  node.connections.flush();
   REQUIRE(node.run_until([&] { return dialed.received.size() == 2; }));
   node.expect(dialed, {name_of(large), "2"});
   node.deliver(accepted, large);
   node.deliver(accepted, numbered(3));
 }
 
-TEST_CASE("a part of a message is confirmed too, so that a slow connection stays open") {
+TEST_CASE("a partially received message gets a receipt, so that a slow connection stays open") {
   node_under_test node;
-  peer_end& dialed = node.answer_at(peer_address(2), identity_of(2));
+  peer_end& dialed = node.accept_as(peer_address(2), identity_of(2));
   node.expect({"connected 2"});
   dialed.frames.send(numbered(1));
   dialed.frames.output().pop_back();
   CHECK(node.run_until([&] {
-    node.links.maintain(node.wanted, {});
+    node.connections.maintain(node.wanted, {});
     return dialed.receipts == 1;
   }));
-  node.links.maintain({}, {});
+  node.connections.maintain({}, {});
   node.expect({"lost 2"});
   node.expect_closed(dialed);
 }
 
 TEST_CASE(
-    "an accepted connection is read only once the view or a dialed connection vouches for it") {
+    "an accepted connection is read only after the view or a dialed connection authenticates it") {
   node_under_test node;
   peer_end& second = node.dial_as(identity_of(2));
   second.frames.send(numbered(1));
   node.dial_as(identity_of(3)).frames.send(numbered(1));
   node.dial_as(identity_of(4), "127.0.0.2");
-  node.expect({"turned away"});
-  node.links.maintain({}, {{2, commitment_to(1002)}, {3, commitment_to(1)}});
+  node.expect({"source rejected"});
+  node.connections.maintain({}, {{2, commitment_to(1002)}, {3, commitment_to(1)}});
   node.expect({"1 from 2"});
 
   // A peer that dials us has just started, so we dial the missing ones without maintain().
-  node.links.maintain({peer_address(3)}, {});
-  node.expect({"refused " + peer_address(3)});
+  node.connections.maintain({peer_address(3)}, {});
+  node.expect({"port closed " + peer_address(3)});
   tcp::acceptor third = node.listen_at(peer_address(3));
   node.dial_as(identity_of(5));
   node.ends.emplace_back(node.accept(third), identity_of(3), false);
   node.expect({"connected 3", "1 from 3"});
 }
 
-TEST_CASE("each way in which a handshake fails has its own event") {
+TEST_CASE("each kind of handshake failure is reported by the matching event") {
   node_under_test node;
-  node.answer_at(peer_address(2), identity_of(2)).socket.close();
+  node.accept_as(peer_address(2), identity_of(2)).socket.close();
   node.expect({"closed " + peer_address(2)});
 
   credentials other_shards = identity_of(2);
@@ -279,7 +285,7 @@ TEST_CASE("each way in which a handshake fails has its own event") {
   const std::string difference =
       ": shard_bits mismatch: the peer has 4, but this node has 10; set the same value on all "
       "cache nodes";
-  node.expect_closed(node.answer_at(peer_address(2), other_shards));
+  node.expect_closed(node.accept_as(peer_address(2), other_shards));
   node.expect({"failed to join the cache node at " + peer_address(2) + difference,
                "closed the connection to peer " + peer_address(2) + difference});
   peer_end& accepted = node.dial_as(other_shards);
@@ -287,28 +293,28 @@ TEST_CASE("each way in which a handshake fails has its own event") {
   node.expect({"closed the connection to peer " + source + difference});
 
   // Of two addresses of the same node, only the first is used.
-  peer_end& first = node.answer_at(peer_address(2), identity_of(2));
+  peer_end& first = node.accept_as(peer_address(2), identity_of(2));
   node.expect({"connected 2"});
-  node.expect_closed(node.answer_at(peer_address(3), identity_of(2)));
+  node.expect_closed(node.accept_as(peer_address(3), identity_of(2)));
   node.deliver(first, numbered(1));
 }
 
 TEST_CASE(
-    "a connection is closed after three seconds without an answer, and not while it has some") {
+    "a connection is closed after three seconds without a receipt, and stays open otherwise") {
   node_under_test node(100ms);
   const auto began = clock_now();
   std::vector<peer_end*> dialed, accepted;
   for (const node_id id : {2U, 3U}) {
-    dialed.push_back(&node.answer_at(peer_address(static_cast<int>(id)), identity_of(id)));
+    dialed.push_back(&node.accept_as(peer_address(static_cast<int>(id)), identity_of(id)));
     node.expect({"connected " + std::to_string(id)});
     accepted.push_back(&node.dial_as(identity_of(id)));
     node.deliver(*accepted.back(), numbered(1));
   }
-  tcp::acceptor mute = node.listen_at(peer_address(4));
+  tcp::acceptor unresponsive = node.listen_at(peer_address(4));
   node.wanted.insert(peer_address(4));
 
-  // Node 2 answers. Node 3 only sends messages of its own on the connection that we have dialed.
-  const auto has_given_up = [&](int number) {
+  // Node 2 responds. Node 3 only sends messages of its own on the connection that we have dialed.
+  const auto has_timed_out = [&](int number) {
     return std::ranges::count(
                node.events,
                "the cache node at " + peer_address(number) +
@@ -317,17 +323,17 @@ TEST_CASE(
   };
   CHECK(node.run_until([&] {
     for (const node_id id : {2U, 3U}) {
-      node.links.send(id, numbered(1));
-      node.links.send_back(id, numbered(1));
+      node.connections.send(id, numbered(1));
+      node.connections.send_back(id, numbered(1));
     }
-    node.links.maintain(node.wanted, {});
+    node.connections.maintain(node.wanted, {});
     dialed[0]->frames.send_receipt();
     accepted[0]->frames.send(numbered(1));
     dialed[1]->frames.send(numbered(1));
     for (const int number : {3, 4})
-      if (has_given_up(number)) node.wanted.erase(peer_address(number));
-    if (has_given_up(3) || has_given_up(4)) REQUIRE(clock_now() - began >= 3s);
-    return has_given_up(3) && has_given_up(4) && dialed[1]->is_closed && accepted[1]->is_closed;
+      if (has_timed_out(number)) node.wanted.erase(peer_address(number));
+    if (has_timed_out(3) || has_timed_out(4)) REQUIRE(clock_now() - began >= 3s);
+    return has_timed_out(3) && has_timed_out(4) && dialed[1]->is_closed && accepted[1]->is_closed;
   }));
   CHECK(std::ranges::count(node.events, "lost 3") == 1);
   CHECK(std::ranges::count_if(node.events, [](auto& each) { return each.starts_with("the"); }) ==
@@ -335,9 +341,9 @@ TEST_CASE(
   CHECK(!(dialed[0]->is_closed || accepted[0]->is_closed));
 }
 
-TEST_CASE_METHOD(connected_pair, "after a leave only the dialed connections stay") {
+TEST_CASE_METHOD(connected_pair, "after a leave, only the dialed connections stay open") {
   node.deliver(dialed, numbered(2));
-  node.links.keep_only_dialed();
+  node.connections.keep_only_dialed();
   node.expect_closed(accepted);
   CHECK(node.run_until([&] { return dialed.receipts == 1; }));
   CHECK(node.dial_as(identity_of(3)).is_closed);
@@ -345,9 +351,10 @@ TEST_CASE_METHOD(connected_pair, "after a leave only the dialed connections stay
   CHECK(node.run_until([&] { return dialed.receipts == 2; }));
 }
 
-TEST_CASE_METHOD(connected_pair, "a stop sends the last messages, and reports no lost peer") {
-  node.links.send(2, numbered(7));
-  node.links.stop();
+TEST_CASE_METHOD(connected_pair,
+                 "stop() sends the buffered messages, and reports no disconnections") {
+  node.connections.send(2, numbered(7));
+  node.connections.stop();
   node.expect(dialed, {"7"});
   node.expect_closed(dialed);
   node.expect_closed(accepted);

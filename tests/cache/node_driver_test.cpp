@@ -1,4 +1,4 @@
-// The limits, errors and reports of the I/O drivers node_shell and cache_shell.
+// The limits, errors and reports of the I/O drivers node_driver and cache_driver.
 #include <malloc.h>
 
 #include <asio/ip/tcp.hpp>
@@ -6,12 +6,12 @@
 #include <lifering/testing.hpp>
 #include <list>
 
+#include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
 #include "cache/shards/register_store.hpp"
-#include "cache/driver/cache_driver.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/own_host.hpp"
 
 #if defined(__GLIBC__)
@@ -23,7 +23,7 @@ extern "C" int malloc_trim(std::size_t) noexcept {
 }
 #endif
 
-namespace lifering::cache_detail::node_shell_test {
+namespace lifering::cache_detail::node_driver_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -49,7 +49,7 @@ struct member_with_node {
 
   started_member member;
   lifering_test::register_store entries;
-  node_shell node;
+  node_driver node;
 };
 
 struct nodes_in_memory {
@@ -73,7 +73,7 @@ struct nodes_in_memory {
     return all.back();
   }
 
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   testing::network network;
   std::list<member_with_node> all;
 };
@@ -85,7 +85,7 @@ std::string key_owned_by(member_with_node& owner) {
 }
 
 /// Keeps a node's thread from running until the result is destroyed.
-std::promise<void> freeze(node_shell& node) {
+std::promise<void> freeze(node_driver& node) {
   std::promise<void> thaw;
   wait_for<bool>([&](auto frozen) {
     asio::post(node.io(), [frozen, thawed = thaw.get_future()] {
@@ -104,18 +104,18 @@ std::future<Result> begin_call(auto call) {
   return ended->get_future();
 }
 
-auto begin_write(node_shell& node, const std::string& key) {
+auto begin_write(node_driver& node, const std::string& key) {
   return begin_call([&](reply done) {
     node.submit({.kind = operation::write, .key = key, .body = "v", .waits_for_deadline = true},
                 std::move(done));
   });
 }
 
-auto begin_reads(node_shell& node, const read_list& reads) {
+auto begin_reads(node_driver& node, const read_list& reads) {
   return begin_call<read_results>([&](multi_reply done) { node.submit_many(reads, done); });
 }
 
-TEST_CASE("a node takes exactly max_requests requests, and counts each key that fails") {
+TEST_CASE("a node rejects requests beyond max_requests, and counts each key that fails") {
   nodes_in_memory nodes;
   cache_node_options two = long_timeouts();
   two.max_requests = 2;
@@ -123,9 +123,9 @@ TEST_CASE("a node takes exactly max_requests requests, and counts each key that 
   auto frozen = freeze(a.node);
   auto write = begin_write(a.node, "key");
   auto reads = begin_reads(a.node, {{"x", ""}, {"y", "throw"}, {"z", ""}});
-  const auto refused = begin_write(a.node, "key").get();
-  CHECK(refused.error == errc::busy);
-  CHECK(refused.message == "too many pending requests; retry later");
+  const auto rejected = begin_write(a.node, "key").get();
+  CHECK(rejected.error == errc::busy);
+  CHECK(rejected.message == "too many pending requests; retry later");
   CHECK(begin_reads(a.node, {{"x", ""}, {"y", ""}}).get().at(1).error == errc::busy);
   CHECK(begin_reads(a.node, {}).get().empty());
   CHECK(a.node.stats().failed == 3);
@@ -138,7 +138,7 @@ TEST_CASE("a node takes exactly max_requests requests, and counts each key that 
           return each.name == "cache_request_failures" && each.value == 5;
         }) == 1);
 
-  // clear() has more shards to ask than that, so it asks two at a time.
+  // clear() has more shards to clear than that, so it clears two at a time.
   frozen = freeze(a.node);
   auto cleared = begin_call<result<>>([&](auto done) { a.node.clear({}, done); });
   frozen.set_value();
@@ -146,7 +146,7 @@ TEST_CASE("a node takes exactly max_requests requests, and counts each key that 
   CHECK(a.node.stats().entries == 0);
 }
 
-TEST_CASE("only a key's owner reads it on the caller's thread, up to the largest key and request") {
+TEST_CASE("try_read() succeeds only on the key's owner, and only within the size limits") {
   nodes_in_memory nodes;
   member_with_node& a = nodes.add("a");
   const std::string key(max_key_size, 'k'), request(max_value_size, 'r');
@@ -169,7 +169,8 @@ TEST_CASE("only a key's owner reads it on the caller's thread, up to the largest
   CHECK(b.member.self().services.empty());
 }
 
-TEST_CASE("while a peer is frozen, requests and waits end at their timeouts or with the node") {
+TEST_CASE(
+    "while a peer is frozen, requests and waits fail at their timeouts or when the node stops") {
   nodes_in_memory nodes;
   member_with_node &a = nodes.add("a"), &b = nodes.add("b");
   const std::string key = key_owned_by(b);
@@ -218,7 +219,7 @@ TEST_CASE("after its member's leave, only the node of an embedded cache forwards
   CHECK(write_key(a.node, "key", "").error == errc::stopped);
 }
 
-TEST_CASE("a node follows its member's claims, unless they lie beyond its shards") {
+TEST_CASE("a node applies its member's claims, unless one of them is beyond its number of shards") {
   nodes_in_memory nodes;
   member_with_node& a = nodes.add("a");
   member_with_node& b = nodes.add("b");
@@ -234,8 +235,8 @@ TEST_CASE("a node follows its member's claims, unless they lie beyond its shards
   CHECK(eventually([&] { return owned_after_claim({0, 1, 32}) == 0; }));
 }
 
-TEST_CASE("a node names the source that its allow list turns away, in its report and in the log") {
-  lifering_test::log_memory log;
+TEST_CASE("a source that the allow list rejects appears in the node's status and in the log") {
+  lifering_test::log_recorder log;
   const std::string host = lifering_test::own_host();
   options given{.name = "a", .cluster = "test", .bind = host + ":64535", .allow = {host}};
   given.level = log_level::warning;
@@ -254,21 +255,21 @@ TEST_CASE("a node names the source that its allow list turns away, in its report
     asio::ip::tcp::socket(io, {asio::ip::make_address("127.0.0.2"), 0})
         .connect({asio::ip::make_address(host), 65535});
     return ++attempts > 5 && a.report() && a.report()->summary == "0 shards moving, " + warning &&
-           log.says("cache: " + warning);
+           log.contains("cache: " + warning);
   }));
   const auto is_warning = [&](const std::string& line) { return line.ends_with(warning); };
   const auto logged = std::ranges::count_if(log.lines(), is_warning);
   CHECK(logged <= 1 + (clock_now() - began) / 10s);
 }
 
-TEST_CASE("a node publishes the address that it is told to advertise") {
+TEST_CASE("a node publishes the address from its advertise option") {
   nodes_in_memory nodes;
   cache_node_options given = long_timeouts();
   given.advertise = "[2001:db8:0::1]:80";
   CHECK(nodes.add("a", given).member.self().services.at("cache") == "[2001:db8::1]:80");
 }
 
-TEST_CASE("repeated hits of own and of near cache entries take no lock, until the node stops") {
+TEST_CASE("repeated hits on owned and near cache entries take no lock, until the node stops") {
   nodes_in_memory nodes;
   const auto echo = [](const std::string& key) { return key; };
   const cache_options lasting{.near_time = 1min, .load_timeout = long_wait};
@@ -283,7 +284,7 @@ TEST_CASE("repeated hits of own and of near cache entries take no lock, until th
   REQUIRE(eventually([&] { return of_a.owner(key += 'k') == "a"; }));
   const auto hits_without_lock = [&](cache& values) {
     result<std::string> found;
-    return cache_shell::of(values).try_hit(key, found) && found.value == key;
+    return cache_driver::of(values).try_hit(key, found) && found.value == key;
   };
   for (cache* values : {&of_a, &of_b})
     CHECK(eventually([&] { return values->get(key) && hits_without_lock(*values); }));
@@ -292,7 +293,7 @@ TEST_CASE("repeated hits of own and of near cache entries take no lock, until th
   CHECK(!hits_without_lock(of_a));
 }
 
-TEST_CASE("a destroyed cache releases its loader, even if a load is still unanswered") {
+TEST_CASE("a destroyed cache releases its loader, even if a load is still pending") {
   nodes_in_memory nodes;
   started_member member(nodes.options_of("a"));
   cache_node node(member, long_timeouts());
@@ -304,21 +305,21 @@ TEST_CASE("a destroyed cache releases its loader, even if a load is still unansw
                  }},
                  cache_options{.load_timeout = 1h});
   values->get("key", [](const auto&) {});
-  const pending_load unanswered = begun.get_future().get();
+  const pending_load outstanding = begun.get_future().get();
   values.reset();
   CHECK(database.use_count() == 1);
   CHECK(to_string(cache_options{.expiry = 5ms, .loaders = 7}) == "expiry 5 ms, 7 loaders");
 }
 
 #if defined(__GLIBC__)
-TEST_CASE("the heap is trimmed after each 32 MiB of values with 128 KiB or more") {
+TEST_CASE("the heap is trimmed each time that values of 128 KiB or more add up to 32 MiB") {
   nodes_in_memory nodes;
   started_member member(nodes.options_of("a"));
   cache_node node(member, long_timeouts());
-  const auto unkept = [](const std::string& size) {
+  const auto uncached = [](const std::string& size) {
     return loaded(std::string(std::stoul(size), 'v'), 0ms);
   };
-  cache values(node, "values", unkept, {.near_time = {}, .load_timeout = long_wait});
+  cache values(node, "values", uncached, {.near_time = {}, .load_timeout = long_wait});
   for (const int trims : {heap_trims + 1, heap_trims + 2}) {
     for (const int size : {(128 << 10) - 1, 8 << 20, 8 << 20, 8 << 20, (8 << 20) - (128 << 10)})
       values.get(std::to_string(size)).or_throw();
@@ -331,4 +332,4 @@ TEST_CASE("the heap is trimmed after each 32 MiB of values with 128 KiB or more"
 #endif
 
 }  // namespace
-}  // namespace lifering::cache_detail::node_shell_test
+}  // namespace lifering::cache_detail::node_driver_test

@@ -1,4 +1,4 @@
-"""Tests lifering-cache as processes, also with clients that others wrote: program_test.py PROGRAM CASE"""
+"""Tests lifering-cache as processes, also with third-party clients: program_test.py PROGRAM CASE"""
 import contextlib
 import fcntl
 import http.client
@@ -42,22 +42,22 @@ def client_address(n):
     return HOST, 11300 + n
 
 
-def talk(n, commands):
-    """Everything that member n answers."""
+def exchange(n, commands):
+    """Sends the commands to member n, and returns all of its responses."""
     with socket.create_connection(client_address(n), PATIENCE) as connection:
         connection.sendall(commands.encode() + b"quit\r\n")
         return connection.makefile(newline="").read()
 
 
-def talk_until_closed(n, sent):
-    """Like talk(), for bytes after which the member has to close the connection by itself."""
+def exchange_until_closed(n, sent):
+    """Like exchange(), for input that must make the member close the connection."""
     with socket.create_connection(client_address(n), PATIENCE) as connection:
         connection.sendall(sent if isinstance(sent, bytes) else sent.encode())
         return connection.makefile("rb").read()
 
 
 def all_stats(n, group=""):
-    return dict(re.findall(r"STAT (\S+) (\S+)\r\n", talk(n, f"stats {group}\r\n")))
+    return dict(re.findall(r"STAT (\S+) (\S+)\r\n", exchange(n, f"stats {group}\r\n")))
 
 
 def stat(n, name):
@@ -97,6 +97,7 @@ class Members(dict):
 
 
 def protocol():
+    """Every member gives the expected replies to text commands with edge cases, and the peer port rejects other protocols."""
     big = "x" * (1 << 20)
     many = {f"m{n}": str(n) * (3000 if n % 70 == 9 else 1) for n in range(300) if n % 10}
     wanted = [f"m{n % 290}" for n in (1, *range(300))]
@@ -110,7 +111,7 @@ def protocol():
         ("set a 0 0 1|xyz", "CLIENT_ERROR bad data chunk|"),
         (f"set a 0 0 {len(big)}|{big}|" + "get a|" * 8, "STORED|" + f"VALUE a 0 {len(big)}|{big}|END|" * 8),
         (f"set a 0 0 {len(big) + 1}|{big}x|get a|", "SERVER_ERROR object too large for cache|END|"),
-        # A multi-get of more keys than run at once: with misses, a repeated key, and values that need more room.
+        # A multi-get of more keys than run concurrently: with misses, a repeated key, and values that need more room.
         ("".join(f"set {key} 0 0 {len(value)} noreply|{value}|" for key, value in many.items()) + f"get {' '.join(wanted)}|",
          "".join(f"VALUE {key} 0 {len(many[key])}|{many[key]}|" for key in wanted if key in many) + "END|"),
         ("set a 0 0 1 noreply|x|flush_all noreply|get a|", "END|"),
@@ -121,9 +122,9 @@ def protocol():
             expect(unknown_sender.recv(1), b"")
         for n in members:
             for commands, replies in dialogues:
-                expect(talk(n, commands.replace("|", "\r\n")), replies.replace("|", "\r\n"))
-        expect(talk(0, "set a 0 0 1\r\nx\r\nflush_all 1\r\n"), "STORED\r\nOK\r\n")
-        eventually(lambda: talk(1, "get a\r\n") == "END\r\n")
+                expect(exchange(n, commands.replace("|", "\r\n")), replies.replace("|", "\r\n"))
+        expect(exchange(0, "set a 0 0 1\r\nx\r\nflush_all 1\r\n"), "STORED\r\nOK\r\n")
+        eventually(lambda: exchange(1, "get a\r\n") == "END\r\n")
 
 
 def values_are_never_commands():
@@ -134,12 +135,12 @@ def values_are_never_commands():
              f"ms comment {size} MX", f"ms !! {size} b", f"ms comment {size} O{'o' * 40}", f"ms {long_key} {size}",
              f"set {long_key} 0 0 {size}", f"set comment x 0 {size}", f"cas comment 0 0 {size}", f"add comment 0 0 {size} nonsense"]
     with Members(count=1):
-        expect(talk(0, "set kept 0 0 1\r\nx\r\n"), "STORED\r\n")
+        expect(exchange(0, "set kept 0 0 1\r\nx\r\n"), "STORED\r\n")
         for line in lines:
-            expect((line, talk(0, f"{line}\r\n{value}\r\nmn\r\n").split("\r\n")[1:]), (line, ["MN", ""]))
+            expect((line, exchange(0, f"{line}\r\n{value}\r\nmn\r\n").split("\r\n")[1:]), (line, ["MN", ""]))
         # Without a size the end of the value can't be found, so the connection is closed.
-        expect(talk(0, f"ms two words {size}\r\n{value}\r\nmn\r\n"), "CLIENT_ERROR bad command line format\r\n")
-        expect(talk(0, "get kept planted\r\n"), "VALUE kept 0 1\r\nx\r\nEND\r\n")
+        expect(exchange(0, f"ms two words {size}\r\n{value}\r\nmn\r\n"), "CLIENT_ERROR bad command line format\r\n")
+        expect(exchange(0, "get kept planted\r\n"), "VALUE kept 0 1\r\nx\r\nEND\r\n")
 
 
 def meta_commands():
@@ -169,17 +170,17 @@ def meta_commands():
         ])
 
     def reply(stream, key, line):
-        def ask(text):
+        def query(text):
             stream.write(text.encode() + b"\r\nmn\r\n")
             stream.flush()
             return b"".join(iter(stream.readline, b"MN\r\n")).decode()
         if "CURRENT" in line:
-            line = line.replace("CURRENT", (re.findall(r" c(\d+)", ask(f"mg {key} c")) or ["1"])[0])
-        text = re.sub(r" c[1-9]\d*", " cN", ask(line))
+            line = line.replace("CURRENT", (re.findall(r" c(\d+)", query(f"mg {key} c")) or ["1"])[0])
+        text = re.sub(r" c[1-9]\d*", " cN", query(line))
         text = text.replace(" kä b", " kw6QgYg== b")  # memcached forgets to encode the key of an entry that N has created.
         if line.startswith("ma ") and key != "new" and (counted := re.match(r"VA \d+.*\r\n(\d+)", text) or not text):
             # Whether memcached's arithmetic keeps an entry's marks and pads its digits depends on its slabs.
-            ask(store(key, "MS", counted[1] if text else "5"))
+            query(store(key, "MS", counted[1] if text else "5"))
         return re.sub(r" t(\d+)", lambda found: f" t{round(int(found[1]), -3)}", text)
 
     address = HOST, 11340
@@ -197,14 +198,15 @@ def meta_commands():
             for turn, (key, line) in enumerate(script):
                 expect((turn, line[:60], reply(ours[turn % 3], key, line)), (turn, line[:60], reply(theirs, key, line)))
             # Debian's memcached is older than the flag x, and doesn't mark an entry after ms with I as its manual says.
-            expect(talk(0, "ms use 1 C1 I\r\ny\r\nmg use v\r\n"), "HD\r\nVA 1 X W\r\ny\r\n")
-            expect(talk(0, "ms t 1 F7\r\nx\r\nmd t I x\r\nmg t v f\r\n"), "HD\r\nHD\r\nVA 0 f0 X W\r\n\r\n")
+            expect(exchange(0, "ms use 1 C1 I\r\ny\r\nmg use v\r\n"), "HD\r\nVA 1 X W\r\ny\r\n")
+            expect(exchange(0, "ms t 1 F7\r\nx\r\nmd t I x\r\nmg t v f\r\n"), "HD\r\nHD\r\nVA 0 f0 X W\r\n\r\n")
     finally:
         reference.kill()
         reference.wait()
 
 
 def memccapable():
+    """Every member passes the protocol tests of memccapable."""
     program = shutil.which("memccapable") or skip("libmemcached-tools")
     with Members() as members:
         for n in members:
@@ -213,6 +215,7 @@ def memccapable():
 
 
 def memcaslap():
+    """The load generator memcaslap sees no miss and no wrong value."""
     program = shutil.which("memcaslap") or skip("libmemcached-tools")
     with Members("--replicas", "2"):
         output = subprocess.getoutput(f"{program} -s {HOST}:{client_address(0)[1]} -c 8 -x 4000 -w 1k -v 1")
@@ -222,6 +225,7 @@ def memcaslap():
 
 
 def pymemcache():
+    """pymemcache clients on different members see the same values, and concurrent CAS updates lose no increment."""
     try:
         from pymemcache import Client
     except ImportError:
@@ -248,7 +252,7 @@ def binary(opcode, key=b"", extras=b"", value=b"", cas_id=0):
     return struct.pack(">BBHBxxxIIQ", 0x80, opcode, len(key), len(extras), len(body), opcode, cas_id) + body
 
 
-def talk_binary(n, *packets):
+def exchange_binary(n, *packets):
     """The opcode, status, extras, key and value of each reply."""
     with socket.create_connection(client_address(n), PATIENCE) as connection:
         connection.sendall(b"".join(packets) + binary(0x17))
@@ -261,16 +265,16 @@ def talk_binary(n, *packets):
 
 
 def binary_protocol():
-    """What memccapable doesn't try: both protocols on one entry, large values, gat, and wrong packets."""
+    """The binary protocol handles what memccapable doesn't test: entries shared with the text protocol, large values, gat, and invalid packets."""
     get, put, incr, noop, getkq, putq, touch, gat, sasl = 0x00, 0x01, 0x05, 0x0A, 0x0D, 0x11, 0x1C, 0x1D, 0x21
     flags, forever, long_ago, big = struct.pack(">I", 7), bytes(4), struct.pack(">I", 10**9), b"x" * MIB
     with Members() as members:
         for n in members:
-            statuses = lambda *packets: [reply[1] for reply in talk_binary(n, *packets)]
-            expect(talk_binary(n, binary(putq, b"a", flags + forever, b"41"), binary(incr, b"a", struct.pack(">QQI", 1, 0, 0))),
+            statuses = lambda *packets: [reply[1] for reply in exchange_binary(n, *packets)]
+            expect(exchange_binary(n, binary(putq, b"a", flags + forever, b"41"), binary(incr, b"a", struct.pack(">QQI", 1, 0, 0))),
                    [(incr, 0, b"", b"", struct.pack(">Q", 42))])
-            expect(talk(n, "get a\r\n"), "VALUE a 7 2\r\n42\r\nEND\r\n")
-            expect(talk_binary(n, binary(putq, b"a", flags + forever, big), binary(getkq, b"b"), binary(getkq, b"a"),
+            expect(exchange(n, "get a\r\n"), "VALUE a 7 2\r\n42\r\nEND\r\n")
+            expect(exchange_binary(n, binary(putq, b"a", flags + forever, big), binary(getkq, b"b"), binary(getkq, b"a"),
                                binary(gat, b"a", long_ago), binary(getkq, b"a"), binary(noop)),
                    [(getkq, 0, flags, b"a", big), (gat, 0, flags, b"", big), (noop, 0, b"", b"", b"")])
             expect(statuses(binary(put, b"a", flags + forever), binary(touch, b"a", forever), binary(0x04, b"a", cas_id=1),
@@ -350,25 +354,25 @@ def text_replies():
     """Each text command gets memcached's exact reply, from the key's owner and from a member that forwards it."""
     with Members(count=2) as members:
         for n, paragraph in itertools.product(members, TEXT_DIALOGUES.strip().split("\n\n")):
-            expect(talk(n, "flush_all\r\n"), "OK\r\n")
+            expect(exchange(n, "flush_all\r\n"), "OK\r\n")
             cas_id = ""
             for dialogue in paragraph.split("\n"):
                 commands, replies = (part.replace("|", "\r\n") + "\r\n" for part in dialogue.split(" -> "))
                 now = int(time.clock_gettime(5))  # CLOCK_REALTIME_COARSE, which the server's time() reads. It lags behind time.time().
                 commands = re.sub(r"NOW\+(\d+)", lambda found: str(now + int(found[1])), commands)
-                actual = talk(n, commands.replace("CAS", cas_id) + "mn\r\n")
+                actual = exchange(n, commands.replace("CAS", cas_id) + "mn\r\n")
                 actual = re.sub(r" t(\d+)", lambda found: f" t{round(int(found[1]), -3)}", actual)
                 cas_id = (re.findall(r"\d{10,}", actual) or [cas_id])[-1]
                 expect((dialogue[:60], actual), (dialogue[:60], replies.replace("CAS", cas_id) + "MN\r\n"))
 
         for command, reply in ("delete absent", "NOT_FOUND"), ("mg absent", "EN"):
-            expect(talk(0, command.ljust(2046) + "\r\n"), reply + "\r\n")
-            expect(talk_until_closed(0, command.ljust(2048)), b"CLIENT_ERROR line too long\r\n")
-        expect(talk_until_closed(0, "quit\r\nversion\r\n"), b"")
+            expect(exchange(0, command.ljust(2046) + "\r\n"), reply + "\r\n")
+            expect(exchange_until_closed(0, command.ljust(2048)), b"CLIENT_ERROR line too long\r\n")
+        expect(exchange_until_closed(0, "quit\r\nversion\r\n"), b"")
 
 
 def split_input():
-    """A command may arrive in pieces of any size."""
+    """A command that arrives one byte at a time is executed correctly."""
     text = b"set key 0 0 3\r\nabc\r\nget key key\r\nset key x 0 2\r\nxx\r\nquit\r\n"
     text_reply = b"STORED\r\n" + b"VALUE key 0 3\r\nabc\r\n" * 2 + b"END\r\nCLIENT_ERROR bad command line format\r\n"
     packets = binary(0x11, b"key", bytes(8), b"def") + binary(0x17)
@@ -378,13 +382,13 @@ def split_input():
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 for byte in sent:
                     connection.sendall(bytes([byte]))
-                    time.sleep(0.002)  # Makes it likely that the server reads each byte by itself.
+                    time.sleep(0.002)  # Makes it likely that the server reads each byte separately.
                 expect(connection.makefile("rb").read(), reply)
-        expect(talk(0, "get key\r\n"), "VALUE key 0 3\r\ndef\r\nEND\r\n")
+        expect(exchange(0, "get key\r\n"), "VALUE key 0 3\r\ndef\r\nEND\r\n")
 
 
 def binary_replies():
-    """Each opcode gets memcached's exact reply, and its quiet form leaves out only the usual one."""
+    """Each opcode gets memcached's exact reply, and its quiet form omits only the usual reply."""
     def number(value, size=4):
         return value.to_bytes(size, "big")
 
@@ -418,27 +422,27 @@ def binary_replies():
     with Members(count=2) as members:
         for n, forms in itertools.product(members, ({}, quiet_forms)):
             omitted = lambda opcode, status: opcode in forms and status == (1 if opcode in (get, getk, gat, gatk) else 0)
-            expect(talk_binary(n, *(binary(forms.get(opcode, opcode), *fields) for opcode, fields, _ in script)),
+            expect(exchange_binary(n, *(binary(forms.get(opcode, opcode), *fields) for opcode, fields, _ in script)),
                    [(forms.get(opcode, opcode), *reply) for opcode, _, reply in script if not omitted(opcode, reply[0])])
 
-        settings = [(name.decode(), value.decode()) for _, _, _, name, value in talk_binary(0, binary(stats, b"settings"))]
+        settings = [(name.decode(), value.decode()) for _, _, _, name, value in exchange_binary(0, binary(stats, b"settings"))]
         expect(settings, [*all_stats(0, "settings").items(), ("", "")])
-        stored = talk_until_closed(0, binary(put, b"a", flags + forever) + binary(quit_))
+        stored = exchange_until_closed(0, binary(put, b"a", flags + forever) + binary(quit_))
         cas_id = int.from_bytes(stored[16:24], "big")
-        expect(talk(0, "gets a\r\n"), f"VALUE a 7 0 {cas_id}\r\n\r\nEND\r\n")
+        expect(exchange(0, "gets a\r\n"), f"VALUE a 7 0 {cas_id}\r\n\r\nEND\r\n")
         expect((stored[5], stored[24:26]), (0, bytes([0x81, quit_])))
-        expect(talk_binary(0, binary(put, b"a", flags + forever, cas_id=cas_id)), [(put, *ok)])
-        expect(talk_binary(0, binary(noop, b"a")), [(noop, *failure(4, b"Invalid arguments"))])
+        expect(exchange_binary(0, binary(put, b"a", flags + forever, cas_id=cas_id)), [(put, *ok)])
+        expect(exchange_binary(0, binary(noop, b"a")), [(noop, *failure(4, b"Invalid arguments"))])
 
 
 def statistics():
     """`stats` has all numbers that the Prometheus exporter reads, and counts each command by its outcome."""
     with Members("--memory", "128", count=1) as members:
-        expect(talk(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.6.18\r\nEND\r\nEND\r\nERROR\r\n")
+        expect(exchange(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.6.18\r\nEND\r\nEND\r\nERROR\r\n")
         commands = ("flush_all|set a 0 0 1|1|add a 0 0 1|1|replace a 0 0 1|1|append a 0 0 1|1|prepend a 0 0 1|1|get a b c|gat 0 a b|"
                     "cas a 0 0 1 0|1|cas b 0 0 1 0|1|cas b 0 0 1 0|1|" + "incr a 1|" * 3 + "incr b 1|" * 4 + "decr a 1|" * 5 +
                     "decr b 1|" * 6 + "touch a 0|" * 7 + "touch b 0|" * 8 + "delete b|" * 9 + "set c 0 0 0||delete c|")
-        talk(0, commands.replace("|", "\r\n"))
+        exchange(0, commands.replace("|", "\r\n"))
         wanted = dict(
             version="1.6.18", pid=members[0].pid, threads=2, rejected_connections=0, cmd_get=5, cmd_set=9, cmd_touch=15, cmd_flush=1,
             get_hits=2, get_misses=3, delete_hits=1, delete_misses=9, incr_hits=3, incr_misses=4, decr_hits=5, decr_misses=6,
@@ -460,27 +464,27 @@ def statistics():
 
 
 def delayed_flush():
-    """A later flush_all replaces a delayed one. A member that leaves flushes at once, since nobody else knows of the delay."""
+    """A later flush_all replaces a delayed one. A member that leaves flushes immediately, since nobody else knows of the delay."""
     with Members(count=2) as members:
-        expect(talk(0, "flush_all 1\r\nflush_all 0\r\nset a 0 0 1\r\nx\r\n"), "OK\r\nOK\r\nSTORED\r\n")
-        expect(talk(1, "flush_all 1\r\nflush_all 1000\r\n"), "OK\r\nOK\r\n")
-        eventually(lambda: int(talk(0, "mg a l u\r\n").removeprefix("HD l")) >= 2)
+        expect(exchange(0, "flush_all 1\r\nflush_all 0\r\nset a 0 0 1\r\nx\r\n"), "OK\r\nOK\r\nSTORED\r\n")
+        expect(exchange(1, "flush_all 1\r\nflush_all 1000\r\n"), "OK\r\nOK\r\n")
+        eventually(lambda: int(exchange(0, "mg a l u\r\n").removeprefix("HD l")) >= 2)
         members[1].terminate()
         expect(members[1].wait(PATIENCE), 0)
-        expect(talk(0, "mg a\r\n"), "EN\r\n")
+        expect(exchange(0, "mg a\r\n"), "EN\r\n")
 
         # A delayed flush that has happened isn't repeated when its member leaves.
         members.start(1)
-        talk(1, "set a 0 0 1\r\nx\r\nflush_all 1\r\n")
+        exchange(1, "set a 0 0 1\r\nx\r\nflush_all 1\r\n")
         eventually(lambda: all(stat(n, "curr_items") == 0 for n in members))
-        eventually(lambda: talk(0, "set a 0 0 1\r\nx\r\n") and time.sleep(0.2) is None and talk(0, "mg a\r\n") == "HD\r\n")
+        eventually(lambda: exchange(0, "set a 0 0 1\r\nx\r\n") and time.sleep(0.2) is None and exchange(0, "mg a\r\n") == "HD\r\n")
         members[1].terminate()
         expect(members[1].wait(PATIENCE), 0)
-        expect(talk(0, "mg a\r\n"), "HD\r\n")
+        expect(exchange(0, "mg a\r\n"), "HD\r\n")
 
 
 def exit_codes():
-    """A start that fails says why in one line, and its exit code tells a service manager whether to try again."""
+    """A failed start prints a one-line reason, and its exit code indicates whether a service manager should retry."""
     def run(*options):
         words = f"--name 1 --cluster test --clients {HOST}:11301 --peers {HOST}:11311 --bind {HOST}:11321 --log off".split()
         ended = subprocess.run([sys.argv[1], *words, *options], capture_output=True, text=True, timeout=PATIENCE)
@@ -510,13 +514,13 @@ def exit_codes():
 
 
 def service_manager():
-    """systemd hears READY, the watchdog and STOPPING. SIGHUP reads the key file again, and SIGINT makes the member leave."""
-    with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+    """systemd is notified of READY, WATCHDOG and STOPPING. SIGHUP reloads the key file, and SIGINT makes the member leave."""
+    with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         def await_state(state):
             while manager.recv(100) != state:
                 pass
 
-        key, log = pathlib.Path(folder, "key"), pathlib.Path(folder, "log")
+        key, log = pathlib.Path(directory, "key"), pathlib.Path(directory, "log")
         key.touch(0o600)
         key.write_text(os.urandom(32).hex())
         manager.bind(f"\0{HOST}")
@@ -527,11 +531,11 @@ def service_manager():
             await_state(b"READY=1")
             await_state(b"WATCHDOG=1")
             members[0].send_signal(signal.SIGHUP)
-            expect(talk(0, "mn\r\n"), "MN\r\n")
+            expect(exchange(0, "mn\r\n"), "MN\r\n")
             key.write_text("broken")
             members[0].send_signal(signal.SIGHUP)
             eventually(lambda: "Failed to reload the encryption keys" in log.read_text(), log.read_text)
-            expect(talk(0, "mn\r\n"), "MN\r\n")
+            expect(exchange(0, "mn\r\n"), "MN\r\n")
             with socket.create_connection(client_address(0), PATIENCE) as idle:
                 idle.sendall(b"mn\r\n")
                 expect(idle.recv(100), b"MN\r\n")
@@ -545,14 +549,14 @@ def service_manager():
 
 
 def unreachable_owner():
-    """While the cluster can't execute commands, a get is a miss, and a change fails with a reason."""
+    """While the cluster can't execute commands, a get is a miss, and a write fails with a reason."""
     with Members("--peer-timeout", "100", "--tolerated-outage", "600000", count=2) as members, ThreadPoolExecutor(3) as pool:
-        expect(talk(1, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
+        expect(exchange(1, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
         freeze(members[0], True)
-        # After a stall, the lease may end before member 0 counts as silent. The miss shows that it does.
-        eventually(lambda: not stat(1, "serving") and talk(1, "get a\r\n") == "END\r\n")
-        replies = [pool.submit(talk, 1, "get a\r\ndelete a\r\n"), pool.submit(talk, 1, "flush_all\r\n"),
-                   pool.submit(talk_binary, 1, binary(0x04, b"a"))]
+        # After a stall, the lease may end before member 0 counts as unresponsive. The miss shows that it does.
+        eventually(lambda: not stat(1, "serving") and exchange(1, "get a\r\n") == "END\r\n")
+        replies = [pool.submit(exchange, 1, "get a\r\ndelete a\r\n"), pool.submit(exchange, 1, "flush_all\r\n"),
+                   pool.submit(exchange_binary, 1, binary(0x04, b"a"))]
         error = "SERVER_ERROR a cache member is not responding\r\n"
         expect([each.result() for each in replies], ["END\r\n" + error, error, [(0x04, 0x86, b"", b"", b"a cache member is not responding")]])
         freeze(members[0], False)
@@ -562,16 +566,16 @@ def unreachable_owner():
 def web_requests():
     """A request that a browser or a URL fetcher sends to the clients' port executes nothing."""
     with Members():
-        talk(0, "set a 0 0 1\r\nx\r\n")
+        exchange(0, "set a 0 0 1\r\nx\r\n")
         for start in ("POST / HTTP/1.1", "PUT /a b HTTP/1.0", f"POST /{'x' * 3000} HTTP/1.1", "get / HTTP/1.1\r\nHost: h",
                       "delete / HTTP/1.1\r\nhost: h", "\x16\x03\x01\x02"):
             with contextlib.suppress(ConnectionResetError):
-                talk(0, f"{start}\r\n\r\nflush_all\r\ndelete a\r\n")
-            expect(talk(1, "get a\r\n"), "VALUE a 0 1\r\nx\r\nEND\r\n")
+                exchange(0, f"{start}\r\n\r\nflush_all\r\ndelete a\r\n")
+            expect(exchange(1, "get a\r\n"), "VALUE a 0 1\r\nx\r\nEND\r\n")
 
 
 def borrowed_memory():
-    """A thread lends memory for four of the largest values. Clients give it back, or are disconnected when another needs it."""
+    """A thread lends memory for four of the largest values. Clients release it, or are disconnected when another client needs it."""
     store, value = f"set big 0 0 {MIB}\r\n", "x" * MIB + "\r\n"
 
     def begin(commands):
@@ -581,35 +585,35 @@ def borrowed_memory():
         expect(connection.recv(4), b"MN\r\n")
         return connection
 
-    def converse(connection, commands, replies):
+    def expect_replies(connection, commands, replies):
         connection.sendall(commands.encode())
         expect(connection.makefile("rb").read(len(replies)), replies.encode())
 
     with contextlib.ExitStack() as stack, Members("--memory", "64", "--threads", "1", count=1):
         lasting = begin("")
         for _ in range(6):
-            converse(lasting, f"{store}{value}get big\r\nmg big v\r\n", f"STORED\r\nVALUE big 0 {MIB}\r\n{value}END\r\nVA {MIB}\r\n{value}")
+            expect_replies(lasting, f"{store}{value}get big\r\nmg big v\r\n", f"STORED\r\nVALUE big 0 {MIB}\r\n{value}END\r\nVA {MIB}\r\n{value}")
             begin(store + value[:1000]).close()
             begin("get big big big\r\n").close()
         eventually(lambda: stat(0, "curr_connections") == 2)
 
-        silent = [begin(store) for _ in range(3)]
-        expect(talk(0, store + value), "STORED\r\n")
-        for each in silent:
-            converse(each, value, "STORED\r\n")
+        stalled = [begin(store) for _ in range(3)]
+        expect(exchange(0, store + value), "STORED\r\n")
+        for each in stalled:
+            expect_replies(each, value, "STORED\r\n")
         began = time.monotonic()
-        silent = [begin(store) for _ in range(4)]
-        expect(talk(0, store + value), "STORED\r\n")
+        stalled = [begin(store) for _ in range(4)]
+        expect(exchange(0, store + value), "STORED\r\n")
         assert time.monotonic() >= began + 1
-        expect(silent[0].recv(1), b"")
-        for each in silent:
+        expect(stalled[0].recv(1), b"")
+        for each in stalled:
             each.close()
 
         eventually(lambda: stat(0, "curr_connections") == 5)
         for _ in range(6):  # These clients never read.
             begin("get" + " big" * 100 + "\r\n")
         eventually(lambda: stat(0, "curr_connections") < 11)
-        converse(lasting, "mn\r\n", "MN\r\n")
+        expect_replies(lasting, "mn\r\n", "MN\r\n")
         for _ in range(6):  # Neither kind of client delays the exit.
             begin(store)
 
@@ -623,7 +627,7 @@ def client_limit():
                 counts[path.name] = path.read_text().count("tfd:")  # Each thread has an epoll descriptor, which lists its sockets.
         return counts
 
-    def ask(connection, command):
+    def query(connection, command):
         connection.sendall(f"{command}\r\nmn\r\n".encode())
         return b"".join(iter(connection.makefile("rb").readline, b"MN\r\n")).decode()
 
@@ -637,17 +641,17 @@ def client_limit():
             before = sockets_by_thread()
             clients = [connect() for _ in range(200)]
             expect(connect().recv(100), b"ERROR Too many open connections\r\n")
-            stats = ask(clients[-1], "stats")
+            stats = query(clients[-1], "stats")
             assert "curr_connections 200\r\nSTAT total_connections 200\r\nSTAT rejected_connections 1\r\n" in stats, stats
             eventually(lambda: sorted(count - before.get(name, 0) for name, count in sockets_by_thread().items())[-2:] == shares)
 
             clients.pop().close()
-            eventually(lambda: "curr_connections 199" in ask(clients[0], "stats"))
+            eventually(lambda: "curr_connections 199" in query(clients[0], "stats"))
             resource.prlimit(members[0].pid, resource.RLIMIT_NOFILE, (3, 400))
             delayed, _ = connect(), connect((HOST, 11310))
             eventually(lambda: "failed to accept a connection from another cache node" in log.read_text(), log.read_text)
             resource.prlimit(members[0].pid, resource.RLIMIT_NOFILE, (400, 400))
-            expect(ask(delayed, "mg k"), "EN\r\n")
+            expect(query(delayed, "mg k"), "EN\r\n")
 
 
 def memory():
@@ -665,15 +669,15 @@ def memory():
 
     with Members("--memory", "64") as members, ThreadPoolExecutor(12) as pool:
         for i in range(0, 240, 8):  # Fills all three.
-            talk(0, "".join(f"set k{239 - j} 0 0 {len(value)}\r\n{value}\r\n" for j in range(i, i + 8)))
-        talk(0, "set small 0 0 1\r\nx\r\n")
-        # These need more memory than there is at once, but as they do read, none is disconnected.
+            exchange(0, "".join(f"set k{239 - j} 0 0 {len(value)}\r\n{value}\r\n" for j in range(i, i + 8)))
+        exchange(0, "set small 0 0 1\r\nx\r\n")
+        # These need more memory than is available concurrently, but as they do read, none is disconnected.
         # If this machine stalls them for a second, some rightly are, so we try again.
         expect(eventually(lambda: None not in (counts := list(pool.map(count_values, [get_all] * 12))) and counts), [48] * 12)
         for text, count in ((get_all, 30), (get_all.replace("get", "gat 0"), 30), (f"set a 0 0 {MIB}\r\n{value}", 150),
                             ("get " + "small " * 150_000, 150)):
             connections = hold(text, count)
-            expect(talk(0, "get small\r\n"), "VALUE small 0 1\r\nx\r\nEND\r\n")
+            expect(exchange(0, "get small\r\n"), "VALUE small 0 1\r\nx\r\nEND\r\n")
             if count == 30:
                 expect(count_values("get k0 k1 k2\r\n"), 3)
             for connection in connections:
@@ -708,7 +712,7 @@ def slow_clients():
     with Members("--memory", "64", count=1), ThreadPoolExecutor(16) as pool, contextlib.ExitStack() as stack:
         for sent in ("", "x" * 5000) * 400:  # One after the other, they would take longer than PATIENCE.
             stack.enter_context(socket.create_connection(client_address(0))).sendall((store + sent).encode())
-        expect(talk(0, f"{store}{value}\r\n"), "STORED\r\n")
+        expect(exchange(0, f"{store}{value}\r\n"), "STORED\r\n")
         expect(count_values("get big\r\n"), 1)
         eventually(lambda: stat(0, "curr_connections") < 10)
 
@@ -722,9 +726,9 @@ def slow_clients():
 
 
 def fragmentation():
-    """Entries that stay in use leave gaps between them, into which later and larger values don't fit."""
+    """The process stays within twice --memory, even if long-lived entries leave gaps that are too small for later values."""
     def store(count, size):
-        talk(0, "".join(f"set {size}-{next(numbers)} 0 0 {size} noreply\r\n{'x' * size}\r\n" for _ in range(count)))
+        exchange(0, "".join(f"set {size}-{next(numbers)} 0 0 {size} noreply\r\n{'x' * size}\r\n" for _ in range(count)))
 
     numbers = itertools.count()
     with Members("--memory", "64", count=1) as members:
@@ -736,14 +740,14 @@ def fragmentation():
 
 
 def pinned_pages():
-    """A client keeps one tiny entry alive in each page that it has filled, and then fills more pages with larger ones."""
+    """The process stays within twice --memory, even if a client keeps one tiny entry alive in each page and then stores larger values."""
     def store_large_values(batch):
-        talk(0, "".join(f"set {batch}-{i} 0 0 100000 noreply\r\n{'x' * 100_000}\r\n" for i in range(100)))
+        exchange(0, "".join(f"set {batch}-{i} 0 0 100000 noreply\r\n{'x' * 100_000}\r\n" for i in range(100)))
 
     with Members("--memory", "64", count=1) as members:
-        talk(0, "".join(f"set {i} 0 0 250 noreply\r\n{'x' * 250}\r\n" for i in range(185_000)))
+        exchange(0, "".join(f"set {i} 0 0 250 noreply\r\n{'x' * 250}\r\n" for i in range(185_000)))
         for i in range(12):
-            talk(0, "get" + "".join(f" {j}" for j in range(0, 185_000, 10)) + "\r\n")
+            exchange(0, "get" + "".join(f" {j}" for j in range(0, 185_000, 10)) + "\r\n")
             store_large_values(i)
         expect_memory_within(128, members)
         # Once those entries are no longer in use, the cache gets all its room back.
@@ -765,7 +769,7 @@ def waiting_for_memory():
 
     with Members("--memory", "64", count=1), ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
         done = threading.Event()
-        expect(talk(0, f"{store}{value}\r\n"), "STORED\r\n")
+        expect(exchange(0, f"{store}{value}\r\n"), "STORED\r\n")
         connections = [stack.enter_context(socket.create_connection(client_address(0))) for _ in range(200)]
         for each in connections:  # One after the other, they would take longer than PATIENCE.
             each.sendall(f"set other 0 0 {len(value)} noreply\r\n{value[:40_000]}".encode())
@@ -774,16 +778,16 @@ def waiting_for_memory():
         pool.submit(upload_slowly)
         stack.callback(done.set)
         # If this machine stalls the uploads, they are disconnected, and the command gets its memory after all.
-        answer = talk(0, f"{store}{value}\r\nadd big 0 0 1\r\ny\r\n")
-        assert answer in ("SERVER_ERROR out of memory storing object\r\nSTORED\r\n", "STORED\r\nNOT_STORED\r\n"), answer
+        response = exchange(0, f"{store}{value}\r\nadd big 0 0 1\r\ny\r\n")
+        assert response in ("SERVER_ERROR out of memory storing object\r\nSTORED\r\n", "STORED\r\nNOT_STORED\r\n"), response
 
 
 def greedy_client():
-    """A client whose commands take long can't keep the thread from another client's command."""
+    """A client whose commands take long can't starve another client on the same thread."""
     with Members("--threads", "1", count=1) as members:
         greedy, modest = (socket.create_connection(client_address(0), PATIENCE) for _ in range(2))
         eventually(lambda: stat(0, "curr_connections") == 3)
-        members[0].send_signal(signal.SIGSTOP)  # So that the member finds both at once, in this order.
+        members[0].send_signal(signal.SIGSTOP)  # So that the member finds both in the same poll, in this order.
         os.waitpid(members[0].pid, os.WUNTRACED)
         greedy.sendall(b"stats\r\n" * 20 + b"quit\r\n")
         modest.sendall(b"get missing\r\n")
@@ -811,8 +815,8 @@ def count_values(request):
         return count if words else None
 
 
-def descriptors():
-    """Clients that take all that they can get leave enough for a member that joins."""
+def descriptor_reserve():
+    """Even if clients open as many connections as they can, enough descriptors remain for a member that joins."""
     with Members() as members:
         members.start(3, files=256)
         first = socket.create_connection(client_address(3), PATIENCE)
@@ -854,7 +858,7 @@ def translated_addresses():
 
 
 def changed_address():
-    """A member that listens on all addresses tells its peers the one that its host has now."""
+    """A member that listens on all addresses advertises the new address when its host's address changes."""
     def advertised():
         control = http.client.HTTPConnection(HOST, 11330, timeout=PATIENCE)
         control.request("GET", "/members")
@@ -870,15 +874,15 @@ def changed_address():
 
 
 def fill(value):
-    expect(talk(0, "".join(f"set k{i} 0 0 1\r\n{value}\r\n" for i in range(500))), "STORED\r\n" * 500)
+    expect(exchange(0, "".join(f"set k{i} 0 0 1\r\n{value}\r\n" for i in range(500))), "STORED\r\n" * 500)
 
 
 def hits(n, value):
-    return talk(n, "get" + "".join(f" k{i}" for i in range(500)) + "\r\n").count(f"\n{value}\r")
+    return exchange(n, "get" + "".join(f" k{i}" for i in range(500)) + "\r\n").count(f"\n{value}\r")
 
 
 def rolling_restart():
-    """Encrypted, without pauses, and while counters are incremented: no miss, no old value, no lost write."""
+    """A rolling restart of an encrypted cluster, without pauses and under concurrent increments, causes no miss, stale value or lost write."""
     finished = threading.Event()
 
     def count():
@@ -886,10 +890,10 @@ def rolling_restart():
         while not finished.is_set():
             i = random.randrange(500)
             try:
-                reply = talk(random.randrange(3), f"add c{i} 0 0 1 noreply\r\n0\r\nincr c{i} 1\r\n")
+                reply = exchange(random.randrange(3), f"add c{i} 0 0 1 noreply\r\n0\r\nincr c{i} 1\r\n")
             except ConnectionError:
                 continue
-            if reply:  # A member that leaves answers each command that it has begun.
+            if reply:  # A member that leaves responds to each command that it has begun.
                 counts[i] += 1
                 expect(reply, f"{counts[i]}\r\n")
         return sum(counts)
@@ -910,8 +914,8 @@ def rolling_restart():
             assert counting.result() > 0
 
 
-def failures():
-    """With two replicas, neither a crash nor a freeze loses an entry or brings an old one back."""
+def crash_and_freeze():
+    """With two replicas, neither a crash nor a freeze loses an entry or restores a replaced value."""
     with Members("--replicas", "2") as members:
         fill("a")
         members[1].kill()
@@ -929,17 +933,17 @@ def failures():
 
 
 def bootstrap_expect():
-    """A member says that it is ready only when the expected members have met."""
+    """A member reports that it is ready only when the expected number of members have joined."""
     with Members("--bootstrap-expect", "2", count=0) as members:
         members.start(0, wait=False)
         expect(select.select([members[0].stdout], [], [], 1)[0], [])
         members.start(1)
         expect(members[0].stdout.readline(), b"ready\n")
-        expect(talk(0, "set k 0 0 1\r\nv\r\n"), "STORED\r\n")
+        expect(exchange(0, "set k 0 0 1\r\nv\r\n"), "STORED\r\n")
 
 
 def metrics():
-    """The control address counts hits, misses and moves, and names an address that clients can use."""
+    """The HTTP API reports hits, misses and moves, and an address that clients can use."""
     def fetch(path):
         control = http.client.HTTPConnection(HOST, 11333, timeout=PATIENCE)
         control.request("GET", path)
@@ -982,7 +986,7 @@ def readiness():
 
 
 def drain():
-    """When a drain has been waited for, a kill loses nothing."""
+    """Killing a member after its drain has completed loses no entry."""
     with Members() as members:
         members.start(3, "--control", f"{HOST}:11333")
         fill("a")
@@ -996,26 +1000,26 @@ def drain():
 
 
 def pins():
-    """Operators and outside clients get one answer, whether or not they name the ring, and it leads to the clients' port."""
-    def ask(method, path):
+    """A pin moves its key, and the HTTP API reports the same owner and client port whether or not the request specifies the ring."""
+    def query(method, path):
         control = http.client.HTTPConnection(HOST, 11333, timeout=PATIENCE)
         control.request(method, path)
-        answer = control.getresponse()
-        expect(answer.status, 200)
-        return answer.read()
+        response = control.getresponse()
+        expect(response.status, 200)
+        return response.read()
 
     with Members(count=1) as members:
         members.start(3, "--control", f"{HOST}:11333", "--pin", "a")
-        expect(talk(0, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
+        expect(exchange(0, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
         eventually(lambda: (stat(3, "curr_items"), stat(0, "curr_items")) == (1, 0))
         for holder, other in (0, 3), (3, 0):
-            ask("POST", f"/pin?key=a&member={holder}&timeout_ms=50000")
+            query("POST", f"/pin?key=a&member={holder}&timeout_ms=50000")
             eventually(lambda: (stat(holder, "curr_items"), stat(other, "curr_items")) == (1, 0))
             for ring in "", "memcache":
-                owner = json.loads(ask("GET", f"/owner?key=a&ring={ring}"))
+                owner = json.loads(query("GET", f"/owner?key=a&ring={ring}"))
                 expect((owner["owner"], owner["service"]), (str(holder), f"{HOST}:1130{holder}"))
-        eventually(lambda: ask("GET", "/ring/table") == ask("GET", "/ring/table?ring=memcache"))
-        assert f"memcache{chr(len(HOST) + 6)}{HOST}:11300".encode() in ask("GET", "/ring/table")
+        eventually(lambda: query("GET", "/ring/table") == query("GET", "/ring/table?ring=memcache"))
+        assert f"memcache{chr(len(HOST) + 6)}{HOST}:11300".encode() in query("GET", "/ring/table")
 
 
 globals()[sys.argv[2]]()

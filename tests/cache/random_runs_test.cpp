@@ -99,7 +99,7 @@ void cause_any_event(shard_simulator& world) {
   if (event == 13) world.gossip_works = false;
   if (event == 14) world.breaks_per_thousand = 30;
   if (event == 15) at.node->group().met_incompatible_group("it differs", random.chance(1, 2));
-  if (event == 16) {  // The process is restarted at once.
+  if (event == 16) {  // The process is restarted immediately.
     world.crash(at.index);
     world.start(at.index);
   }
@@ -134,7 +134,7 @@ void run_group(std::uint64_t seed) {
       [&](auto& at) { at.entries.set_limit(seed % 5 == 0 ? 8000 : 1 << 20); });
   world.step_time = one_of(choices, {5ms, 10ms, 10ms});
   world.allow_two_owners = true;
-  world.cuts_reject = choices.chance(1, 4);
+  world.cuts_refuse_connections = choices.chance(1, 4);
   world.has_sidecars = choices.chance(1, 4);
   world.indirect_probes = choices.chance(1, 2);
   world.take_all_when_isolated = choices.chance(1, 2);
@@ -167,7 +167,7 @@ struct forwarder_outputs final : detail::effects {
   void send(detail::node_id to, const detail::message& outgoing) override {
     const auto& request = std::get<detail::shard_request>(outgoing.body);
     trace.add(to, request.id, request.timeout_ms);
-    unanswered.emplace_back(to, request.id);
+    outstanding.emplace_back(to, request.id);
   }
   void complete(detail::call_id id, detail::outcome result, std::string body) override {
     trace.add(id, result, body);
@@ -177,10 +177,10 @@ struct forwarder_outputs final : detail::effects {
 
   trace_checksum trace;
   std::set<detail::call_id> waiting;
-  std::vector<std::pair<detail::node_id, detail::call_id>> unanswered;
+  std::vector<std::pair<detail::node_id, detail::call_id>> outstanding;
 };
 
-TEST_CASE("a forwarder completes each request once, whatever the members answer") {
+TEST_CASE("a forwarder completes each request exactly once, however the members respond") {
   using detail::outcome;
   const lifering::cache_node_options settings{.peer_timeout = 30ms, .max_requests = 4};
   forwarder_outputs out;
@@ -197,12 +197,12 @@ TEST_CASE("a forwarder completes each request once, whatever the members answer"
              .kind = one_of(random, {operation::read, operation::write, operation::clear}),
              .timeout_ms = one_of(random, {0U, 20U, 60U, 100U})});
       }
-      if (!out.unanswered.empty() && random.chance(1, 2)) {
-        const auto [member, answered] = out.unanswered.back();
-        if (random.chance(3, 4)) out.unanswered.pop_back();
+      if (!out.outstanding.empty() && random.chance(1, 2)) {
+        const auto [member, request_id] = out.outstanding.back();
+        if (random.chance(3, 4)) out.outstanding.pop_back();
         const outcome result =
             one_of(random, {outcome::done, outcome::busy, outcome::unavailable, outcome::unknown});
-        requests.on_response(member, {answered, result, "body"});
+        requests.on_response(member, {request_id, result, "body"});
       }
       if (random.chance(1, 30)) requests.disconnected(1 + random.below(4));
       requests.advance();
@@ -210,14 +210,14 @@ TEST_CASE("a forwarder completes each request once, whatever the members answer"
     }
     requests.abort();
     REQUIRE(out.waiting.empty());
-    out.unanswered.clear();
+    out.outstanding.clear();
   }
   report_trace(out.trace.value(), 1);
 }
 
 // The store.
 
-/// Returns a checksum of all that the stores answered.
+/// Returns a checksum of all that the stores returned.
 std::uint64_t run_store(std::uint64_t seed) {
   using time_point = register_store::clock::time_point;
   rng random(seed);
@@ -275,7 +275,7 @@ std::uint64_t run_store(std::uint64_t seed) {
   return trace.value();
 }
 
-TEST_CASE("one seed decides what a store keeps and evicts") {
+TEST_CASE("two runs with the same seed make a store keep and evict the same entries") {
   for (std::uint64_t seed = 0; seed < runs(20); ++seed) {
     CAPTURE(seed);
     const std::uint64_t first = run_store(seed);
@@ -290,7 +290,7 @@ TEST_CASE("one seed decides what a store keeps and evicts") {
 /// random.
 class loading_run {
  public:
-  /// With `has_large_values`, many keys are loaded at once, and each value has 1 MB.
+  /// With `has_large_values`, many keys are loaded concurrently, and each value has 1 MB.
   loading_run(std::uint64_t seed, bool has_large_values)
       : random_(seed), has_large_values_(has_large_values) {
     now = 1h;
@@ -347,11 +347,11 @@ class loading_run {
       }
       run.after(time, [this, call = next.id] { machine.on_call_returned(call); });
     }
-    void answer(single_flight::caller_id to, text_result outcome, bool is_hit) override {
+    void complete_get(single_flight::caller_id to, text_result outcome, bool is_hit) override {
       trace_checksum one;
       one.add(to, outcome.error.value(), outcome.message, is_hit);
       add_bytes(one, outcome.value);
-      run.answers_ += one.value();
+      run.results_ += one.value();
       REQUIRE(callers.erase(to) == 1);
     }
     void count_failed_load() override { run.trace_.add(id, "failed"); }
@@ -479,7 +479,7 @@ class loading_run {
         events_.extract(events_.begin()).mapped()();
       for (member& each : members_) {
         each.machine.advance();
-        trace_.add(each.machine.next_deadline().count(), answers_);
+        trace_.add(each.machine.next_deadline().count(), results_);
       }
     } while (!events_.empty() && events_.begin()->first <= now && random_.chance(3, 4));
   }
@@ -502,8 +502,8 @@ class loading_run {
   std::deque<member> members_;
   std::multimap<instant, std::function<void()>> events_;
   trace_checksum trace_;
-  /// The sum of the answers' checksums, since stop() answers its callers in any order.
-  std::uint64_t answers_ = 0;
+  /// The sum of the results' checksums, since stop() completes its callers in any order.
+  std::uint64_t results_ = 0;
   std::uint64_t last_caller_ = 0;
   std::uint64_t last_value_ = 0;
 
@@ -513,7 +513,7 @@ class loading_run {
   detail::node_id removed_ = 0;
 };
 
-TEST_CASE("no caller is answered twice, however slow or faulty the loaders and the store are") {
+TEST_CASE("no get is completed twice, however slow or faulty the loaders and the store are") {
   for (std::uint64_t seed = 0; seed < runs(120); ++seed) {
     CAPTURE(seed);
     loading_run(seed, seed % 30 == 29);

@@ -18,18 +18,18 @@ using lifering::cache_detail::load_failure;
 using lifering::cache_detail::load_lock;
 using lifering::cache_detail::record;
 
-const record plain{.answer = record::kind::value, .version = 7, .value = "v"};
+const record plain{.content = record::kind::value, .version = 7, .value = "v"};
 const load_lock lock{.id = 8, .holder = 9, .deadline = instant(4000)};
 
-TEST_CASE("the cache's recorded records are read, and written again in the same way") {
+TEST_CASE("cache records encode to their recorded bytes, and survive a round trip") {
   const auto check = [](const record& meant, const std::string& digits) {
     const std::string recording = bytes_from_hex(digits);
     CHECK(meant.encode({}) == recording);
     CHECK(record::decode(recording, {}).encode({}) == recording);
   };
   check(plain, "01 0700000000000000 76");
-  check({.answer = record::kind::not_found, .version = 7}, "02 0700000000000000");
-  check({.answer = record::kind::value, .version = 7, .omits_value = true}, "21 0700000000000000");
+  check({.content = record::kind::not_found, .version = 7}, "02 0700000000000000");
+  check({.content = record::kind::value, .version = 7, .omits_value = true}, "21 0700000000000000");
 
   record full = plain;
   full.refresh_at = instant(-1000);
@@ -50,7 +50,7 @@ TEST_CASE("the cache's recorded records are read, and written again in the same 
 static_assert(static_cast<int>(lifering::errc::not_found) == 19);
 static_assert(static_cast<int>(lifering::errc::keys_lost) == 42);
 
-TEST_CASE("the cache's requests are written as they were recorded") {
+TEST_CASE("cache requests encode to their recorded bytes") {
   CHECK(cache_store::lookup(0).empty());
   CHECK(cache_store::lookup(7) == bytes_from_hex("0700000000000000"));
   CHECK(cache_store::acquire(7, 6, lock) ==

@@ -32,7 +32,7 @@ class simulated_cache {
     int oldest_allowed = 0;  ///< The row's number when the last remove() before this call began.
   };
 
-  /// What is wrong with one member's way to the database.
+  /// The fault in one member's access to the database.
   enum class loader_fault { none, fails, hangs, is_slow, times_out };
 
   simulated_cache(std::uint64_t seed, const lifering::cache_node_options& node, std::size_t running,
@@ -160,13 +160,13 @@ class simulated_cache {
       after(time, [this, id = next.id] { machine.on_call_returned(id); });
     }
 
-    void answer(single_flight::caller_id to, outcome found, bool is_hit) override {
+    void complete_get(single_flight::caller_id to, outcome found, bool is_hit) override {
       all.world.trace.add(to, found.error.value(), found.value.size(), is_hit);
-      call& answered = *all.calls.at(to - 1);
-      if (answered.got) throw std::logic_error("a get was answered twice");
+      call& completed = *all.calls.at(to - 1);
+      if (completed.got) throw std::logic_error("a get was completed twice");
       --callers;
-      answered.got = std::move(found);
-      answered.took = all.world.now - answered.began;
+      completed.got = std::move(found);
+      completed.took = all.world.now - completed.began;
     }
     void count_failed_load() override { all.world.trace.add(index); }
     load_id near_version(const std::string& key) override { return near[key].first; }

@@ -19,8 +19,8 @@ lifering::cache_node_options with_replicas(std::uint64_t replicas) {
           .partition_timeout = 1min};
 }
 
-/// Asks for the key on each of three hosts, and returns what they have after that time.
-std::string ask_all(simulated_cache& cache, detail::duration time) {
+/// Gets the key on each of three hosts, and returns what they have after that time.
+std::string get_on_three_hosts(simulated_cache& cache, detail::duration time) {
   const std::array calls{cache.get(0, "key"), cache.get(1, "key"), cache.get(2, "key")};
   cache.world.run_for(time);
   std::string text;
@@ -102,14 +102,14 @@ void changes_and_faults(std::uint64_t seed) {
   }
 }
 
-enum class sickness : std::uint8_t {
+enum class member_fault : std::uint8_t {
   loader_fails,
   loader_hangs,
   loader_is_slow,
   loader_flaps,
   thread_is_starved,
   link_flaps,
-  // These last without a pause, and gets can tell. So only the first ones may wait.
+  // These faults are continuous and detectable, so only the first gets may wait.
   large_packets_are_lost,
   port_is_closed,
   sends_nothing,
@@ -118,32 +118,42 @@ enum class sickness : std::uint8_t {
 };
 
 /// Call it for each step of 10 ms.
-void apply_sickness(simulated_cache& cache, std::size_t index, sickness kind, std::uint64_t step) {
-  shard_simulator::host& sick = cache.world.hosts[index];
+void apply_fault(simulated_cache& cache, std::size_t index, member_fault kind, std::uint64_t step) {
+  shard_simulator::host& unhealthy = cache.world.hosts[index];
   loader_fault& loader = cache.loader_faults[index];
   const bool is_down = step / 40 % 2 == 0;
-  if (kind == sickness::loader_fails) loader = loader_fault::fails;
-  if (kind == sickness::loader_hangs) loader = loader_fault::hangs;
-  if (kind == sickness::loader_is_slow) loader = loader_fault::is_slow;
-  if (kind == sickness::loader_flaps) loader = is_down ? loader_fault::hangs : loader_fault::none;
-  if (kind == sickness::thread_is_starved) sick.frozen = step % 16 != 0;
-  if (kind == sickness::large_packets_are_lost) sick.loses_large_packets = true;
-  if (kind == sickness::port_is_closed) sick.firewalled = true;
+  if (kind == member_fault::loader_fails) loader = loader_fault::fails;
+  if (kind == member_fault::loader_hangs) loader = loader_fault::hangs;
+  if (kind == member_fault::loader_is_slow) loader = loader_fault::is_slow;
+  if (kind == member_fault::loader_flaps)
+    loader = is_down ? loader_fault::hangs : loader_fault::none;
+  if (kind == member_fault::thread_is_starved) unhealthy.frozen = step % 16 != 0;
+  if (kind == member_fault::large_packets_are_lost) unhealthy.loses_large_packets = true;
+  if (kind == member_fault::port_is_closed) unhealthy.firewalled = true;
   for (shard_simulator::host& other : cache.world.hosts) {
     if (other.index == index) continue;
-    if (kind == sickness::link_flaps)
-      sick.cut_towards[other.index] = other.cut_towards[index] = is_down;
-    if (kind == sickness::sends_nothing) sick.cut_towards[other.index] = true;
-    if (kind == sickness::receives_nothing) other.cut_towards[index] = true;
+    if (kind == member_fault::link_flaps)
+      unhealthy.cut_towards[other.index] = other.cut_towards[index] = is_down;
+    if (kind == member_fault::sends_nothing) unhealthy.cut_towards[other.index] = true;
+    if (kind == member_fault::receives_nothing) other.cut_towards[index] = true;
   }
 }
 
 /// Hosts 1 to 3 read, remove and clear popular keys that keep expiring. After a second, host 4 may
-/// leave or crash, or host 5 may join. Host 0 is unhealthy all the time, or the one that moves
-/// becomes so on its way, or two hosts are.
-void sick_members(std::uint64_t seed) {
-  constexpr auto sickness_count = static_cast<std::uint64_t>(sickness::count);
-  enum : std::uint64_t { nothing, leaves, crashes, joins, leaves_ill, joins_ill, two_ill, events };
+/// leave or crash, or host 5 may join. Either host 0 is unhealthy throughout, or the joining or
+/// leaving host becomes unhealthy, or two hosts are unhealthy.
+void unhealthy_members(std::uint64_t seed) {
+  constexpr auto fault_count = static_cast<std::uint64_t>(member_fault::count);
+  enum : std::uint64_t {
+    nothing,
+    leaves,
+    crashes,
+    joins,
+    unhealthy_leaves,
+    unhealthy_joins,
+    two_unhealthy,
+    events
+  };
   const auto event = seed % events;
   const auto extra = seed / 3 % 2 == 0 ? 0ms : 300ms;
   auto node = with_replicas(1 + seed / 11 % 2);
@@ -154,22 +164,24 @@ void sick_members(std::uint64_t seed) {
   shard_simulator& world = cache.world;
   cache.value_size = 2000;
 
-  std::map<std::size_t, sickness> sick;
-  sick[event == leaves_ill  ? 4
-       : event == joins_ill ? 5
-                            : 0] = static_cast<sickness>(seed % sickness_count);
-  if (event == two_ill) sick[4] = static_cast<sickness>(world.random.below(sickness_count));
+  std::map<std::size_t, member_fault> unhealthy;
+  unhealthy[event == unhealthy_leaves  ? 4
+            : event == unhealthy_joins ? 5
+                                       : 0] = static_cast<member_fault>(seed % fault_count);
+  if (event == two_unhealthy)
+    unhealthy[4] = static_cast<member_fault>(world.random.below(fault_count));
   const std::uint64_t onset = 100 + world.random.below(20);
 
   std::vector<std::shared_ptr<simulated_cache::call>> healthy;
   for (std::uint64_t step = 0; step < 600; ++step) {
     const std::string key = std::to_string(world.random.below(12));
-    if (step == 100 && (event == leaves || event == leaves_ill)) world.hosts[4].leaving = true;
-    if (step == 100 && (event == joins || event == joins_ill)) world.start(5);
+    if (step == 100 && (event == leaves || event == unhealthy_leaves))
+      world.hosts[4].leaving = true;
+    if (step == 100 && (event == joins || event == unhealthy_joins)) world.start(5);
     if (step == 100 && event == crashes) cache.crash(4);
-    for (const auto& [index, kind] : sick) {
+    for (const auto& [index, kind] : unhealthy) {
       const shard_simulator::host& host = world.hosts[index];
-      if (index == 0 || step >= onset) apply_sickness(cache, index, kind, step);
+      if (index == 0 || step >= onset) apply_fault(cache, index, kind, step);
       if (host.node && !host.frozen && !host.leaving) cache.get(index, key);
     }
     const std::size_t index = 1 + world.random.below(3);
@@ -183,8 +195,9 @@ void sick_members(std::uint64_t seed) {
     healthy.insert(healthy.end(), cache.calls.begin() + before, cache.calls.end());
     world.run_for(10ms);
   }
-  const bool is_evident = std::ranges::all_of(
-      sick, [](const auto& each) { return each.second >= sickness::large_packets_are_lost; });
+  const bool is_evident = std::ranges::all_of(unhealthy, [](const auto& each) {
+    return each.second >= member_fault::large_packets_are_lost;
+  });
   const detail::instant known_since = world.now - 1500ms;
   world.run_for(3s);
   cache.verify();
@@ -195,15 +208,15 @@ void sick_members(std::uint64_t seed) {
   }
 }
 
-TEST_CASE("no get fails on a healthy member, however others are unhealthy") {
-  sweep(0, 5, {sick_members});
+TEST_CASE("no get fails on a healthy member, whatever faults other members have") {
+  sweep(0, 5, {unhealthy_members});
 }
 
-TEST_CASE("no get fails on a healthy member in four hundred more runs", "[long]") {
-  sweep(5, 205, {sick_members});
+TEST_CASE("no get fails on a healthy member, with more seeds", "[long]") {
+  sweep(5, 205, {unhealthy_members});
 }
 
-TEST_CASE("callers that wait for another member's load don't use up the places for callers") {
+TEST_CASE("callers that wait for another member's hung load don't exhaust max_requests") {
   auto node = with_replicas(1);
   node.max_requests = 200;
   simulated_cache cache(1, node, 2, {});
@@ -221,7 +234,7 @@ TEST_CASE("callers that wait for another member's load don't use up the places f
   CHECK(cache.get(0, "199")->got.value().error == lifering::errc::busy);
 }
 
-TEST_CASE("a member whose loader fails doesn't keep the others on an old value") {
+TEST_CASE("if one member's loader fails, other members still refresh the value") {
   simulated_cache cache(
       1, with_replicas(1), 2,
       {.expiry = 2s, .refresh_ahead = 1s, .stale_if_error = 1h, .load_timeout = 1s});
@@ -238,11 +251,11 @@ TEST_CASE("a member whose loader fails doesn't keep the others on an old value")
   CHECK(cache.loads_at[1] >= 4);
 }
 
-TEST_CASE("loads whose callers have gone before their turn hold up nobody") {
+TEST_CASE("queued loads whose callers have timed out or canceled are dropped") {
   simulated_cache cache(1, with_replicas(1), 2, {.loaders = 2});
   cache.load_time = 500ms;
-  const bool is_cut_off = GENERATE(false, true);  // Then the loads have no load locks.
-  if (is_cut_off) cache.world.partition(1);
+  const bool is_isolated = GENERATE(false, true);  // Then the loads have no load locks.
+  if (is_isolated) cache.world.partition(1);
   cache.world.run_for(1s);
   cache.get(0, "a");
   cache.get(0, "b");
@@ -262,7 +275,7 @@ TEST_CASE("loads whose callers have gone before their turn hold up nobody") {
   CHECK(cache.loads_at[0] == 3);
 }
 
-TEST_CASE("a get waits for another member's load for half of its time") {
+TEST_CASE("a get waits for another member's load for half of its timeout, and then loads locally") {
   simulated_cache cache(1, with_replicas(1), 3, {});
   cache.loader_faults[0] = loader_fault::hangs;
   cache.get(0, "key");
@@ -279,7 +292,7 @@ TEST_CASE("a get waits for another member's load for half of its time") {
   CHECK(cache.loads == 3);  // One for each member.
 }
 
-TEST_CASE("a member whose load has failed leaves the next load to one that waits") {
+TEST_CASE("after a member's load has failed, a waiting member gets the next load lock") {
   simulated_cache cache(GENERATE(1U, 2U, 3U), with_replicas(1), 3, {.load_timeout = 2s});
   const std::string key = key_of(cache.world, 0);  // So host 0 would be the quickest.
   cache.loader_faults[0] = GENERATE(loader_fault::fails, loader_fault::hangs);
@@ -317,7 +330,8 @@ TEST_CASE(
   CHECK(loads_for("afterwards") == 1);
 }
 
-TEST_CASE("while the database is down, the members don't wait for each other's failures in turn") {
+TEST_CASE(
+    "while the database is down, members don't wait for each other's failed loads one by one") {
   simulated_cache cache(1, with_replicas(1), 6, {});
   cache.load_time = 500ms;
   cache.database_is_down = true;
@@ -329,14 +343,14 @@ TEST_CASE("while the database is down, the members don't wait for each other's f
   CHECK(cache.loads == 6);
 }
 
-TEST_CASE("while no member takes keys, a get takes only as long as its load") {
+TEST_CASE("while all members have weight 0, a get takes only as long as its load") {
   simulated_cache cache(1, with_replicas(1), 0, {});
   for (std::size_t i = 0; i < 3; ++i) {
     cache.world.start(i);
     cache.world.hosts[i].weight = 0;
   }
   cache.world.run_for(1s);
-  CHECK(ask_all(cache, 150ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 150ms) == "0 0 0 ");
   std::string reason;
   cache.world.submit_with(
       0, {.kind = detail::operation::clear, .timeout_ms = 100, .waits_for_deadline = true},
@@ -345,7 +359,7 @@ TEST_CASE("while no member takes keys, a get takes only as long as its load") {
   CHECK(reason == "no member is available to own the key: all members are joining or drained");
 }
 
-TEST_CASE("only the first gets wait for an owner that answers only pings, and it is named") {
+TEST_CASE("an owner that responds only to pings delays only the first gets, and is reported") {
   simulated_cache cache(1, with_replicas(1), 3, {});
   shard_simulator& world = cache.world;
   cache.value_size = 2000;
@@ -381,7 +395,7 @@ TEST_CASE("only the first gets wait for an owner that answers only pings, and it
   CHECK(cache.loads == loads);
 }
 
-TEST_CASE("gets don't queue for long behind a congested link to an owner, and it is named") {
+TEST_CASE("a congested link to an owner delays gets only briefly, and the owner is reported") {
   simulated_cache cache(1, with_replicas(1), 2, {.near_time = 0ms});
   shard_simulator& world = cache.world;
   cache.value_size = 20'000;
@@ -403,7 +417,7 @@ TEST_CASE("gets don't queue for long behind a congested link to an owner, and it
   CHECK(is_named);
 }
 
-TEST_CASE("a newcomer that waits for a sick member's report doesn't empty the others' cache") {
+TEST_CASE("a new node that waits for an unhealthy member's report doesn't empty its peers' cache") {
   auto node = with_replicas(2);
   node.shard_bits = 8;  // So that a report is a large packet.
   node.partition_timeout = 2s;
@@ -426,7 +440,7 @@ TEST_CASE("a newcomer that waits for a sick member's report doesn't empty the ot
   CHECK(cache.loads == 1);
 }
 
-TEST_CASE("a copy to a newcomer that answers only pings doesn't hold up the shard's changes") {
+TEST_CASE("a copy to a new node that responds only to pings doesn't block writes to the shard") {
   simulated_cache cache(1, with_replicas(1), 1, {.near_time = 0ms});
   shard_simulator& world = cache.world;
   const auto keys = numbered_keys(16);
@@ -448,7 +462,7 @@ TEST_CASE("a copy to a newcomer that answers only pings doesn't hold up the shar
   }
 }
 
-TEST_CASE("an idle large group takes none of its members for unresponsive") {
+TEST_CASE("an idle large group reports none of its members as unresponsive") {
   const large_group_rules rules;
   simulated_cache cache(GENERATE(1U, 2U), with_replicas(2), 6, {});
   for (int step = 0; step < 1500; ++step) {
@@ -460,7 +474,7 @@ TEST_CASE("an idle large group takes none of its members for unresponsive") {
   }
 }
 
-TEST_CASE("many keys share their requests, as hits and while another member loads them") {
+TEST_CASE("lookups of many keys are batched, both for hits and while another member loads them") {
   simulated_cache cache(1, with_replicas(1), 3, {});
   const auto keys = numbered_keys(200);
   const auto& forwarded = cache.world.hosts[1].counters.forwarded;
@@ -481,7 +495,7 @@ TEST_CASE("many keys share their requests, as hits and while another member load
   CHECK(forwarded - before == 2);
 }
 
-TEST_CASE("a batch stays one call of the loader when it is refreshed, or loaded without a lock") {
+TEST_CASE("a batch needs only one loader call when it is refreshed, or loaded without load locks") {
   simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = 1s});
   const bool first_hangs = GENERATE(false, true);
   if (first_hangs) cache.loader_faults[0] = loader_fault::hangs;
@@ -494,7 +508,7 @@ TEST_CASE("a batch stays one call of the loader when it is refreshed, or loaded 
   CHECK(cache.loader_calls == 2);
 }
 
-TEST_CASE("clearing by a prefix leaves other keys to their owners and their backups") {
+TEST_CASE("clearing a prefix keeps the other keys on their owners and backups") {
   simulated_cache cache(1, with_replicas(GENERATE(2U, 3U)), 3, {});
   for (const std::string& key : numbered_keys(20))
     cache.get_many(0, {"a" + key, "b" + key});
@@ -533,10 +547,11 @@ struct departed_host final : detail::effects {
   /// Writes the value, or erases the key if it is empty. Calls `then` once the request is sent.
   detail::outcome change(
       const std::string& value, const std::function<void()>& then = [] {}) {
-    return ask(value.empty() ? detail::operation::clear : detail::operation::write, value, then);
+    return execute(value.empty() ? detail::operation::clear : detail::operation::write, value,
+                   then);
   }
 
-  detail::outcome ask(
+  detail::outcome execute(
       detail::operation kind, const std::string& value = {},
       const std::function<void()>& then = [] {}) {
     ended.reset();
@@ -569,19 +584,19 @@ struct departed_host final : detail::effects {
   std::optional<detail::outcome> ended;
 };
 
-TEST_CASE("a node that has left makes its requests through any member that still answers") {
+TEST_CASE("a node that has left forwards its requests to any member that still responds") {
   using detail::outcome;
   departed_host left;
   CHECK(left.change("first") == outcome::done);
   CHECK(left.stored() == "first");
 
-  SECTION("an erasure doesn't wait for a silent member") {
+  SECTION("an erasure doesn't wait for an unresponsive member") {
     left.ignores[0] = true;
     CHECK(left.change("") == outcome::done);
     CHECK(left.stored().empty());
     CHECK(left.change("second") == outcome::done);
   }
-  SECTION("a write that may have been executed is not repeated") {
+  SECTION("a write that may have been executed is not retried") {
     left.ignores[0] = true;
     const bool is_gone = GENERATE(false, true);
     CHECK(left.change("lost", [&] {
@@ -590,55 +605,58 @@ TEST_CASE("a node that has left makes its requests through any member that still
     CHECK(left.stored() == "first");
     CHECK(left.change("second") == outcome::done);
   }
-  SECTION("a write that a member has refused goes to the next") {
+  SECTION("a write that a member has rejected goes to the next member") {
     left.ignores[0] = true;
-    const outcome refusal = GENERATE(outcome::busy, outcome::unavailable);
-    const auto refuse = [&] { left.changes.on_response(left.members[0], {left.last_id, refusal}); };
-    CHECK(left.change("second", refuse) == outcome::done);
+    const outcome rejection = GENERATE(outcome::busy, outcome::unavailable);
+    const auto reject = [&] {
+      left.changes.on_response(left.members[0], {left.last_id, rejection});
+    };
+    CHECK(left.change("second", reject) == outcome::done);
   }
-  SECTION("requests are limited, and an abort ends them") {
+  SECTION("requests beyond max_requests are rejected, and abort() fails the pending ones") {
     const lifering::cache_node_options only_one{.max_requests = 1};
     detail::forwarder narrow(only_one, left, left.members);
     narrow.submit({.id = 8, .timeout_ms = 900});
     CHECK(narrow.next_deadline() == only_one.peer_timeout);
     narrow.submit({.id = 9, .timeout_ms = 900});
-    narrow.on_response(left.members[1], {8, outcome::done});  // It wasn't asked.
+    narrow.on_response(left.members[1],
+                       {8, outcome::done});  // The request wasn't sent to this member.
     CHECK(left.ended == outcome::busy);
     narrow.abort();
     CHECK(left.ended == outcome::unknown);
   }
-  SECTION("a read doesn't wait for a silent member, and only the first waits for silent members") {
+  SECTION("a read skips an unresponsive member, and only the first read waits if none responds") {
     left.ignores[0] = true;
-    CHECK(left.ask(detail::operation::read) == outcome::done);
+    CHECK(left.execute(detail::operation::read) == outcome::done);
     left.ignores = {true, true, true};
     const detail::instant began = left.world.now;
-    CHECK(left.ask(detail::operation::read) == outcome::unknown);
-    CHECK(left.ask(detail::operation::read) == outcome::unavailable);
+    CHECK(left.execute(detail::operation::read) == outcome::unknown);
+    CHECK(left.execute(detail::operation::read) == outcome::unavailable);
     CHECK(left.world.now == began + 400ms);
     left.ignores = {};
     CHECK(left.change("second") == outcome::done);
   }
-  SECTION("all members have gone") {
+  SECTION("a request fails if all members are disconnected") {
     for (const detail::node_id each : left.members)
       left.changes.disconnected(each);
     CHECK(left.change("") == outcome::unavailable);
   }
-  SECTION("a node that never was a member is refused") {
+  SECTION("a node that was never a member is rejected") {
     left.self = 1'000'000;
     CHECK(left.change("forged") == outcome::unavailable);
     CHECK(left.stored() == "first");
   }
 }
 
-TEST_CASE("no get returns a removed value, whatever the members and the database do") {
+TEST_CASE("no get returns a removed value under random member and database faults") {
   sweep(0, 4, {changes_and_faults});
 }
 
-TEST_CASE("no get returns a removed value in three hundred more runs", "[long]") {
+TEST_CASE("no get returns a removed value, with more seeds", "[long]") {
   sweep(4, 150, {changes_and_faults});
 }
 
-TEST_CASE("the check of the simulated cache notices a removed value") {
+TEST_CASE("simulated_cache::verify() detects a get that has returned a removed value") {
   simulated_cache cache(1, with_replicas(1), 1, {});
   const auto call = cache.get(0, "key");
   call->oldest_allowed = 1;
@@ -646,25 +664,25 @@ TEST_CASE("the check of the simulated cache notices a removed value") {
   CHECK_THROWS_WITH(cache.verify(), "a removed value was returned");
 }
 
-TEST_CASE("a key is loaded once for all who wait, even if its value is not kept") {
+TEST_CASE("concurrent gets of a key cause one load, even if its value is not cached") {
   simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
   cache.load_time = 300ms;
   const bool is_kept = GENERATE(true, false);
   if (!is_kept) cache.expiry = 0ms;
-  CHECK(ask_all(cache, 500ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 500ms) == "0 0 0 ");
   CHECK(cache.loads == 1);
-  CHECK(ask_all(cache, 500ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 500ms) == "0 0 0 ");
   CHECK(cache.loads == (is_kept ? 1 : 2));
 }
 
-TEST_CASE("those who wait for a value that fits in no store load it side by side") {
+TEST_CASE("members that wait for a value which is too large to store load it concurrently") {
   simulated_cache cache(1, with_replicas(1), 3, {});
   cache.load_time = 500ms;
   cache.value_size = shard_simulator::max_bytes + 1;
-  CHECK(ask_all(cache, 1300ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 1300ms) == "0 0 0 ");
 }
 
-TEST_CASE("a removal goes to the next owner if the first freezes with it, but a set doesn't") {
+TEST_CASE("if the owner freezes, a remove is retried at the next owner, but a set is not") {
   const auto kind = GENERATE(detail::operation::clear, detail::operation::write);
   simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
   shard_simulator& world = cache.world;
@@ -693,51 +711,51 @@ TEST_CASE("a load that ends while the owner pauses doesn't leave its key blocked
   CHECK(first->got.value());
   world.heal();
   world.run_for(200ms);
-  CHECK(ask_all(cache, 100ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 100ms) == "0 0 0 ");
   CHECK(cache.loads == 1);
 }
 
-TEST_CASE("a value that comes after load_timeout is still stored") {
+TEST_CASE("a value that is loaded after load_timeout is still stored") {
   simulated_cache cache(1, with_replicas(1), 3, {.load_timeout = 500ms});
   cache.load_time = 700ms;
   cache.get(0, "key", 300ms);
   cache.world.run_for(900ms);
-  CHECK(ask_all(cache, 100ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 100ms) == "0 0 0 ");
 }
 
 TEST_CASE("with refresh_ahead no caller of a popular key waits") {
   const auto ahead = GENERATE(800ms, 60'000ms);  // At most half of the lifetime is used.
   simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = ahead});
   cache.load_time = 500ms;
-  ask_all(cache, 700ms);
+  get_on_three_hosts(cache, 700ms);
   for (int i = 0; i < 100; ++i)
-    REQUIRE(ask_all(cache, 100ms) == "0 0 0 ");
+    REQUIRE(get_on_three_hosts(cache, 100ms) == "0 0 0 ");
   CHECK(cache.loads >= 6);  // One in every 1.7 to 1.9 s.
   CHECK(cache.loads <= (ahead == 800ms ? 7 : 8));
 }
 
-TEST_CASE("stale_if_error serves the last value for its time, unless that is removed") {
+TEST_CASE("stale_if_error serves the expired value until its limit, unless the key is removed") {
   simulated_cache cache(1, with_replicas(1), 3,
                         {.expiry = 1s, .stale_if_error = 5s, .load_timeout = 500ms});
-  ask_all(cache, 1200ms);
+  get_on_three_hosts(cache, 1200ms);
   cache.database_is_down = true;
   if (GENERATE(false, true)) cache.load_time = 1min;
-  CHECK(ask_all(cache, 700ms) == "0 0 0 ");
+  CHECK(get_on_three_hosts(cache, 700ms) == "0 0 0 ");
   for (int i = 0; i < 30; ++i)
-    REQUIRE(ask_all(cache, 100ms) == "0 0 0 ");
+    REQUIRE(get_on_three_hosts(cache, 100ms) == "0 0 0 ");
   CHECK(cache.loads <= 7);  // One on each member for the first gets, and then one in a second.
 
-  SECTION("its time ends") {
+  SECTION("the limit is reached") {
     cache.world.run_for(1200ms);
   }
-  SECTION("it is removed") {
+  SECTION("the key is removed") {
     cache.change(0, "key");
     cache.world.run_for(200ms);
   }
-  CHECK(ask_all(cache, 700ms) == "fails fails fails ");
+  CHECK(get_on_three_hosts(cache, 700ms) == "fails fails fails ");
 }
 
-TEST_CASE("a caller that joins a hanging load gets the stale value, unless that is removed") {
+TEST_CASE("a caller that joins a hung load gets the stale value, unless the key is removed") {
   simulated_cache cache(1, with_replicas(1), 1, {.expiry = 1s, .stale_if_error = 1min});
   cache.get(0, "key");
   cache.world.run_for(1200ms);
@@ -747,9 +765,9 @@ TEST_CASE("a caller that joins a hanging load gets the stale value, unless that 
   const bool is_removed = GENERATE(false, true);
   if (is_removed) cache.change(0, "key");
   cache.world.run_for(500ms);
-  const auto hasty = cache.get(0, "key", 200ms);
+  const auto with_short_timeout = cache.get(0, "key", 200ms);
   cache.world.run_for(250ms);
-  CHECK(!hasty->got.value() == is_removed);
+  CHECK(!with_short_timeout->got.value() == is_removed);
 }
 
 TEST_CASE("the loader is not called faster than its large values can be stored") {

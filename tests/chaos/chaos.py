@@ -1,11 +1,11 @@
-"""Runs a service as real processes, does to it what Kubernetes, people and bad luck do, and checks lifering's promises.
+"""Runs a service as real processes, subjects it to rollouts, commands and faults, and checks lifering's guarantees.
 
     chaos.py BIN --seed 7             three minutes of random steps
-    chaos.py BIN --seeds 1..100       many such runs, several at once; their output is kept in --logs
+    chaos.py BIN --seeds 1..100       many such runs, several concurrently; their output is kept in --logs
     chaos.py BIN --steps FILE         the steps of a file, such as those that a failed run has printed
 
-BIN is the folder with chaos_service and lifering. It needs root, iproute2, nftables and PostgreSQL. The exit code is 1 if
-a promise was broken; the output then has the steps, and one timeline of all members' logs.
+BIN is the directory with chaos_service and lifering. It needs root, iproute2, nftables and PostgreSQL. The exit code is 1 if
+a guarantee was violated; the output then has the steps, and one timeline of all members' logs.
 """
 import argparse
 import concurrent.futures
@@ -38,27 +38,27 @@ class Run:
         self.operator = steps.Operator(world, int(start.split()[1]), start + " patience=6" * is_lenient)
         self.clients = self.operator.clients = Clients(world)
         self.violations = self.operator.violations
-        self.await_whole()
+        self.await_recovery()
         self.level = None if is_lenient else world.live()[0].resources()
 
     def play(self, line):
         self.lines.append(line)
         self.world.note("operator", line)
-        parts = [part.split() if "+" in part else [0, *part.split()] for part in line.split("&")]
-        promises = set().union(*(steps.STEPS[name].excuses for _, name, *_ in parts))
-        if parts[0][1] == "kill" and sum(pod.settings.get("replicas") == 2 for pod in self.world.live()) > 1:
-            promises.remove("entries")  # Each has a backup.
-        if len(parts) > 1 and promises:  # A member that has to leave during a fault may be unable to store its tenants.
-            promises |= checks.FAULT
+        parsed_steps = [step.split() if "+" in step else [0, *step.split()] for step in line.split("&")]
+        guarantees = set().union(*(steps.STEPS[name].excuses for _, name, *_ in parsed_steps))
+        if parsed_steps[0][1] == "kill" and sum(pod.settings.get("replicas") == 2 for pod in self.world.live()) > 1:
+            guarantees.remove("entries")  # Each has a backup.
+        if len(parsed_steps) > 1 and guarantees:  # A member that has to leave during a fault may be unable to store its tenants.
+            guarantees |= checks.FAULT
             self.operator.may_need_a_minute = True
         are_leases_long = now() < self.operator.long_leases_until
         self.operator.may_need_a_minute |= are_leases_long
-        self.excuses.append(checks.Excuse(promises, now()))
-        self.operator.is_only_step = len(parts) == 1
-        self.operator.is_alone = len(parts) == 1 and not self.is_lenient and not are_leases_long
-        for thread in [in_background(self.take_step, *part) for part in parts]:
+        self.excuses.append(checks.Excuse(guarantees, now()))
+        self.operator.is_only_step = len(parsed_steps) == 1
+        self.operator.is_alone = len(parsed_steps) == 1 and not self.is_lenient and not are_leases_long
+        for thread in [in_background(self.take_step, *step) for step in parsed_steps]:
             thread.join()
-        self.await_whole()
+        self.await_recovery()
 
     def take_step(self, delay, name, *arguments):
         time.sleep(float(delay))
@@ -70,7 +70,7 @@ class Run:
             self.violations.append((now(), f"the operator has failed in {name}: {error!r}"))
 
     def what_is_missing(self, since):
-        """Returns an empty text if the service is whole: its pods are ready and hold all jobs, all kinds of requests
+        """Returns an empty text if the service is healthy: its pods are ready and hold all jobs, all kinds of requests
         succeed, the proxy knows the holders, and `lifering status` is healthy. runbook.md: in a healthy cluster, "At
         least two members are present". guarantees.md: a lone survivor "keeps its existing ring"."""
         pods = self.world.live()
@@ -81,7 +81,7 @@ class Run:
                 return str(request)
         for line, began in dict(self.clients.waiting_since).items():
             if began < since and not line.startswith("stream"):
-                return f"'{line}' is still waiting for its answer"
+                return f"'{line}' is still waiting for its response"
         holders = self.world.holders()
         if sum(holders.get(pod.process_name(), 0) for pod in pods) != self.operator.settings.get("jobs", 0):
             return f"not all jobs have a living holder: {holders}"
@@ -89,7 +89,7 @@ class Run:
         is_alone = len(pods) == 1 and re.search(r"present: this member is (alone\.|isolated;)", output)
         return "" if code == 0 or is_alone else output
 
-    def await_whole(self):
+    def await_recovery(self):
         """cluster.hpp: "A member rejoins automatically after a pause or a partition"."""
         began = now()
         limit = 300 if self.is_lenient else LONG_RECOVERY if self.operator.may_need_a_minute else RECOVERY
@@ -103,7 +103,7 @@ class Run:
             self.violations.append((now(), f"it is not whole {limit} s after the last step: {missing}"))
         self.world.note("operator", f"whole after {since - began:.0f} s")
         self.operator.may_need_a_minute = False
-        self.excuses[-1].ended, self.whole_since = now(), since
+        self.excuses[-1].ended, self.recovered_at = now(), since
 
     def check_history(self):
         history, timeline = list(self.clients.history), list(self.world.timeline)
@@ -111,8 +111,8 @@ class Run:
         found = [*checks.two_holders(history, self.world.proofs), *checks.removed_values(history, excuses),
                  *checks.failed_requests(history, excuses), *checks.lost_updates(history, timeline, excuses),
                  *checks.lost_entries(history, excuses), *checks.wrong_ledgers(history)]
-        # The log may not have told yet of a stall that explains the latest ones.
-        self.violations += [(at, text) for at, text in found if at < self.whole_since or not self.is_lenient]
+        # The log may not yet show a stall that explains the latest ones.
+        self.violations += [(at, text) for at, text in found if at < self.recovered_at or not self.is_lenient]
         self.violations += [(now(), text) for text in self.world.crashes]
 
     def check_resources(self):
@@ -126,7 +126,7 @@ class Run:
         relative = lambda at: f"{at - self.world.began:7.2f}" if at < math.inf else "    end"
         if self.violations or arguments.verbose:
             # Of the failed requests, one stands for all that are like it within five seconds.
-            failures = {(each.ended // 5, each.verb, each.pod, each.answer[:30]): (each.ended, "client", str(each))
+            failures = {(each.ended // 5, each.verb, each.pod, each.response[:30]): (each.ended, "client", str(each))
                         for each in reversed(self.clients.history) if not each.is_ok}
             for at, source, text in sorted([*self.world.timeline, *failures.values()]):
                 print(relative(at), f"{source:9}", text)
@@ -180,8 +180,8 @@ parser.add_argument("--seed", type=int, default=1)
 parser.add_argument("--seeds", help="FIRST..LAST")
 parser.add_argument("--steps", help="a file with `start SIZE [SETTING=VALUE...]`, and then one line of steps after the other")
 parser.add_argument("--seconds", type=int, default=150, help="after this time a random run begins no further step")
-parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="how many of --seeds run at once")
-parser.add_argument("--logs", default="build/chaos", help="the folder for the output of --seeds")
+parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="how many of --seeds run concurrently")
+parser.add_argument("--logs", default="build/chaos", help="the directory for the output of --seeds")
 parser.add_argument("--lenient", action="store_true", help="for a busy machine: allow long times, but no loss without a stall")
 parser.add_argument("--verbose", action="store_true", help="print the timeline of a run that passes too")
 arguments = parser.parse_args()

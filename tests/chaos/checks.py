@@ -1,7 +1,7 @@
-"""The promises that a run must keep. Each check returns its violations as (time, text), and quotes what it tests.
+"""The guarantees that a run must meet. Each check returns its violations as (time, text), and quotes what it tests.
 
 Those here read only the history. steps.py checks what `lifering status` says during a fault, and chaos.py that the
-service is whole after it.
+service has recovered after it.
 """
 import collections
 import dataclasses
@@ -14,14 +14,14 @@ FAULT = {"requests", "updates", "entries"}
 
 @dataclasses.dataclass
 class Excuse:
-    """From the start of a step until the service is whole again, these promises are not expected to hold."""
-    promises: set  # Of "requests", "updates", "entries", "removals" and "speed".
+    """From the start of a step until the service has recovered, these guarantees are not expected to hold."""
+    guarantees: set  # Of "requests", "updates", "entries", "removals" and "speed".
     began: float
     ended: float = math.inf
 
 
-def is_excused(excuses, promises, began, ended):
-    return any(promises & each.promises and each.began <= ended and began <= each.ended for each in excuses)
+def is_excused(excuses, guarantees, began, ended):
+    return any(guarantees & each.guarantees and each.began <= ended and began <= each.ended for each in excuses)
 
 
 def busy_machine(timeline):
@@ -42,9 +42,9 @@ def two_holders(history, proofs):
     """ownership.hpp: "Two members never have a valid tenure of one key at the same moment", and a fencing token is
     "greater than that of every earlier tenure of this key, on any member". A proof has a key, its holder, the token, and
     two times between which the tenure was valid at some moment."""
-    answers = [[each.key, *each.answer.split()[2:]] for each in history if each.verb in ("add", "stream") and each.is_ok]
+    responses = [[each.key, *each.response.split()[2:]] for each in history if each.verb in ("add", "stream") and each.is_ok]
     by_tenant = collections.defaultdict(list)
-    for tenant, holder, token, earliest, latest in proofs + answers:
+    for tenant, holder, token, earliest, latest in proofs + responses:
         by_tenant[tenant].append((float(earliest), float(latest), int(token), holder))
     for tenant, moments in by_tenant.items():
         by_end, greatest = collections.deque(sorted(moments, key=lambda each: each[1])), (0, None)
@@ -60,8 +60,8 @@ def failed_requests(history, excuses):
     finishes its work and persists its state before the new holder loads that state". However slow the machine is, a
     move must wait for the guards."""
     for request in history:
-        promises = {"requests"} if "the guard has become invalid" in request.answer else {"requests", "speed"}
-        if not request.is_ok and not is_excused(excuses, promises, request.began, request.ended):
+        guarantees = {"requests"} if "the guard has become invalid" in request.response else {"requests", "speed"}
+        if not request.is_ok and not is_excused(excuses, guarantees, request.began, request.ended):
             yield request.ended, f"a request has failed during planned steps: {request}"
 
 
@@ -95,18 +95,18 @@ def lost_entries(history, excuses):
     for page, requests in by_key(history, "browse").items():
         stored = {}  # By the entry's position: its value, and when that was last seen.
         for request in requests:
-            for entry, value in enumerate(request.answer.split()[1:]):
+            for entry, value in enumerate(request.response.split()[1:]):
                 former, seen_at = stored.get(entry, (value, None))
-                promises = {"entries", "requests", "speed"} if value == "-" else {"entries"}
+                guarantees = {"entries", "requests", "speed"} if value == "-" else {"entries"}
                 if value != "-":
                     stored[entry] = value, request.began
-                if value != former and not is_excused(excuses, promises, seen_at, request.ended):
+                if value != former and not is_excused(excuses, guarantees, seen_at, request.ended):
                     yield request.ended, f"the entry {page}-{entry} was loaded again, as {request.pod} has seen"
 
 
 def removed_values(history, excuses):
     """cache.hpp: "Once remove() has succeeded, a later get() on any member returns only values whose loading began
-    after remove() was called". The header's limits except long partitions, and starts that no seed answers."""
+    after remove() was called". The header's limits except long partitions, and starts that no seed responds to."""
     puts = by_key(history, "put")
     for item, gets in by_key(history, "get").items():
         for get in gets:
@@ -117,10 +117,10 @@ def removed_values(history, excuses):
 
 def disturbed_neighbours(history, bad_member, began, ended, patience):
     """cache.hpp: "a get() on a member whose own loader works never fails because of another member". Other requests may
-    fail for `patience` seconds, or by what the bad member itself answers. ownership.hpp: "Any number of members may
+    fail for `patience` seconds, or if the error comes from the bad member itself. ownership.hpp: "Any number of members may
     fail, and any one that reaches the store goes on". A deposit also needs the path from its member to the holder."""
     for request in (each for each in history if each.verb != "deposit"):
-        allowed = 0 if request.verb in ("get", "browse") else math.inf if "it misbehaves" in request.answer else patience
+        allowed = 0 if request.verb in ("get", "browse") else math.inf if "it misbehaves" in request.response else patience
         is_within = began + allowed < request.began and request.ended < ended
         if not request.is_ok and is_within and request.pod not in (bad_member, None):
             yield request.ended, f"{request.began - began:.0f} s after the fault began, {request}"

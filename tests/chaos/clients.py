@@ -5,7 +5,7 @@ import random
 import time
 from time import monotonic as now
 
-from world import PROXY, ask, in_background
+from world import PROXY, send_request, in_background
 
 # Each is changed, and read half a round later. So half of them are absent when their shard moves.
 RARE_ITEMS = [f"rare-{number}" for number in range(40)]
@@ -18,24 +18,24 @@ class Request:
     pod: str  # The one that the Service has chosen, or "proxy".
     began: float
     ended: float
-    answer: str
+    response: str
     hops: int = 0  # How often it was sent elsewhere.
 
     @property
     def is_ok(self):
-        return self.answer.startswith("ok")
+        return self.response.startswith("ok")
 
     @property
     def number(self):
         """The tenant's count, or the item's version."""
-        return int(self.answer.split()[1])
+        return int(self.response.split()[1])
 
     def __str__(self):
-        return f"'{self.verb} {self.key}' at {self.pod} was answered with '{self.answer[:300]}' after {self.hops} hops"
+        return f"'{self.verb} {self.key}' at {self.pod} got the response '{self.response[:300]}' after {self.hops} hops"
 
 
 class Clients:
-    """Each tenant has one client, which doesn't repeat a request. So its count must rise with each answer."""
+    """Each tenant has one client, which doesn't retry a request. So its count must increase with each response."""
 
     def __init__(self, world):
         self.world, self.history = world, []
@@ -63,7 +63,7 @@ class Clients:
 
     def send(self, line, name, ip):
         began, hops = now(), 0
-        answer = ask(ip, line) if ip else "error no pod is ready"
-        while answer.startswith("elsewhere ") and hops < 4:
-            answer, hops = ask(answer.split()[1].split(":")[0], line), hops + 1
-        self.history.append(Request(*line.split(), name, began, now(), answer, hops))
+        response = send_request(ip, line) if ip else "error no pod is ready"
+        while response.startswith("elsewhere ") and hops < 4:
+            response, hops = send_request(response.split()[1].split(":")[0], line), hops + 1
+        self.history.append(Request(*line.split(), name, began, now(), response, hops))

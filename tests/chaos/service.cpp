@@ -3,16 +3,16 @@
 // time, so that moves and removals find something to overtake. Its settings come from the
 // environment; see Pod in world.py. Those that are not set keep the library's defaults.
 //
-// A client sends "POST /VERB/KEY" to port 9000. The answer is "ok ...", "error MESSAGE", or
+// A client sends "POST /VERB/KEY" to port 9000. The response is "ok ...", "error MESSAGE", or
 // "elsewhere ADDRESS" if another member holds the tenant.
 //
 //   - add TENANT: counts a request in the tenant's memory, and returns the count and proof_of().
-//   - stream TENANT: does the same when the tenant has to go, or else after 15 s.
-//   - deposit LEDGER: raises a counter of lifering::tenants, and returns it.
+//   - stream TENANT: does the same when the tenant has to move, or else after 15 s.
+//   - deposit LEDGER: increments a counter of lifering::tenants, and returns it.
 //   - get ITEM: returns the item's version from the cache.
-//   - put ITEM: raises the version in the database, and removes the item from the cache.
+//   - put ITEM: increments the version in the database, and removes the item from the cache.
 //   - browse PAGE: returns when each of 100 constant entries was loaded, or "-" if just now.
-//   - misbehave HOW: see obey().
+//   - misbehave HOW: see inject_fault().
 //   - heap -: returns the bytes that are allocated.
 #include <arpa/inet.h>
 #include <malloc.h>
@@ -73,11 +73,12 @@ void note(std::atomic<double>& noted_at, const std::string& text) {
 std::mutex behaviour_mutex;
 std::string behaviour = "well";
 
-/// A behaviour is "PART-fail" or "PART-hang". The parts are requests, acquires and loads.
-void obey(const std::string& part) {
+/// A behaviour is "OPERATION-fail" or "OPERATION-hang". The operations are requests, acquires and
+/// loads.
+void inject_fault(const std::string& operation) {
   const auto is = [&](const char* how) {
     const std::lock_guard lock(behaviour_mutex);
-    return behaviour == part + how;
+    return behaviour == operation + how;
   };
   if (is("-fail")) throw std::runtime_error("it misbehaves");
   while (is("-hang"))
@@ -116,11 +117,11 @@ class client {
     return {verb, key};
   }
 
-  void answer(const std::string& body) const {
+  void respond(const std::string& body) const {
     const std::string text = "HTTP/1.0 200 OK\r\n\r\n" + body;
     ::send(socket_, text.data(), text.size(), MSG_NOSIGNAL);
   }
-  void fail(const std::string& message) const { answer("error " + message); }
+  void fail(const std::string& message) const { respond("error " + message); }
 
  private:
   const int socket_;
@@ -161,7 +162,7 @@ database db(setting("DATABASE"));
 const std::string process = setting("NAME") + '/' + std::to_string(::getpid());
 std::atomic<double> loss_noted_at, pause_noted_at;
 
-/// Says who we are, the fencing token, and two times between which the tenure was valid, if it is.
+/// Returns our name, the fencing token, and two times between which the tenure was valid, if it is.
 std::string proof_of(const tenure& held) {
   const double before = now();
   if (!held.valid()) return "";
@@ -173,7 +174,7 @@ std::mutex watched_mutex;
 std::map<std::string, std::pair<tenure, std::string>> watched;  ///< Each with its latest proof.
 
 /// Prints the first and the last proof of some tenures, since requests would miss a short time with
-/// two holders. Also tells what a busy machine has done to us.
+/// two holders. Also reports stalls that a busy machine causes.
 void watch() {
   for (;;) {
     const double asleep_at = now();
@@ -190,7 +191,7 @@ void watch() {
 }
 
 void acquire(const tenure& held) {
-  obey("acquires");
+  inject_fault("acquires");
   const auto row = db.query(
       "INSERT INTO tenants VALUES ($1, $2, 0, $3) ON CONFLICT (name) DO UPDATE "
       "SET token = $2, holder = $3 WHERE tenants.token <= $2 "
@@ -230,7 +231,7 @@ lifering::ownership_handlers handlers() {
 
 void load_item(lifering::pending_load item) {
   const auto load = [item] {
-    obey("loads");
+    inject_fault("loads");
     const auto version = db.query("SELECT version FROM items WHERE name = $1", {item.key()});
     if (item.key() == "hot") sleep_for(150ms);
     item.finish(version.value_or("0"));
@@ -240,7 +241,7 @@ void load_item(lifering::pending_load item) {
 
 /// The values are so long that a page needs large packets.
 void load_page(std::vector<lifering::pending_load> entries) {
-  obey("loads");
+  inject_fault("loads");
   for (const auto& entry : entries)
     entry.finish(std::to_string(now()) + std::string(200, ' '));
 }
@@ -266,16 +267,16 @@ class service {
       tenants_.keep_active("job-" + std::to_string(job)).or_throw();
   }
 
-  void answer(const caller& from) {
+  void handle(const caller& from) {
     const auto [verb, key] = from->read();
-    if (verb == "heap") return from->answer("ok " + std::to_string(::mallinfo2().uordblks));
+    if (verb == "heap") return from->respond("ok " + std::to_string(::mallinfo2().uordblks));
     if (verb == "misbehave") {
       const std::lock_guard lock(behaviour_mutex);
       behaviour = key;
       if (key == "exits-hang") std::signal(SIGTERM, SIG_IGN);
-      return from->answer("ok");
+      return from->respond("ok");
     }
-    obey("requests");
+    inject_fault("requests");
     if (verb == "deposit") return deposit(from, key);
     if (verb == "get") return get(from, key);
     if (verb == "put") return put(from, key);
@@ -288,13 +289,13 @@ class service {
 
   void deposit(const caller& from, const std::string& key) {
     ledgers_.change(key, "", {.timeout = 11s}, [from](const result<std::string>& got) {
-      got ? from->answer("ok " + got.value) : from->fail(got.message);
+      got ? from->respond("ok " + got.value) : from->fail(got.message);
     });
   }
 
   void get(const caller& from, const std::string& item) {
     cache_of(item).get(item, [from](const result<std::string>& got) {
-      got ? from->answer("ok " + got.value) : from->fail(got.message);
+      got ? from->respond("ok " + got.value) : from->fail(got.message);
     });
   }
 
@@ -304,7 +305,7 @@ class service {
         "DO UPDATE SET version = items.version + 1 RETURNING version",
         {item});
     const auto done = [from, version](const result<>& removed) {
-      removed ? from->answer("ok " + *version) : from->fail(removed.message);
+      removed ? from->respond("ok " + *version) : from->fail(removed.message);
     };
     item == "list" ? lists_.clear(done) : items_.remove(item, done);
   }
@@ -321,16 +322,16 @@ class service {
         const bool was_stored = std::stod(got.value) < began;
         text += ' ' + (was_stored ? got.value.substr(0, got.value.find(' ')) : "-");
       }
-      from->answer(text);
+      from->respond(text);
     });
   }
 
   void enter(const caller& from, const std::string& tenant, int seconds) {
     tenants_.enter(tenant, [=, this](result<lifering::entry> entered) {
       if (!entered) return from->fail(entered.message);
-      if (entered.value.holder) return from->answer("elsewhere " + entered.value.holder->service);
+      if (entered.value.holder) return from->respond("elsewhere " + entered.value.holder->service);
       std::thread([=, this, guard = std::move(entered.value.guard)] {
-        from->answer(count(*guard, now() + seconds));
+        from->respond(count(*guard, now() + seconds));
       }).detach();
     });
   }
@@ -374,7 +375,7 @@ void serve(service& instance) {
   for (;;) {
     if (const int accepted = ::accept(listener, nullptr, nullptr); accepted >= 0) {
       const auto from = std::make_shared<client>(accepted);
-      in_background([&instance, from] { instance.answer(from); },
+      in_background([&instance, from] { instance.handle(from); },
                     [from](const char* why) { from->fail(why); });
     } else {
       sleep_for(10ms);
@@ -396,7 +397,7 @@ int main() {
 
   const auto left = cluster.wait_for_termination();
   std::printf("left: %s\n", to_string(left).c_str());
-  // As a server that shuts down gracefully, it answers the requests that are on their way.
+  // As a server that shuts down gracefully, it responds to the requests that are on their way.
   sleep_for(700ms);
   for (int waits = 0; waits < 100 && client::count > 0; ++waits)
     sleep_for(20ms);

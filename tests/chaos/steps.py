@@ -1,6 +1,6 @@
-"""What Kubernetes, people and bad luck do to a service. A step is a line such as `pause 2 10`: the name of a method of
-Operator, with dashes, and its arguments. A pod is given by its position among the live ones, the oldest first, modulo
-their number, so that a list of steps stays valid when lines are taken out of it. Steps that are
+"""The rollouts, operator commands and faults that a service is subjected to. A step is a line such as `pause 2 10`: the
+name of a method of Operator, with dashes, and its arguments. A pod is given by its position among the live ones, the
+oldest first, modulo their number, so that a list of steps stays valid when lines are taken out of it. Steps that are
 joined by `&` overlap, and one that begins with `+4.5` starts that many seconds later.
 """
 import contextlib
@@ -15,7 +15,7 @@ from time import monotonic as now
 
 import checks
 from checks import FAULT
-from world import ADDRESSES, NODE, Pod, ask
+from world import ADDRESSES, NODE, Pod, send_request
 
 # What a rollout may change, by the guide and the headers. The first value of each is the default.
 SETTINGS = {"lease_ms": [4000, 6000, 3000], "replicas": [1, 2], "cache_lease_ms": [1000, 2500], "weight": [1, 2],
@@ -44,7 +44,7 @@ class Operator:
         self.size, self.settings, self.names = size, {}, itertools.count()
         self.violations = []
         self.is_only_step = True  # No other step is under way.
-        self.is_alone = True  # Moreover, leases are as short as they were set, and the machine is quiet enough to judge times.
+        self.is_alone = True  # Moreover, leases are as short as they were set, and the machine is quiet enough to check deadlines.
         self.may_need_a_minute = False  # After some faults the guide grants that long; see runbook.md.
         self.long_leases_until = 0  # ownership.hpp: "While the store is slow, the lease duration grows"; it stays long for a minute.
         self.change(assignments)
@@ -70,7 +70,7 @@ class Operator:
             return [self.create() for _ in range(self.size - len(live))]
 
     def wait(self, condition):
-        """Gives up silently, as a controller goes on. The check that all is whole finds what is wrong."""
+        """Returns after a timeout without an error, as a controller would. The check for recovery reports what is wrong."""
         deadline = now() + 60 * self.settings.get("patience", 1)
         while not condition() and now() < deadline:
             time.sleep(0.1)
@@ -91,15 +91,15 @@ class Operator:
             for pod in leaving:
                 pod.delete()
 
-    def expect_status_to_name(self, cause, asked):
+    def expect_status_to_report(self, cause, queried):
         """runbook.md: "If the cluster is healthy, the command exits with code 0"."""
-        if self.is_alone and asked:
-            code, output = asked[0].command("status")
+        if self.is_alone and queried:
+            code, output = queried[0].command("status")
             if code == 0 or cause not in output:
                 self.violations.append((now(), f"lifering status should fail and name '{cause}', but says: {output}"))
 
     def watch_neighbours(self, bad, seconds, patience=15):
-        """Requests to the other pods must succeed after `patience` seconds, and their gets at once."""
+        """Requests to the other pods must succeed after `patience` seconds, and their gets immediately."""
         began = now()
         time.sleep(seconds)
         if self.is_alone:
@@ -107,14 +107,14 @@ class Operator:
                                                            math.inf if bad and self.size < 3 else patience)
 
     def watch_outsiders(self, outsiders, seconds, cause):
-        """New pods with a wrong setting must take nothing, so that their rollout stops there and the old pods go on."""
+        """New pods with a wrong setting must take nothing, so that their rollout stops there and the old pods keep serving."""
         time.sleep(seconds)
-        self.expect_status_to_name(cause, [pod for pod in self.world.ready() if pod not in outsiders])
+        self.expect_status_to_report(cause, [pod for pod in self.world.ready() if pod not in outsiders])
         holders = self.world.holders() if self.is_alone else {}
         self.violations += [(now(), f"{pod.name} has taken keys") for pod in outsiders if pod.process_name() in holders]
 
     @contextlib.contextmanager
-    def spoiling(self, table, how, pod=None):
+    def degrading(self, table, how, pod=None):
         """`how` is "down", "standby", or the seconds that each statement takes."""
         self.world.database.query(f"INSERT INTO faults VALUES ('{table}', '{pod.ip if pod else '0.0.0.0/0'}', '{how}')")
         yield
@@ -155,7 +155,7 @@ class Operator:
     def roll_stateful_set(self, assignment):
         self.change(assignment)
         for old in reversed(self.world.live()):
-            if len(self.world.ready()) < 2:  # Without a surge, the last ready pod can't hand anything over.
+            if len(self.world.ready()) < 2:  # Without a surge, the last ready pod can't hand anything off.
                 return self.replace_by_surge([old])
             if not old.is_deleted:
                 old.delete()
@@ -221,7 +221,7 @@ class Operator:
 
     @step(excuses={"removals"})
     def start_with_stale_key(self):
-        """The Secret was forgotten after a rotation, and an autoscaler doubles the pods. The old ones must go on. If one of
+        """The Secret was forgotten after a rotation, and an autoscaler doubles the pods. The old ones must keep serving. If one of
         those fails meanwhile, the new ones serve too; settings.md: they then "use a separate cache"."""
         old = self.world.ready()
         with self.world.lock:
@@ -235,9 +235,9 @@ class Operator:
 
     @step(POD, excuses=FAULT)
     def force_delete(self, position):
-        """A StatefulSet starts a pod's successor while the pod itself still runs. The successor is refused, and must end."""
+        """A StatefulSet starts a pod's successor while the pod itself still runs. The successor is rejected, and must exit."""
         old = self.pod(position)
-        old.settings["has_namesake"] = True  # If another step kills it, it is the one that is refused.
+        old.settings["has_namesake"] = True  # If another step kills it, it is the one that is rejected.
         self.create(old.name, has_namesake=True)
         time.sleep(5)
         old.delete()
@@ -247,7 +247,7 @@ class Operator:
     @step(excuses=FAULT)
     def kill_all(self):
         for pod in self.world.live():
-            pod.vanish()
+            pod.power_off()
         time.sleep(2)
         self.wait_until_ready(self.fill())
 
@@ -269,7 +269,7 @@ class Operator:
             limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
             resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
             time.sleep(15)
-            self.expect_status_to_name("out of file descriptors", [pod for pod in self.world.live() if pod is not victim])
+            self.expect_status_to_report("out of file descriptors", [pod for pod in self.world.live() if pod is not victim])
             resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
     @step(POD, excuses=FAULT)
@@ -296,7 +296,7 @@ class Operator:
     @step(POD, excuses=FAULT)
     def hang_at_exit(self, position):
         bad = self.pod(position)
-        ask(bad.ip, "misbehave exits-hang")
+        send_request(bad.ip, "misbehave exits-hang")
         bad.delete(grace=8)
         self.wait(lambda: bad not in self.world.pods)
         self.fill()
@@ -317,16 +317,16 @@ class Operator:
         bad.signal(signal.SIGSTOP)
         self.watch_neighbours(bad, float(seconds))
         if float(seconds) > 5 and self.size > 2:
-            self.expect_status_to_name(bad.name, [pod for pod in self.world.ready() if pod is not bad])
+            self.expect_status_to_report(bad.name, [pod for pod in self.world.ready() if pod is not bad])
         bad.signal(signal.SIGCONT)
         self.may_need_a_minute = True
 
     @step(POD, ["requests-fail", "acquires-fail", "acquires-hang", "loads-fail", "loads-hang"], excuses={"requests"})
     def misbehave(self, position, how):
         bad = self.pod(position)
-        ask(bad.ip, f"misbehave {how}")
+        send_request(bad.ip, f"misbehave {how}")
         self.watch_neighbours(bad, 15, math.inf if how == "acquires-hang" else 0)
-        ask(bad.ip, "misbehave well")
+        send_request(bad.ip, "misbehave well")
 
     # Hosts and network.
 
@@ -334,7 +334,7 @@ class Operator:
     def lose_zone(self, zone):
         for pod in self.world.live():
             if pod.zone == zone:
-                pod.vanish()
+                pod.power_off()
         time.sleep(10)
         self.wait_until_ready(self.fill())
         self.may_need_a_minute = True
@@ -347,7 +347,7 @@ class Operator:
         with self.cutting(pairs + ([] if how == "one-way" else [(b, a) for a, b in pairs])):
             self.watch_neighbours(None, float(seconds), math.inf)
             if how == "whole" and float(seconds) > 10 and len(others) > len(few):
-                self.expect_status_to_name(few[0].name, others)
+                self.expect_status_to_report(few[0].name, others)
 
     @step(sorted(PORTS), excuses={"requests", "entries"})
     def forget_connections(self, kind):
@@ -363,12 +363,12 @@ class Operator:
 
     @step(POD, sorted(PORTS), excuses=FAULT)
     def block_port(self, position, kind):
-        """A wrong network policy cuts one pod off from the cache or from the database, but not from gossip."""
+        """A wrong network policy isolates one pod from the cache or from the database, but not from gossip."""
         bad = self.pod(position)
         with bad.firewall(f"tcp dport {PORTS[kind]} drop", f"tcp sport {PORTS[kind]} drop"):
             self.watch_neighbours(bad, 15, math.inf)
             if kind == "database" or self.size > 2:
-                self.expect_status_to_name("lease store" if kind == "database" else "without caching", self.world.ready())
+                self.expect_status_to_report("lease store" if kind == "database" else "without caching", self.world.ready())
 
     @step(POD, excuses=FAULT)
     def lose_large_packets(self, position):
@@ -376,17 +376,17 @@ class Operator:
         bad = self.pod(position)
         with bad.firewall("meta length > 1400 drop"):
             self.watch_neighbours(bad, 15, math.inf)
-            self.expect_status_to_name(bad.name, [pod for pod in self.world.ready() if pod is not bad])
+            self.expect_status_to_report(bad.name, [pod for pod in self.world.ready() if pod is not bad])
 
     @step(POD, excuses=FAULT)
     def restart_sidecar(self, position):
-        """Meanwhile TCP is refused in both directions, and UDP passes."""
+        """Meanwhile TCP is rejected in both directions, and UDP passes."""
         with self.pod(position).firewall("tcp flags & rst == 0 reject with tcp reset"):
             time.sleep(3)
 
     @step(POD, excuses=FAULT)
     def terminate_without_network(self, position):
-        """Some network plugins cut a pod off as soon as it is deleted. cluster.hpp: leave() has a timeout, 25 s."""
+        """Some network plugins disconnect a pod as soon as it is deleted. cluster.hpp: leave() has a timeout, 25 s."""
         bad = self.pod(position)
         with bad.firewall("drop"):
             bad.delete()
@@ -397,8 +397,8 @@ class Operator:
         self.may_need_a_minute = True
 
     @step(["late", "stale"])
-    def spoil_dns(self, how):
-        """One pod is replaced meanwhile, since only a starting pod asks."""
+    def degrade_dns(self, how):
+        """One pod is replaced meanwhile, since only a starting pod queries DNS."""
         if how == "late":
             self.world.dns_delay = 3
         else:
@@ -413,14 +413,14 @@ class Operator:
         self.world.database.stop()
         time.sleep(float(seconds))
         if float(seconds) > 10:
-            self.expect_status_to_name("lease store", self.world.ready())
+            self.expect_status_to_report("lease store", self.world.ready())
         self.world.database.start()
 
     @step(["all"] * 3 + [0, 1], [0.5, 1.3], excuses={"requests"})
     def slow_store(self, who, seconds):
         """ownership.hpp: "While the store is slow, the lease duration grows up to fivefold"."""
         began = now()
-        with self.spoiling("leases", seconds, None if who == "all" else self.pod(who)):
+        with self.degrading("leases", seconds, None if who == "all" else self.pod(who)):
             self.watch_neighbours(None, 15, 0)
         self.violations += [(at, f"{pod} {text}, although the store takes only {seconds} s")
                             for at, pod, text in list(self.world.timeline)
@@ -429,42 +429,42 @@ class Operator:
 
     @step(excuses={"requests"})
     def very_slow_store(self):
-        """The leases run out once, no key is lost, and then the service goes on."""
-        with self.spoiling("leases", 3):
+        """The leases expire once, no key is lost, and then the service resumes."""
+        with self.degrading("leases", 3):
             self.watch_neighbours(None, 30)
         self.long_leases_until = now() + 60
 
     @step(POD, [3, "standby", "down"], excuses=FAULT)
-    def spoil_store_for(self, position, how):
-        """One pod's path to the store is congested, leads to a standby, or is refused."""
+    def degrade_store_for(self, position, how):
+        """One pod's path to the store is congested, leads to a standby, or is down."""
         bad = self.pod(position)
-        with self.spoiling("leases", how, bad):
+        with self.degrading("leases", how, bad):
             self.watch_neighbours(bad, 15 if how == "3" else 18)
         self.long_leases_until = now() + 60
 
     @step(["down", 0.1], excuses={"requests"})
-    def join_with_spoiled_tenants(self, how):
-        """The store is well, but the tenants' database is not. No state may be given up for a move that can wait."""
-        with self.spoiling("tenants", how):
+    def join_with_degraded_tenants(self, how):
+        """The store is healthy, but the tenants' database is not. No state may be given up for a move that can wait."""
+        with self.degrading("tenants", how):
             self.size += 1
             self.wait_until_ready(self.fill())
             time.sleep(12)
             if how == "down":
-                self.expect_status_to_name("release handler failed for", self.world.ready())
+                self.expect_status_to_report("release handler failed for", self.world.ready())
 
     @step(excuses={"requests"})
     def demote_database(self):
-        """After a switchover the old server keeps its connections, and refuses writes."""
+        """After a switchover the old server keeps its connections, and rejects writes."""
         with self.database_setting("default_transaction_read_only", "on"):
             time.sleep(12)
-            self.expect_status_to_name("read-only", self.world.ready())
+            self.expect_status_to_report("read-only", self.world.ready())
 
     @step(excuses={"requests"})
     def lose_standby(self):
         """Commits wait for a synchronous replica that is down, and no timeout of the server ends that."""
         with self.database_setting("synchronous_standby_names", "gone"):
             time.sleep(12)
-            self.expect_status_to_name("lease store", self.world.ready())
+            self.expect_status_to_report("lease store", self.world.ready())
 
     @step(["head", "member"], excuses=FAULT)
     def lock_lease(self, record):
@@ -504,29 +504,29 @@ class Operator:
         if self.run_command(0, f"pin tenant-0-0 {pod.name}"):
             time.sleep(3)
             last = [each for each in self.clients.history if each.key == "tenant-0-0"][-1]
-            if self.is_alone and f" {pod.name} " not in last.answer:
+            if self.is_alone and f" {pod.name} " not in last.response:
                 self.violations.append((now(), f"three seconds after its pin to {pod.name}, {last}"))
         self.run_command(0, "unpin tenant-0-0")
 
     @step(POD)
     def rotate_key(self, position):
-        """It holds the controllers up, since a pod that starts meanwhile would have the old key. A failed member blocks
+        """It blocks the controllers, since a pod that starts meanwhile would have the old key. A failed member blocks
         a rotation, so it is forced if no pod stands for any failed member, as the runbook says."""
         with self.world.lock:
             listed = self.pod(position).command("members --all")[1]
             failed = set(re.findall(r"^(app-\d+) +failed", listed, re.M))
             flag = "" if failed & {pod.name for pod in self.world.pods} else " --force"
             if self.size > 1 and self.run_command(position, "keys rotate" + flag):
-                shutil.copy(self.pod(position).folder / "key", self.world.secret)
+                shutil.copy(self.pod(position).directory / "key", self.world.secret)
 
     @step(POD, excuses=FAULT)
-    def lose_host_and_forget(self, position):
+    def lose_host_and_force_leave(self, position):
         if self.size > 2:
             lost = self.pod(position)
-            lost.vanish()
+            lost.power_off()
             self.size -= 1
             time.sleep(10)
-            self.expect_status_to_name(lost.name, self.world.ready())
+            self.expect_status_to_report(lost.name, self.world.ready())
             self.run_command(0, f"force-leave {lost.name}")
             self.may_need_a_minute = True
 
@@ -534,13 +534,13 @@ class Operator:
 STEPS = {name.replace("_", "-"): method for name, method in vars(Operator).items() if hasattr(method, "arguments")}
 
 # One controller changes the set of pods, and one database is there to be harmed, so these don't overlap their kind.
-KINDS = [{"roll-deployment", "roll-stateful-set", "roll-half-and-back", "scale", "scale-to-zero-and-back", "spoil-dns",
-          "hang-at-exit", "lose-zone", "lose-host-and-forget", "crash-at-start", "rotate-key", "drain", "kill-all",
+KINDS = [{"roll-deployment", "roll-stateful-set", "roll-half-and-back", "scale", "scale-to-zero-and-back", "degrade-dns",
+          "hang-at-exit", "lose-zone", "lose-host-and-force-leave", "crash-at-start", "rotate-key", "drain", "kill-all",
           "scale-out-and-back", "start-with-wrong-role", "start-with-stale-key", "force-delete",
-          "terminate-without-network", "start-with-copied-store", "start-apart", "join-with-spoiled-tenants",
+          "terminate-without-network", "start-with-copied-store", "start-apart", "join-with-degraded-tenants",
           "drain-repeatedly"},
          {"stop-database", "demote-database", "lose-standby", "lock-lease", "slow-store", "very-slow-store",
-          "spoil-store-for", "join-with-spoiled-tenants", "start-with-copied-store"}]
+          "degrade-store-for", "join-with-degraded-tenants", "start-with-copied-store"}]
 
 
 def random_start(random):
@@ -549,10 +549,10 @@ def random_start(random):
 
 
 def random_line(random):
-    """One step, or two that overlap. Planned steps are more likely, since they check every promise."""
+    """One step, or two that overlap. Planned steps are more likely, since they check every guarantee."""
     weights = [1 if method.excuses else 3 for method in STEPS.values()]
     names = list(dict.fromkeys(random.choices(list(STEPS), weights, k=random.choice([1, 1, 2]))))
     if any(len(kind.intersection(names)) > 1 for kind in KINDS):
         names.pop()
-    parts = [" ".join([name, *(str(random.choice(values)) for values in STEPS[name].arguments)]) for name in names]
-    return f" & +{random.choice([0, 0, 1, 4.5, 8])} ".join(parts)
+    step_texts = [" ".join([name, *(str(random.choice(values)) for values in STEPS[name].arguments)]) for name in names]
+    return f" & +{random.choice([0, 0, 1, 4.5, 8])} ".join(step_texts)

@@ -1,4 +1,4 @@
-# The library within one process: the parts of lib/cluster, and the public interface on loopback and in memory.
+# The library within one process: unit tests of lib/cluster, and the public interface on loopback and in memory.
 
 set(all_layers base swim ring wire net lifecycle cluster)
 
@@ -24,14 +24,14 @@ lifering_test(cluster_facade
   LINKS lifering::lifering lifering_usage
   WAITS)
 
-# A program of its own, so that the short run needn't compile it.
+# A separate program, so that the short run needn't compile it.
 lifering_test(cluster_details
   SOURCES driver_test.cpp
   LINKS lifering::lifering lifering_usage
   LABELS unit long
   WAITS)
 
-# Has a bound in time: runs by itself, and not under a sanitizer.
+# Has a time limit, so it runs alone, and not under a sanitizer.
 if(NOT LIFERING_SANITIZE)
   lifering_test(cluster_many
     SOURCES many_test.cpp

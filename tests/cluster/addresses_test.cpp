@@ -15,8 +15,8 @@ using lifering::errc;
 
 namespace {
 
-/// An address where TCP connections are neither taken nor refused and datagrams vanish: a listener
-/// whose queue is full, and a UDP socket that nobody reads.
+/// An address where TCP connections are neither accepted nor refused, and datagrams are dropped: a
+/// listener whose queue is full, and a UDP socket that nobody reads.
 class black_hole {
  public:
   black_hole() {
@@ -63,7 +63,8 @@ class black_hole {
 
 }  // namespace
 
-TEST_CASE("thirty dead seeds and a good one join in under two seconds", "[cluster][addresses]") {
+TEST_CASE("a join with thirty unreachable seeds and one live seed takes less than two seconds",
+          "[cluster][addresses]") {
   cluster good(member_options("good"));
   good.start();
   std::vector<std::unique_ptr<black_hole>> holes;
@@ -89,10 +90,10 @@ TEST_CASE("thirty dead seeds and a good one join in under two seconds", "[cluste
     CHECK(find_member(joiner, "good"));
     return took;
   };
-  CHECK(is_once_quicker_than(2s, time_to_join));
+  CHECK(best_time_is_below(2s, time_to_join));
 }
 
-TEST_CASE("a service's SRV records are seeds", "[cluster][addresses]") {
+TEST_CASE("a member joins through a seed that is given as a DNS SRV name", "[cluster][addresses]") {
   name_server names;
   cluster seed(member_options("seed"));
   seed.start();
@@ -109,7 +110,8 @@ TEST_CASE("a service's SRV records are seeds", "[cluster][addresses]") {
   CHECK(monitor(joiner).wait_for(2, patience));
 }
 
-TEST_CASE("a seed that has no address yet is looked for again", "[cluster][addresses]") {
+TEST_CASE("a seed name that doesn't resolve is looked up again until the member joins",
+          "[cluster][addresses]") {
   name_server names;
   cluster seed(member_options("seed"));
   seed.start();
@@ -123,7 +125,8 @@ TEST_CASE("a seed that has no address yet is looked for again", "[cluster][addre
   CHECK(monitor(joiner).wait_for(2, patience));
 }
 
-TEST_CASE("a host name is advertised by its address", "[cluster][addresses]") {
+TEST_CASE("an advertised host name is resolved to its address, and start() fails if it has none",
+          "[cluster][addresses]") {
   name_server names;
   names.add_v4("node.test", "198.51.100.7");
   auto options = member_options("named");
@@ -142,7 +145,7 @@ TEST_CASE("a host name is advertised by its address", "[cluster][addresses]") {
   CHECK(found->text.find("absent.test") != std::string::npos);
 }
 
-TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by stream",
+TEST_CASE("a member neither accepts traffic from nor connects to an address outside options::allow",
           "[cluster][addresses]") {
   auto options = member_options("closed");
   options.allow = {"10.0.0.0/8", "127.0.0.2"};
@@ -166,11 +169,12 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   inside.start();
   CHECK(inside.join(seeds_of(closed)).or_throw() == 1);
   CHECK(monitor(closed).wait_for(2, patience));
-  // Only a stream that comes from the bound address gets as far as this refusal.
+  // Only a stream that comes from the bound address gets as far as this rejection.
   CHECK(messenger(inside).send_reliably("closed", "hello").error == errc::not_listening);
 }
 
-TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster][addresses]") {
+TEST_CASE("a member outside options::allow is not admitted even through an allowed peer",
+          "[cluster][addresses]") {
   auto options = member_options("closed");
   options.allow = {"127.0.0.1"};
   cluster closed(options);

@@ -4,7 +4,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -49,13 +49,13 @@ void call_everything(cluster& member) {
   CHECK(member.leave());
 }
 
-/// Has `function` called on the thread of the member's callbacks. A call that can't end by itself
-/// is never answered inside the call.
+/// Has `function` called on the thread of the member's callbacks. It cancels a call that can't
+/// complete, whose callback is therefore never invoked inline.
 void call_later(const cluster& member, std::function<void()> function) {
   monitor(member).wait_for(1000, 1h, [function](bool) { function(); }).cancel();
 }
 
-/// Calls that are answered at once, each from the callback of the one before.
+/// Calls that complete immediately, each made from the callback of the one before.
 struct chain {
   void next() {
     if (remaining-- == 0) return ended.set_value();
@@ -73,8 +73,7 @@ void plain_function(bool) {
 
 }  // namespace
 
-TEST_CASE("an answer that is ready is given inside the call, to any kind of function",
-          "[callback]") {
+TEST_CASE("an immediate result is delivered inline, to any kind of callable", "[callback]") {
   cluster member(member_options("a"));
   const monitor watch(member.start());
   plain_calls = 0;
@@ -87,7 +86,7 @@ TEST_CASE("an answer that is ready is given inside the call, to any kind of func
   CHECK_THROWS_AS(watch.wait_for(1, 1h, [](bool) { throw 7; }), int);
 }
 
-TEST_CASE("a chain of ready answers doesn't overflow the stack", "[callback]") {
+TEST_CASE("a long chain of calls that complete inline doesn't overflow the stack", "[callback]") {
   auto member = std::make_unique<cluster>(member_options("a"));
   chain calls{member->start(), 100'000};
   auto ended = calls.ended.get_future();
@@ -96,7 +95,7 @@ TEST_CASE("a chain of ready answers doesn't overflow the stack", "[callback]") {
   member.reset();
 }
 
-TEST_CASE("a destructor waits for the whole chain that one of its last callbacks begins",
+TEST_CASE("the destructor waits for a whole chain of calls that a final callback starts",
           "[callback]") {
   std::optional<cluster> member(member_options("a"));
   chain calls{member->start(), 1000};
@@ -106,7 +105,7 @@ TEST_CASE("a destructor waits for the whole chain that one of its last callbacks
   CHECK(ended.wait_for(0s) == std::future_status::ready);
 }
 
-TEST_CASE("a later answer doesn't wait for a listener that is stuck", "[callback]") {
+TEST_CASE("a completion callback runs even while an event listener is blocked", "[callback]") {
   std::latch stuck(1);
   std::latch release(1);
   cluster first(member_options("a"));
@@ -126,8 +125,9 @@ TEST_CASE("a later answer doesn't wait for a listener that is stuck", "[callback
   CHECK(has_two.get());
 }
 
-TEST_CASE("a pending call ends once: at its timeout, when it is canceled, or with its object",
-          "[callback]") {
+TEST_CASE(
+    "a pending call's callback runs exactly once if it is canceled or its cluster is destroyed",
+    "[callback]") {
   std::atomic<int> calls{0};
   std::atomic<bool> is_elsewhere{false};
   const auto count = [&, caller = std::this_thread::get_id()](bool has_enough) {
@@ -151,18 +151,18 @@ TEST_CASE("a pending call ends once: at its timeout, when it is canceled, or wit
   CHECK(is_elsewhere);
 }
 
-TEST_CASE("a canceled join ends in the protocol too, so that the next one can begin",
+TEST_CASE("canceling a join also cancels it in the protocol, so that another join can begin",
           "[callback]") {
-  cluster silent(member_options("silent")), seed(member_options("seed"));
-  const freezer frozen(silent.start());
+  cluster unresponsive(member_options("unresponsive")), seed(member_options("seed"));
+  const freezer frozen(unresponsive.start());
   cluster member(member_options("a"));
   std::future<lifering::result<std::size_t>> joined;
-  member.start().join(seeds_of(silent), 10min, into(joined)).cancel();
+  member.start().join(seeds_of(unresponsive), 10min, into(joined)).cancel();
   CHECK(joined.get().error == errc::canceled);
   CHECK(member.join(seeds_of(seed.start())));
 }
 
-TEST_CASE("a mistake of the caller is thrown, and the callback is not called", "[callback]") {
+TEST_CASE("a caller's mistake throws an exception, and the callback is not called", "[callback]") {
   bool called = false;
   {
     cluster member(member_options("a"));
@@ -173,8 +173,7 @@ TEST_CASE("a mistake of the caller is thrown, and the callback is not called", "
   CHECK_FALSE(called);
 }
 
-TEST_CASE("a blocking call on the protocol's thread throws instead of waiting for itself",
-          "[callback]") {
+TEST_CASE("a blocking call on the protocol's thread throws would_deadlock", "[callback]") {
   std::promise<std::error_code> thrown;
   cluster member(member_options("a"));
   lifering::cluster_detail::post_to_protocol_thread(member.start(), [&] {
@@ -183,7 +182,8 @@ TEST_CASE("a blocking call on the protocol's thread throws instead of waiting fo
   CHECK(thrown.get_future().get() == errc::would_deadlock);
 }
 
-TEST_CASE("the changes of a member and of its pins have callback forms", "[callback]") {
+TEST_CASE("the operations that change a member or its pins also work with a callback",
+          "[callback]") {
   cluster first(member_options("a"));
   cluster second(member_options("b"));
   second.start().join(seeds_of(first.start())).or_throw();
@@ -265,7 +265,8 @@ TEST_CASE("every call works inside every listener and callback", "[callback]") {
   CHECK(site.member->self().metadata == "from inside");
 }
 
-TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[callback]") {
+TEST_CASE("a cluster object may be stopped or destroyed inside every listener and callback",
+          "[callback]") {
   const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
   SECTION("stopped") {
     caller site(where, [](cluster& member) { member.stop(); });
@@ -319,17 +320,19 @@ TEST_CASE("a listener may destroy the object before start() has returned", "[cal
 }
 
 TEST_CASE("a callback that throws on the library's thread is counted and logged", "[callback]") {
-  log_memory log;
+  log_recorder log;
   auto options = member_options("a");
   options.log = log.sink();
   cluster member(options);
   monitor(member).set_log_level(lifering::log_level::error);
   call_later(member.start(), [] { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
-  CHECK(eventually([&] { return log.says("An application callback threw an exception: here"); }));
+  CHECK(
+      eventually([&] { return log.contains("An application callback threw an exception: here"); }));
 }
 
-TEST_CASE("no handler runs after the destructor, which waits for the one under way", "[callback]") {
+TEST_CASE("the destructor waits for a running listener, and no listener runs after it",
+          "[callback]") {
   std::atomic<bool> inside{false};
   std::atomic<bool> destroyed{false};
   std::atomic<bool> too_late{false};
@@ -347,7 +350,7 @@ TEST_CASE("no handler runs after the destructor, which waits for the one under w
   CHECK_FALSE(too_late);
 }
 
-TEST_CASE("remove() waits for the call of any listener that is under way", "[callback]") {
+TEST_CASE("listener::remove() waits for a running call, for every kind of listener", "[callback]") {
   const std::string kind = GENERATE("event", "ring", "message", "query");
   CAPTURE(kind);
   std::atomic<int> begun = 0, returned = 0;

@@ -12,7 +12,7 @@ using lifering::cluster;
 using lifering::errc;
 using lifering::event_kind;
 
-TEST_CASE("a member alone owns every key", "[cluster]") {
+TEST_CASE("a member without peers owns every key", "[cluster]") {
   cluster alone(member_options("a"));
   CHECK_FALSE(alone.owner("key").has_value());
   alone.start();
@@ -27,7 +27,7 @@ TEST_CASE("a member alone owns every key", "[cluster]") {
   CHECK_FALSE(alone.owns("key"));
 }
 
-TEST_CASE("two members agree on who owns what, at once after the join", "[cluster]") {
+TEST_CASE("two members agree on each key's owner immediately after the join", "[cluster]") {
   cluster first(member_options("a"));
   first.start();
   auto options = member_options("b");
@@ -55,7 +55,8 @@ TEST_CASE("two members agree on who owns what, at once after the join", "[cluste
   CHECK(owned < 600);
 }
 
-TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is returned", "[cluster]") {
+TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop() returns an error",
+          "[cluster]") {
   auto options = member_options("a");
   options.limits.datagram = 512;
   cluster member(options);
@@ -95,7 +96,7 @@ TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is return
   CHECK(member.members().size() == 1);  // The last member list remains.
 }
 
-TEST_CASE("a port in use is reported with its number, and another start may follow", "[cluster]") {
+TEST_CASE("start() reports the address of a port that is in use, and can be retried", "[cluster]") {
   auto first = std::make_unique<cluster>(reserved_port_options("a"));
   first->start();
   auto options = member_options("b");
@@ -109,7 +110,7 @@ TEST_CASE("a port in use is reported with its number, and another start may foll
   CHECK_FALSE(start_problem(second).has_value());
 }
 
-TEST_CASE("another cluster's members and another placement's are refused with the reason",
+TEST_CASE("a member with a different cluster id or placement is rejected with the reason",
           "[cluster]") {
   cluster seed(member_options("a"));
   seed.start();
@@ -122,9 +123,9 @@ TEST_CASE("another cluster's members and another placement's are refused with th
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
-  const auto refused = differing.start().join(seeds_of(seed), patience);
-  CHECK(refused.error == errc::wrong_placement);
-  CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring(" segments"));
+  const auto rejected = differing.start().join(seeds_of(seed), patience);
+  CHECK(rejected.error == errc::wrong_placement);
+  CHECK_THAT(rejected.message, Catch::Matchers::ContainsSubstring(" segments"));
 
   CHECK(seed.members().size() == 1);
   CHECK(foreign.members().size() == 1);
@@ -138,11 +139,11 @@ TEST_CASE("another cluster's members and another placement's are refused with th
                            &lifering::rejection::name) > 0);
 }
 
-TEST_CASE("a member that leaves is reported as left, and returns only as a new object",
+TEST_CASE("a member that leaves is reported as left, and can rejoin only as a new object",
           "[cluster]") {
-  event_memory seen;
+  event_recorder seen;
   cluster stays(member_options("stays"));
-  set_ring_gather(stays, 0ms);
+  set_ring_coalescing_time(stays, 0ms);
   seen.attach(stays);
   stays.start();
   for (int cycle = 1; cycle <= 10; ++cycle) {
@@ -162,23 +163,25 @@ TEST_CASE("a member that leaves is reported as left, and returns only as a new o
                            &lifering::member_event::kind) == 0);
 }
 
-TEST_CASE("a second process under one name is refused and told where the first is", "[cluster]") {
+TEST_CASE(
+    "a second process with the same name is rejected, and the error has the first one's address",
+    "[cluster]") {
   cluster seed(member_options("seed"));
   seed.start();
   cluster first(member_options("same"));
   first.start().join(seeds_of(seed)).or_throw();
   cluster second(member_options("same"));
   second.start();
-  const bool asks_the_first = GENERATE(false, true);
-  CAPTURE(asks_the_first);
-  const auto joined = second.join(seeds_of(asks_the_first ? first : seed));
+  const bool joins_through_first = GENERATE(false, true);
+  CAPTURE(joins_through_first);
+  const auto joined = second.join(seeds_of(joins_through_first ? first : seed));
   CHECK(joined.error == errc::name_in_use);
   CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
   CHECK(first.await_agreement(patience).or_throw().empty());
   CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
-TEST_CASE("a process that was replaced while frozen learns it from probes, and owns nothing",
+TEST_CASE("a process that was replaced while frozen learns that from probes, and stops",
           "[cluster]") {
   const auto without_push_pull = [](const std::string& name) {
     auto options = member_options(name);
@@ -205,13 +208,14 @@ TEST_CASE("a process that was replaced while frozen learns it from probes, and o
   }));
 }
 
-TEST_CASE("a leave ends when the ports of all peers are closed", "[cluster]") {
+TEST_CASE("a leave succeeds without acks if the ports of all peers are closed", "[cluster]") {
   pair_of_members both;
   both.first.stop();
   CHECK(both.second.leave(patience).or_throw().acknowledged == 0);
 }
 
-TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster]") {
+TEST_CASE("stop() on another thread cancels a leave that is waiting for an unresponsive peer",
+          "[cluster]") {
   pair_of_members both(never_failing_options("b"));
   cluster &first = both.first, &second = both.second;
   const freezer frozen(first);
@@ -247,7 +251,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
   CHECK_FALSE(had_line_end);
 }
 
-TEST_CASE("a log sink that throws loses its lines and nothing else", "[cluster]") {
+TEST_CASE("a log sink that throws doesn't prevent a member from joining and leaving", "[cluster]") {
   cluster first(member_options("a"));
   first.start();
   auto options = member_options("b");
@@ -265,8 +269,7 @@ TEST_CASE("a log sink that throws loses its lines and nothing else", "[cluster]"
   CHECK(lines > 1);
 }
 
-TEST_CASE("a blocked log sink holds up neither the protocol nor the destructor",
-          "[cluster][long]") {
+TEST_CASE("a blocked log sink blocks neither the protocol nor the destructor", "[cluster][long]") {
   std::promise<void> unblock;
   auto options = member_options("a");
   options.level = lifering::log_level::debug;
@@ -283,7 +286,9 @@ TEST_CASE("a blocked log sink holds up neither the protocol nor the destructor",
   CHECK(blocked.leave().or_throw().acknowledged == 1);
 }
 
-TEST_CASE("an owner's view keeps its member through changes, and beyond the cluster", "[cluster]") {
+TEST_CASE(
+    "the view from owner() stays valid and unchanged after updates and the cluster's destruction",
+    "[cluster]") {
   std::optional<cluster> member(std::in_place, member_options("a"));
   member->start();
   const lifering::member_view before = member->owner("key");
@@ -298,12 +303,13 @@ TEST_CASE("an owner's view keeps its member through changes, and beyond the clus
   CHECK_THROWS_AS(after.value(), std::bad_optional_access);
 }
 
-TEST_CASE("a default hash_ring names the owners that a default cluster does", "[cluster]") {
+TEST_CASE("a default hash_ring has the same placement as a default cluster", "[cluster]") {
   const lifering::options defaults;
   CHECK(lifering::hash_ring().placement() == defaults.placement);
 }
 
-TEST_CASE("a timeout of 0 waits for no peer, and fails only if it would have to", "[cluster]") {
+TEST_CASE("a call with a timeout of 0 fails only if it would have to wait for a peer",
+          "[cluster]") {
   lifering::testing::network network;
   cluster first(network.attach(never_failing_options("a")));
   first.start();

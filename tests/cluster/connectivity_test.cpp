@@ -1,4 +1,4 @@
-// Whether a member is alone, joined or refused, and what it owns meanwhile.
+// Whether a member is alone, joined or rejected, and what it owns meanwhile.
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
@@ -10,10 +10,11 @@ using lifering::connectivity;
 using lifering::errc;
 using lifering::event_kind;
 
-TEST_CASE("the connectivity is an event from the start, a field and a metric", "[connectivity]") {
+TEST_CASE("connectivity is reported by events, the monitor and a metric, beginning with alone",
+          "[connectivity]") {
   cluster first(member_options("a"));
   first.start();
-  event_memory seen;
+  event_recorder seen;
   cluster second(member_options("b"));
   seen.attach(second);
   second.start();
@@ -44,7 +45,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
     first.join(seeds_of(first)).or_throw();
     CHECK(first.owns("key"));
   }
-  SECTION("one of several seeds waits for a second member, and may outlive it") {
+  SECTION("one of several seeds waits for a second member, and keeps serving after that has left") {
     CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error == errc::no_seed_responded);
     CHECK_FALSE(first.owner("key"));
     options.name = "b";
@@ -58,7 +59,8 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
   }
 }
 
-TEST_CASE("with bootstrap_expect no key has an owner until that many have met", "[connectivity]") {
+TEST_CASE("with bootstrap_expect, no key has an owner until that many members have joined",
+          "[connectivity]") {
   const auto expecting_three = [](std::string name) {
     auto options = member_options(std::move(name));
     options.bootstrap_expect = 3;
@@ -86,7 +88,8 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
   CHECK(eventually([&] { return a.ring().size() == 3 && b.ring().size() == 3; }));
 }
 
-TEST_CASE("a refused member knows it, and has the ring of the others", "[connectivity][long]") {
+TEST_CASE("a member that its peers reject reports that, owns no keys, and uses their ring",
+          "[connectivity][long]") {
   cluster first(member_options("a"));
   first.start();
   auto options = reserved_port_options("b");
@@ -105,7 +108,7 @@ TEST_CASE("a refused member knows it, and has the ring of the others", "[connect
   CHECK_FALSE(second.owns("key"));
 }
 
-TEST_CASE("with take_all_when_isolated a member that hears nobody owns every key",
+TEST_CASE("with take_all_when_isolated, an isolated member owns every key",
           "[connectivity][long]") {
   lifering::testing::network network;
   auto options = network.options("a");

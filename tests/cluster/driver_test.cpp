@@ -1,13 +1,13 @@
-// How the engine connects its parts: what reaches the monitor, the log and the components, and
-// when.
+// How cluster_driver connects its modules: what reaches the monitor, the log and the components,
+// and when.
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
 #include "support/freezer.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
-namespace engine_test {
+namespace driver_test {
 namespace {
 
 using namespace lifering_test;
@@ -16,7 +16,7 @@ using lifering::errc;
 using lifering::extension;
 using lifering::member_phase;
 
-lifering::options logging_to(log_memory& log, lifering::options options) {
+lifering::options logging_to(log_recorder& log, lifering::options options) {
   options.level = lifering::log_level::info;
   options.log = log.sink();
   return options;
@@ -44,8 +44,8 @@ TEST_CASE("rejected senders are listed, and an inspection finds the member at an
   }
 }
 
-TEST_CASE("the metrics follow the protocol without any event, and are complete after stop()") {
-  event_memory events;
+TEST_CASE("the metrics are refreshed even without events, and are final after stop()") {
+  event_recorder events;
   pair_of_members both(never_failing_options("b"), never_failing_options("a"));
   cluster& member = both.first;
   events.attach(member);
@@ -72,7 +72,7 @@ TEST_CASE("the metrics follow the protocol without any event, and are complete a
 }
 
 TEST_CASE(
-    "the agreement is current after await_agreement(), and is void after a change of our ring") {
+    "agreement() is up to date after await_agreement(), and is reset when the own ring changes") {
   auto options = never_failing_options("b");
   options.services = {{"db", "b:1"}};
   pair_of_members both(options, never_failing_options("a"));
@@ -99,12 +99,13 @@ TEST_CASE(
   CHECK(agreed_for <= std::chrono::steady_clock::now() - changed);
 }
 
-TEST_CASE("after a leave, operations say that the member has left") {
-  log_memory log;
+TEST_CASE("after a leave, operations fail with a message that the member has left") {
+  log_recorder log;
   pair_of_members both(never_failing_options("b"), logging_to(log, never_failing_options("a")));
   cluster& member = both.second;
   member.drain();
-  CHECK(eventually([&] { return log.says("\"b\" at " + seeds_of(member)[0] + ": draining."); }));
+  CHECK(
+      eventually([&] { return log.contains("\"b\" at " + seeds_of(member)[0] + ": draining."); }));
   member.leave(patience).or_throw();
   CHECK(member.leave().message == "this member has left");
   CHECK(member.await_agreement().message == "this member has left");
@@ -123,9 +124,11 @@ TEST_CASE("after a leave, operations say that the member has left") {
               "\"b\" is not listed as failed or suspect; use tombstones() to list failed members"));
 }
 
-TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready") {
-  log_memory log;
-  lifering::part component;
+TEST_CASE(
+    "an isolated member that must not serve alone logs its isolation, and is ready only with a "
+    "lease") {
+  log_recorder log;
+  lifering::component component;
   lifering::testing::network network;
   auto options = logging_to(log, network.options("a"));
   options.serve_alone = false;
@@ -135,14 +138,16 @@ TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready")
   REQUIRE(
       eventually([&] { return member.ring().size() == 3 && member.await_agreement(patience); }));
   network.partition({"a"});
-  REQUIRE(eventually([&] { return log.says("This member is isolated: no peers are responding"); }));
+  REQUIRE(
+      eventually([&] { return log.contains("This member is isolated: no peers are responding"); }));
   CHECK(eventually([&] { return !member.readiness() && stat(member, "local_health") > 0; }));
   extension(member).attach(component, "leases");
   extension(member).report(component, {{.holds_lease = true}});
   CHECK(eventually([&] { return member.readiness().ready; }));
 }
 
-TEST_CASE("a member that must not serve alone is not ready while its silent peer is missing") {
+TEST_CASE(
+    "a member that must not serve alone is unready while its unresponsive peer counts as missing") {
   auto options = member_options("b");
   options.serve_alone = false;
   const bool is_missing = GENERATE(true, false);
@@ -161,7 +166,7 @@ TEST_CASE("a member that must not serve alone is not ready while its silent peer
 }
 
 TEST_CASE("a bootstrap is logged only if the member had to wait for it") {
-  log_memory log;
+  log_recorder log;
   auto options = logging_to(log, member_options("a"));
   const bool waits = GENERATE(false, true);
   options.bootstrap_expect = waits ? 1 : 0;
@@ -169,11 +174,11 @@ TEST_CASE("a bootstrap is logged only if the member had to wait for it") {
   member.start().join().or_throw();
   REQUIRE(eventually([&] { return member.readiness().ready; }));
   member.stop();  // Waits for the log.
-  CHECK(log.says("Bootstrapped a new cluster.") == waits);
-  CHECK_FALSE(log.says("members (bootstrap_expect)"));
+  CHECK(log.contains("Bootstrapped a new cluster.") == waits);
+  CHECK_FALSE(log.contains("members (bootstrap_expect)"));
 }
 
-TEST_CASE("a join that is refused as busy doesn't end the wait for the first one") {
+TEST_CASE("a second join that fails with busy doesn't end the wait for the first join") {
   cluster seed(never_failing_options("seed")), member(never_failing_options("a"));
   const freezer frozen(seed.start());
   std::future<lifering::result<std::size_t>> first;
@@ -184,8 +189,8 @@ TEST_CASE("a join that is refused as busy doesn't end the wait for the first one
   CHECK(first.get().error == errc::canceled);
 }
 
-TEST_CASE("each change of our own record is one event") {
-  event_memory events;
+TEST_CASE("each change of the member's own record causes exactly one event") {
+  event_recorder events;
   cluster member(member_options("a"));
   events.attach(member);
   member.start().drain();
@@ -201,7 +206,7 @@ TEST_CASE("each change of our own record is one event") {
 }
 
 TEST_CASE("await_agreement() waits for the components only during a drain") {
-  lifering::part component;
+  lifering::component component;
   cluster member(member_options("a"));
   const extension host(member.start());
   host.attach(component, "cache");
@@ -217,7 +222,7 @@ TEST_CASE("await_agreement() waits for the components only during a drain") {
   CHECK(agreed.get());
 }
 
-TEST_CASE("claims are sorted, and those that no ring can have are thrown") {
+TEST_CASE("claimed segments are sorted and deduplicated, and an invalid claim throws") {
   cluster member(member_options("a"));
   const extension host(member.start());
   REQUIRE(host.claim("", {7, 3, 7}));
@@ -230,7 +235,8 @@ TEST_CASE("claims are sorted, and those that no ring can have are thrown") {
   CHECK(member.self().claims_on("db").segment_bits == 4);
 }
 
-TEST_CASE("the default ring needs the votes of half of the members that take keys") {
+TEST_CASE(
+    "a service ring is the default ring only while half of the key-taking members vote for it") {
   auto options = never_failing_options("b");
   options.services = {{std::string(lifering::default_ring_service), "db"}};
   pair_of_members both(options, never_failing_options("a"));
@@ -247,7 +253,7 @@ TEST_CASE("the destructor of a removed listener may use the member") {
   CHECK(member.start().readiness());
 }
 
-TEST_CASE("threads that members share outlive each of them") {
+TEST_CASE("shared threads keep running after one of their members is destroyed") {
   const lifering::cluster_detail::shared_threads threads;
   const auto member = threads.make_member(member_options("a"));
   threads.make_member(member_options("b"))->start();
@@ -257,4 +263,4 @@ TEST_CASE("threads that members share outlive each of them") {
 }
 
 }  // namespace
-}  // namespace engine_test
+}  // namespace driver_test

@@ -6,7 +6,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -14,33 +14,33 @@ using lifering::errc;
 
 namespace {
 
-struct refusal {
+struct error_case {
   std::string what;
   std::function<void()> call;
   errc code;
   std::string explanation;  ///< Text that the message must contain.
 };
 
-void check(const std::vector<refusal>& refusals) {
-  for (const auto& each : refusals) {
+void check(const std::vector<error_case>& cases) {
+  for (const auto& each : cases) {
     INFO(each.what);
     try {
       each.call();
       FAIL_CHECK("nothing was thrown");
     } catch (const std::system_error& error) {
-      const std::string said = error.what();
-      INFO(said);
+      const std::string text = error.what();
+      INFO(text);
       CHECK(error.code() == each.code);
-      CHECK(said.find(each.explanation) != std::string::npos);
+      CHECK(text.find(each.explanation) != std::string::npos);
       // The message must not repeat the code's general text, which std::system_error would add.
-      CHECK(said.find(": " + error.code().message()) == std::string::npos);
+      CHECK(text.find(": " + error.code().message()) == std::string::npos);
     }
   }
 }
 
 }  // namespace
 
-TEST_CASE("an error, thrown or returned, has one message that names the value", "[cluster]") {
+TEST_CASE("each error has a single message that names the offending value", "[cluster]") {
   pair_of_members both;
   cluster &first = both.first, &second = both.second;
   auto unnamed = member_options("");
@@ -63,11 +63,11 @@ TEST_CASE("an error, thrown or returned, has one message that names the value", 
        errc::message_too_large, "2097152 bytes; at most"},
       {"receiver", [&] { messenger(first).send("nobody", "x").or_throw(); }, errc::unknown_member,
        "\"nobody\""},
-      {"forget nobody", [&] { monitor(first).force_leave("nobody").or_throw(); },
+      {"force-leave an unknown member", [&] { monitor(first).force_leave("nobody").or_throw(); },
        errc::unknown_member, "\"nobody\""},
-      {"forget oneself", [&] { monitor(first).force_leave("a").or_throw(); }, errc::unknown_member,
-       "member \"a\" is not listed as failed or suspect"},
-      {"forget a live one", [&] { monitor(first).force_leave("b").or_throw(); },
+      {"force-leave itself", [&] { monitor(first).force_leave("a").or_throw(); },
+       errc::unknown_member, "member \"a\" is not listed as failed or suspect"},
+      {"force-leave a live member", [&] { monitor(first).force_leave("b").or_throw(); },
        errc::unknown_member, "use tombstones() to list"},
       {"leave twice",
        [&] {
@@ -75,25 +75,25 @@ TEST_CASE("an error, thrown or returned, has one message that names the value", 
          second.leave().or_throw();
        },
        errc::stopped, "has left"},
-      {"speak after a leave", [&] { messenger(second).send("a", "x").or_throw(); }, errc::stopped,
+      {"send after a leave", [&] { messenger(second).send("a", "x").or_throw(); }, errc::stopped,
        "has left"},
   });
 }
 
-TEST_CASE("seeds that don't answer are named in the log, each with its reason", "[cluster]") {
-  // One seed accepts connections and stays silent, and the other refuses them.
+TEST_CASE("the log names each seed that didn't respond, with the reason", "[cluster]") {
+  // One seed accepts connections and never responds, and the other's port is closed.
   asio::io_context context;
   using asio::ip::tcp;
   const tcp::endpoint loopback(asio::ip::make_address(own_host()), 0);
-  tcp::acceptor silent(context, loopback);
+  tcp::acceptor unresponsive(context, loopback);
   tcp::acceptor closed(context, loopback);
   const auto address_of = [](const tcp::acceptor& at) {
     return own_host() + ':' + std::to_string(at.local_endpoint().port());
   };
-  const std::vector<std::string> seeds{address_of(silent), address_of(closed)};
+  const std::vector<std::string> seeds{address_of(unresponsive), address_of(closed)};
   closed.close();
 
-  log_memory log;
+  log_recorder log;
   auto options = member_options("a");
   options.level = lifering::log_level::warning;
   options.log = log.sink();
@@ -102,16 +102,16 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
     member.start();
     CHECK(member.join(seeds, 3s).error == errc::no_seed_responded);
   }
-  CHECK(log.says("No seed has responded yet ("));
-  CHECK(log.says(seeds[0] + ": timed out waiting for a response"));
-  CHECK(log.says(seeds[1] + ": connection refused"));
-  CHECK(log.says("Running as a single-member cluster and retrying."));
+  CHECK(log.contains("No seed has responded yet ("));
+  CHECK(log.contains(seeds[0] + ": timed out waiting for a response"));
+  CHECK(log.contains(seeds[1] + ": connection refused"));
+  CHECK(log.contains("Running as a single-member cluster and retrying."));
 }
 
 TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "[cluster]") {
   cluster other(member_options("other"));
   other.start();
-  log_memory log;
+  log_recorder log;
   auto options = member_options("a");
   options.level = lifering::log_level::info;
   options.log = log.sink();
@@ -126,15 +126,15 @@ TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "
     if (seed == "none") seeds.clear();
     CHECK(member.join(seeds).or_throw() == 0);
   }
-  CHECK(log.says("All seeds resolve to this member. Running as a single-member cluster.") ==
+  CHECK(log.contains("All seeds resolve to this member. Running as a single-member cluster.") ==
         (seed != "none"));
-  CHECK(log.says("No seeds are configured. Running as a single-member cluster.") ==
+  CHECK(log.contains("No seeds are configured. Running as a single-member cluster.") ==
         (seed == "none"));
-  CHECK_FALSE(log.says("Joined"));
+  CHECK_FALSE(log.contains("Joined"));
 }
 
-TEST_CASE("the log tells of a member's bootstrap, health, phases and leave", "[cluster]") {
-  log_memory log;
+TEST_CASE("a member logs its bootstrap, health changes, phase changes and leave", "[cluster]") {
+  log_recorder log;
   auto options = member_options("a");
   options.level = lifering::log_level::info;
   options.log = log.sink();
@@ -147,7 +147,7 @@ TEST_CASE("the log tells of a member's bootstrap, health, phases and leave", "[c
   cluster peer(of_peer);
   peer.start().join(seeds_of(member), ignore_result);
   const auto logs = [&](const std::string& line) {
-    return eventually([&] { return log.says(line); });
+    return eventually([&] { return log.contains(line); });
   };
   CHECK(logs("Waiting for 2 members (bootstrap_expect)"));
   CHECK(logs("\"b\" at " + seeds_of(peer).front() + ": joined."));
@@ -159,12 +159,12 @@ TEST_CASE("the log tells of a member's bootstrap, health, phases and leave", "[c
   CHECK(logs("The application is healthy again; reacquiring ownership of this member's keys."));
   member.leave().or_throw();
   member.stop();  // Waits for the log.
-  CHECK(log.says("Left the cluster gracefully; handoff is complete."));
+  CHECK(log.contains("Left the cluster gracefully; handoff is complete."));
 }
 
-TEST_CASE("a refusal for another placement names its parameters, and the seed logs it",
+TEST_CASE("a rejection for a different placement names the seed's parameters, and the seed logs it",
           "[cluster]") {
-  log_memory log;
+  log_recorder log;
   auto options = member_options("seed");
   options.level = lifering::log_level::warning;
   options.log = log.sink();
@@ -174,16 +174,16 @@ TEST_CASE("a refusal for another placement names its parameters, and the seed lo
                        .hash = lifering::crc32,
                        .hash_id = 5};
   cluster seed(options), member(member_options("a"));
-  seed.start();  // A refusal by a seed that is over a second younger leaves a member ready.
+  seed.start();  // A rejection by a seed that is over a second younger leaves a member ready.
   CHECK_THAT(member.start().join(seeds_of(seed), patience).message,
              Catch::Matchers::ContainsSubstring("mixed, 7 vnodes, label {i}{node}, hash 5"));
-  CHECK(eventually([&] { return log.says("Rejected a join request from \"a\""); }));
+  CHECK(eventually([&] { return log.contains("Rejected a join request from \"a\""); }));
   CHECK(eventually(
       [&] { return member.readiness().reason.find("by its seeds") != std::string::npos; }));
 }
 
-TEST_CASE("of two queued updates that exceed a limit together, the second fails", "[cluster]") {
-  log_memory log;
+TEST_CASE("if two queued updates together exceed a limit, the second one fails", "[cluster]") {
+  log_recorder log;
   auto options = member_options("a");
   options.level = lifering::log_level::error;
   options.log = log.sink();
@@ -197,11 +197,11 @@ TEST_CASE("of two queued updates that exceed a limit together, the second fails"
   CHECK(first.get());
   CHECK(second.get().error == errc::service_too_long);
   CHECK(eventually([&] {
-    return log.says("Failed to update the local member record: invalid named services");
+    return log.contains("Failed to update the local member record: invalid named services");
   }));
 }
 
-TEST_CASE("a negative timeout has already passed, and the largest one doesn't overflow",
+TEST_CASE("a negative timeout counts as expired, and the largest timeout doesn't overflow",
           "[cluster]") {
   constexpr auto least = std::chrono::milliseconds::min();
   constexpr auto most = std::chrono::milliseconds::max();

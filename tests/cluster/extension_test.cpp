@@ -15,7 +15,7 @@ using lifering::extension;
 using lifering::metric;
 
 /// A component whose behaviour the test supplies.
-struct scripted_component : lifering::part {
+struct scripted_component : lifering::component {
   void on_leave(std::chrono::milliseconds) override { when_leaving(); }
   void add_metrics(std::vector<metric>& all) override {
     when_measured();
@@ -51,7 +51,7 @@ TEST_CASE("a component that has thrown can still be detached", "[extension]") {
   CHECK(host.component_metrics().empty());
 }
 
-TEST_CASE("a slow component holds up only its caller and its own removal", "[extension]") {
+TEST_CASE("a slow component blocks only its caller and its own detach()", "[extension]") {
   std::promise<void> entered, released;
   scripted_component slow, other;
   cluster member(member_options("a"));
@@ -74,15 +74,16 @@ TEST_CASE("a slow component holds up only its caller and its own removal", "[ext
   CHECK(host.component_metrics().empty());
 }
 
-TEST_CASE("pins, claims and dedications are metrics, sorted by name", "[extension]") {
+TEST_CASE("pins, claims and dedicated members are exported as metrics, sorted by name",
+          "[extension]") {
   auto options = member_options("a");
   options.pins = {{"big"}, {"small", "not offered"}};
   cluster member(options);
   const extension host(member.start());
   REQUIRE(host.claim("", {7}, /*claims_only=*/true));
   std::string shown;
-  for (const metric& row : host.component_metrics())
-    shown += to_string(row) + '\n';
+  for (const metric& sample : host.component_metrics())
+    shown += to_string(sample) + '\n';
   CHECK(shown == R"(routing_claim{segment="7",member="a",ring=""} 1
 routing_dedicated{member="a",ring=""} 1
 routing_pin{key="big",member="a",ring=""} 1
@@ -95,9 +96,9 @@ routing_pin{key="small",member="a",ring="not offered"} 0
   CHECK(host.claim("", {}).error == lifering::errc::stopped);
 }
 
-TEST_CASE("a query that a component says changes its receiver travels over a stream",
+TEST_CASE("a query for which a component's changes_member() is true is sent over a stream",
           "[extension]") {
-  struct : lifering::part {
+  struct : lifering::component {
     bool changes_member(std::string_view topic, std::string_view) const override {
       return topic == "change";
     }
@@ -118,13 +119,13 @@ TEST_CASE("a query that a component says changes its receiver travels over a str
 
 TEST_CASE("a leave reports the errors of all components, with the code of the first",
           "[extension]") {
-  lifering::part failed, slow;
+  lifering::component failed, slow;
   cluster member(member_options("a"));
   const extension host(member.start());
   host.attach(failed, "failed");
   host.attach(slow, "slow");
   host.report(failed, {{.settled_in = lifering::member_phase::draining,
-                        .handed_over = {lifering::errc::keys_lost, "keys were lost"}}});
+                        .handoff_result = {lifering::errc::keys_lost, "keys were lost"}}});
   host.report(slow, lifering::component_report{});
   const auto left = member.leave(20ms);
   CHECK(left.error == lifering::errc::keys_lost);
@@ -132,13 +133,13 @@ TEST_CASE("a leave reports the errors of all components, with the code of the fi
       R"(keys were lost, and timed out waiting for "slow" to complete the handoff)"));
 }
 
-TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[extension]") {
+TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended", "[extension]") {
   lifering::testing::network network;
   auto options = network.attach(never_failing_options("a"));
   cluster seed(network.attach(never_failing_options("seed")));
   seed.start();
 
-  SECTION("a seed that is silent") {
+  SECTION("the seed is unresponsive") {
     options.seeds = seeds_of(seed);
     options.protocol.stream_timeout = 1min;
     network.partition({"seed"});
@@ -150,7 +151,7 @@ TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[e
     member.stop();
     CHECK_FALSE(extension(member).may_bootstrap());
   }
-  SECTION("a seed that answers") {
+  SECTION("the seed responds") {
     options.seeds = seeds_of(seed);
     cluster member(options);
     member.start();
@@ -159,7 +160,7 @@ TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[e
     member.stop();
     CHECK_FALSE(extension(member).may_bootstrap());
   }
-  SECTION("too few members") {
+  SECTION("there are fewer members than bootstrap_expect") {
     options.bootstrap_expect = 2;
     seed.stop();
     cluster member(options);

@@ -1,4 +1,4 @@
-// What the tests of the public interface share: members on loopback, and a memory for events.
+// What the tests of the public interface share: members on loopback, and a recorder for events.
 #pragma once
 
 #include <algorithm>
@@ -31,7 +31,7 @@ using namespace std::chrono_literals;
 using lifering::messenger;
 using lifering::monitor;
 using lifering::cluster_detail::set_event_queue_size;
-using lifering::cluster_detail::set_ring_gather;
+using lifering::cluster_detail::set_ring_coalescing_time;
 
 /// How long a test waits for an expected event. It is long, since it elapses only on a failure.
 inline constexpr std::chrono::seconds patience{30};
@@ -60,7 +60,7 @@ inline lifering::options reserved_port_options(std::string name) {
   return options;
 }
 
-/// Options of a member that suspects a silent peer for longer than any test waits.
+/// Options of a member that suspects an unresponsive peer for longer than any test waits.
 inline lifering::options never_failing_options(std::string name) {
   auto options = member_options(std::move(name));
   options.protocol.suspicion_multiplier = 100;
@@ -110,7 +110,7 @@ auto into(std::future<Result>& future) {
 }
 
 /// Keeps all events, and lets a test wait for one.
-class event_memory {
+class event_recorder {
  public:
   void attach(lifering::cluster& to) {
     to.on_event([this](const lifering::event& event) { add(event); });
@@ -177,16 +177,16 @@ struct freezable_member {
   void freeze() { frozen.emplace(member); }
   void thaw() { frozen.reset(); }
 
-  event_memory events;
+  event_recorder events;
   lifering::cluster member;
   std::optional<freezer> frozen;
 };
 
 inline std::uint64_t stat(const lifering::cluster& of, std::string_view name,
                           std::string_view reason = {}) {
-  for (const auto& row : monitor(of).stats()) {
-    if (row.name == name && row.label("reason") == reason)
-      return static_cast<std::uint64_t>(std::min(row.value, 1.8e19));
+  for (const auto& sample : monitor(of).stats()) {
+    if (sample.name == name && sample.label("reason") == reason)
+      return static_cast<std::uint64_t>(std::min(sample.value, 1.8e19));
   }
   throw std::logic_error("no metric " + std::string(name));
 }

@@ -99,7 +99,7 @@ struct long_named_member : memory_member {
   }
 
   /// The highest number of deliveries of any one message.
-  std::ptrdiff_t most_times_heard() {
+  std::ptrdiff_t max_times_received() {
     const std::lock_guard lock(mutex);
     std::ptrdiff_t most = 0;
     for (const auto& each : messages)
@@ -131,7 +131,7 @@ void send_messages(member_group& all, int round) {
 
 }  // namespace
 
-TEST_CASE("on a faulty network encrypted members find each other, and hear nothing twice",
+TEST_CASE("on a faulty network, encrypted members find each other and receive no message twice",
           "[replay][long]") {
   const char* more = std::getenv("LIFERING_SEEDS");
   const unsigned seeds = more != nullptr ? static_cast<unsigned>(std::atoi(more)) : 2;
@@ -157,7 +157,8 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     // One member crashes and restarts at the same address.
     all[2].reset();
     all[2] = std::make_unique<long_named_member>(network, 3, keys);
-    // The seeds may be so far behind that they miss the answer to their ping, and refuse at first.
+    // The seeds may be so far behind that they miss the ack of their ping, and reject the join at
+    // first.
     CHECK(eventually([&] { return all[2]->join(); }));
     CHECK(monitor(*all[2]->member).wait_for(members, patience));
     for (; round < 15; ++round)
@@ -166,12 +167,12 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     const auto all_got_last_round = [&] {
       return std::all_of(all.begin(), all.end(), [](const auto& each) {
         const std::lock_guard lock(each->mutex);
-        const auto heard = [&](const char* kind) {
+        const auto has_received = [&](const char* kind) {
           return std::any_of(each->messages.begin(), each->messages.end(), [&](const auto& text) {
             return text.starts_with(kind) && text.ends_with("14");
           });
         };
-        return heard("reliable") && heard("broadcast");
+        return has_received("reliable") && has_received("broadcast");
       });
     };
     // On a busy machine the streams of so many rounds may time out, so the last one is repeated.
@@ -187,7 +188,7 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     REQUIRE(eventually([&] { return stat(*all[0]->member, "probes") > probes + 8; }));
     for (auto& each : all) {
       INFO(each->member->self().name.substr(0, 1));
-      CHECK(each->most_times_heard() == 1);
+      CHECK(each->max_times_received() == 1);
       CHECK(eventually([&] { return each->member->members().size() == members; }));
       for (const auto& event : each->events.all()) {
         const auto* change = std::get_if<lifering::member_event>(&event);

@@ -25,7 +25,7 @@ bool all_print_something() {
 
 }  // namespace
 
-TEST_CASE("a weight is assigned from a number, and a wrong one is refused", "[first use]") {
+TEST_CASE("a weight can be assigned from a number, and an invalid number throws", "[first use]") {
   lifering::options options;
   options.weight = 0;
   CHECK(options.weight.owns_nothing());
@@ -48,11 +48,11 @@ TEST_CASE("start() joins options.seeds, and join() waits for that", "[first use]
   SECTION("in the background") {
     CHECK(monitor(second).wait_for(2, patience));
   }
-  SECTION("a join() at once is not busy") {
+  SECTION("an immediate join() doesn't fail with busy") {
     CHECK(second.join().or_throw() == 1);
     CHECK(second.members().size() == 2);
   }
-  SECTION("a leave() at once is not undone by the join") {
+  SECTION("an immediate leave() is not undone by the join") {
     static_cast<void>(second.leave());  // The seed may not have admitted us, and then doesn't ack.
     CHECK(second.self().state == lifering::member_state::left);
     CHECK_FALSE(second.owns("key"));
@@ -61,7 +61,7 @@ TEST_CASE("start() joins options.seeds, and join() waits for that", "[first use]
   CHECK(thrown_by([&] { cluster{options}; }) == errc::invalid_seed);
 }
 
-TEST_CASE("a listener gets only the kind of event that it takes, until it is removed",
+TEST_CASE("a listener receives only the event type of its parameter, until it is removed",
           "[first use]") {
   std::vector<std::string> seen;
   lifering::listener outliving;

@@ -9,7 +9,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace lifering_test {
 
@@ -38,8 +38,8 @@ struct flapping_cluster {
     return lifering::extension(flapper()).condition().flap_damping_left;
   }
 
-  /// Cuts "i" off until it has failed, and leaves it cut off. A failure counts towards flap damping
-  /// only if "i" has noticed it, so this also waits for one of its probes to fail.
+  /// Isolates "i" until it has failed, and leaves it isolated. A failure counts towards flap
+  /// damping only if "i" has noticed it, so this also waits for one of its probes to fail.
   void fail() {
     REQUIRE(eventually([&] { return damping_left() || is_complete(); }));
     const auto before = stat(flapper(), "probes_failed");
@@ -59,7 +59,7 @@ struct flapping_cluster {
     REQUIRE(eventually([&] { return damping_left().has_value(); }));
   }
 
-  log_memory log;  ///< The log of "i".
+  log_recorder log;  ///< The log of "i".
   lifering::testing::network network;
   std::map<char, lifering::cluster> members;
 };

@@ -45,7 +45,9 @@ bool fails_in_child(cluster& member) {
 
 }  // namespace
 
-TEST_CASE("a forked child reads the ring and ends its copy of a member", "[cluster][fork]") {
+TEST_CASE(
+    "a forked child can read the ring and destroy its cluster object without affecting the parent",
+    "[cluster][fork]") {
   auto first = std::make_unique<cluster>(member_options("a"));
   cluster second(member_options("b"));
   first->start();

@@ -12,11 +12,12 @@ using lifering::errc;
 using lifering::event_kind;
 using lifering::ring_event;
 
-TEST_CASE("a blocked listener still sees keys move away and back", "[handover]") {
-  event_memory seen;
+TEST_CASE("a blocked listener later receives every ring change, even if other events were merged",
+          "[handover]") {
+  event_recorder seen;
   cluster first(member_options("a"));
   set_event_queue_size(first, 16);
-  set_ring_gather(first, 0ms);
+  set_ring_coalescing_time(first, 0ms);
   std::promise<void> release;
   first.on_event([released = release.get_future().share()](const auto&) { released.wait(); });
   seen.attach(first);
@@ -44,11 +45,11 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   CHECK(stat(first, "events_merged") > 0);
 }
 
-TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[handover]") {
+TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handover]") {
   cluster late(member_options("late"));
   late.start();
   cluster slow(member_options("slow"));
-  set_ring_gather(slow, 10s);  // It delays new rings from its join on.
+  set_ring_coalescing_time(slow, 10s);  // It delays new rings from its join on.
   slow.start().join(seeds_of(late)).or_throw();
   REQUIRE(slow.await_agreement(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
@@ -62,13 +63,13 @@ TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[
   CHECK(slow.ring().find("late") == nullptr);
 }
 
-TEST_CASE("a leave allows outside clients two probe intervals, if they can reach the member",
+TEST_CASE("a leaving member with a service address and a peer lingers for external clients",
           "[handover]") {
   const std::string address = GENERATE("service", "named service", "none");
   const bool has_peer = GENERATE(true, false);
   CAPTURE(address, has_peer);
   auto options = member_options("leaver");
-  options.protocol.probe_interval = patience;  // The wait thus outlasts the test's patience.
+  options.protocol.probe_interval = patience;  // The wait thus exceeds the test's patience.
   options.protocol.tolerated_outage = 2 * patience;
   if (address == "service") options.service = "10.0.0.1:80";
   if (address == "named service") options.services = {{"http", "10.0.0.1:80"}};
@@ -90,7 +91,8 @@ TEST_CASE("a leave allows outside clients two probe intervals, if they can reach
   CHECK(left.get());
 }
 
-TEST_CASE("a leave allows outside clients more time if a peer was slow to confirm", "[handover]") {
+TEST_CASE("a leaving member lingers longer for external clients if a peer was slow to confirm",
+          "[handover]") {
   auto options = never_failing_options("leaver");
   options.service = "10.0.0.1:80";
   cluster leaver(options);
@@ -108,13 +110,14 @@ TEST_CASE("a leave allows outside clients more time if a peer was slow to confir
   CHECK(std::chrono::steady_clock::now() - thawed > 2 * options.protocol.probe_interval + 1s);
 }
 
-TEST_CASE("a leave ends although the rings of its peers are never equal to its own", "[handover]") {
+TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equal the leaver's",
+          "[handover]") {
   cluster leaver(member_options("leaver"));
   leaver.start();
   cluster restless(member_options("restless"));
   restless.start().join(seeds_of(leaver)).or_throw();
   cluster slow(member_options("slow"));
-  set_ring_gather(slow, 100ms);
+  set_ring_coalescing_time(slow, 100ms);
   slow.start().join(seeds_of(leaver)).or_throw();
   REQUIRE(slow.await_agreement(patience));
   auto left = std::async(std::launch::async, [&] { return leaver.leave(patience); });
@@ -124,14 +127,15 @@ TEST_CASE("a leave ends although the rings of its peers are never equal to its o
   CHECK(slow.ring().find("leaver") == nullptr);
 }
 
-TEST_CASE("our own phase and weight are in our ring when the call returns", "[handover]") {
+TEST_CASE("serve(), update() and drain() return only after the member's own ring has the change",
+          "[handover]") {
   cluster first(member_options("a"));
   first.start();
-  event_memory seen;
+  event_recorder seen;
   auto options = member_options("b");
   options.phase = lifering::member_phase::joining;
   cluster second(options);
-  set_ring_gather(second, 10s);
+  set_ring_coalescing_time(second, 10s);
   seen.attach(second);
   second.start().join(seeds_of(first)).or_throw();
   second.serve();
@@ -149,7 +153,8 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
                            &lifering::member_event::kind) == 3);
 }
 
-TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]") {
+TEST_CASE("peers learn of a drain only after the member has removed itself from its own ring",
+          "[handover]") {
   std::atomic<const cluster*> drainer{nullptr};
   std::promise<bool> was_out;
   auto options = member_options("b");
@@ -173,7 +178,10 @@ TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]
   CHECK(was_out.get_future().get());
 }
 
-TEST_CASE("drain, ready and leave return when every member has the new ring", "[handover]") {
+TEST_CASE(
+    "after a drain, serve or leave, the wait for agreement ends only when all rings have the "
+    "change",
+    "[handover]") {
   std::list<cluster> all;
   for (int i = 0; i < 6; ++i) {
     all.emplace_back(member_options("m" + std::to_string(i))).start();
@@ -196,7 +204,8 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
   CHECK(rings_with_last() == 0);
 }
 
-TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[handover]") {
+TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't confirm the ring",
+          "[handover]") {
   cluster first(never_failing_options("a"));
   first.start();
   CHECK(first.await_agreement(patience).or_throw().empty());
@@ -228,7 +237,7 @@ TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[h
   CHECK(first.self().state == lifering::member_state::left);
 }
 
-TEST_CASE("a second leave shares the first, and shortens its wait for a frozen peer",
+TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait for a frozen peer",
           "[handover]") {
   auto options = never_failing_options("a");
   options.protocol.probe_interval = 1min;  // A leave doesn't wait for a suspect.
@@ -255,8 +264,10 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   CHECK(unhurried.wait_for(patience) == std::future_status::ready);
 }
 
-TEST_CASE("a member that was declared failed learns of it", "[handover]") {
-  event_memory seen;
+TEST_CASE(
+    "a member that was declared failed while frozen gets a declared_failed event when it resumes",
+    "[handover]") {
+  event_recorder seen;
   cluster first(member_options("a"));
   seen.attach(first);
   first.start();
@@ -272,7 +283,7 @@ TEST_CASE("a member that was declared failed learns of it", "[handover]") {
 }
 
 TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handover]") {
-  event_memory seen;
+  event_recorder seen;
   cluster first(never_failing_options("a"));
   seen.attach(first);
   first.start();
@@ -292,7 +303,7 @@ TEST_CASE("a restart shows in events and in the diff, though no key moves", "[ha
   CHECK(difference.restarted()[0]->name == "b");
 }
 
-TEST_CASE("suspect() probes a member at once", "[handover]") {
+TEST_CASE("suspect() probes a member immediately", "[handover]") {
   auto options = member_options("a");
   options.protocol.probe_interval = 1min;
   cluster first(options);
@@ -309,7 +320,8 @@ TEST_CASE("suspect() probes a member at once", "[handover]") {
   CHECK(stat(first, "probes") > before);
 }
 
-TEST_CASE("named services are set one by one and reach the peers", "[handover]") {
+TEST_CASE("named services can be added and removed individually, and the peers see the changes",
+          "[handover]") {
   auto options = member_options("b");
   options.services = {{"http", "10.0.0.2:80"}, {"old", "10.0.0.2:81"}};
   pair_of_members both(options);

@@ -11,7 +11,7 @@
 #include "support/catch.hpp"
 #include "support/scratch.hpp"
 
-namespace life_test {
+namespace lifecycle_test {
 namespace {
 
 using namespace lifering_test;
@@ -39,7 +39,7 @@ result<> check_end(cluster& member, end_cause cause) {
   const result<> outcome = first.get();
   member.begin_leave();
   member.stop();
-  event_memory late;
+  event_recorder late;
   const auto listener = member.on_event([&](const lifering::event& event) { late.add(event); });
   member.stop();  // Waits for the listener.
   listener.remove();
@@ -51,8 +51,9 @@ result<> check_end(cluster& member, end_cause cause) {
   return outcome;
 }
 
-/// A component that never finishes its hand-over by itself, and records the timeout that it got.
-struct slow_component : lifering::part {
+/// A component that never finishes its handoff unless the test reports that, and records the
+/// timeout that it got.
+struct slow_component : lifering::component {
   void on_leave(std::chrono::milliseconds timeout) override {
     timeout_ms = timeout.count();
     ++calls;
@@ -61,7 +62,7 @@ struct slow_component : lifering::part {
   std::atomic<int> calls = 0;
 };
 
-TEST_CASE("a member serves only when its seed has answered", "[life]") {
+TEST_CASE("serve_when_joined() waits until the seed has responded", "[life]") {
   cluster seed(never_failing_options("seed"));
   std::optional<freezer> frozen(seed.start());
   cluster member(service_options("a", seeds_of(seed)));
@@ -70,31 +71,33 @@ TEST_CASE("a member serves only when its seed has answered", "[life]") {
   member.update({.metadata = "the protocol's thread has run"});
   CHECK(member.self().phase == member_phase::joining);
 
-  SECTION("then it has the cluster's ring") {
+  SECTION("after the response, the member has the cluster's ring") {
     frozen.reset();
     CHECK(serving.get());
     CHECK(member.ring().size() == 2);
   }
-  SECTION("a drain meanwhile wins") {
+  SECTION("drain() during the wait cancels it") {
     member.drain();
     CHECK(serving.get().error == errc::canceled);
     frozen.reset();
     REQUIRE(monitor(member).wait_for(2, patience));
     CHECK(member.self().phase == member_phase::draining);
   }
-  SECTION("a signal meanwhile ends it without an error") {
+  SECTION("begin_leave() during the wait ends the member without an error") {
     member.begin_leave();
     CHECK(serving.get().error == errc::stopped);
     CHECK(check_end(member, end_cause::left));
   }
-  SECTION("stop() meanwhile ends it with an error") {
+  SECTION("stop() during the wait ends the member with an error") {
     member.stop();
     CHECK(serving.get().error == errc::canceled);
     CHECK(check_end(member, end_cause::stopped).error == errc::stopped);
   }
 }
 
-TEST_CASE("the first member of a cluster serves", "[life]") {
+TEST_CASE(
+    "serve_when_joined() makes a member ready if it has no seed, or the seed's port is closed",
+    "[life]") {
   auto options = service_options("a");
   if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
   cluster member(options);
@@ -102,7 +105,9 @@ TEST_CASE("the first member of a cluster serves", "[life]") {
   CHECK(member.readiness());
 }
 
-TEST_CASE("a member whose seeds of join() have not answered bootstraps no cluster", "[life]") {
+TEST_CASE(
+    "a member that must not serve alone doesn't bootstrap if the seeds of join() didn't respond",
+    "[life]") {
   auto options = service_options("a");
   options.serve_alone = false;
   cluster member(options);
@@ -112,9 +117,9 @@ TEST_CASE("a member whose seeds of join() have not answered bootstraps no cluste
 }
 
 TEST_CASE("a member without seeds finds its cluster in its peers file", "[life][long]") {
-  const scratch_folder folder;
+  const scratch_directory directory;
   auto options = never_failing_options("b");
-  options.peers_file = folder / "peers";
+  options.peers_file = directory / "peers";
   pair_of_members both(options);
   REQUIRE(eventually([&] { return content_of(options.peers_file).ends_with("end\n"); }));
   both.second.stop();
@@ -124,21 +129,22 @@ TEST_CASE("a member without seeds finds its cluster in its peers file", "[life][
   CHECK(eventually([&] { return find_member(next, "a").has_value(); }));
 }
 
-TEST_CASE("a refusal ends a member that waits to serve", "[life]") {
+TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[life]") {
   cluster seed(member_options("seed"));
   const bool has_same_name = GENERATE(true, false);
   auto options = service_options(has_same_name ? "seed" : "a", seeds_of(seed.start()));
   if (!has_same_name) options.cluster = "another";
   cluster member(options);
   member.start();
-  if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The refusal comes first.
+  if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The rejection comes first.
   member.serve_when_joined();
   CHECK(check_end(member, has_same_name ? end_cause::superseded : end_cause::refused).error ==
         (has_same_name ? errc::name_in_use : errc::wrong_cluster));
   CHECK_FALSE(member.owns("key"));
 }
 
-TEST_CASE("a member that has joined is not ended by the refusal of another seed", "[life]") {
+TEST_CASE("a member that has joined keeps running if a seed of another cluster rejects it",
+          "[life]") {
   pair_of_members both(service_options("b"));
   auto options = member_options("stranger");
   options.cluster = "another";
@@ -148,8 +154,8 @@ TEST_CASE("a member that has joined is not ended by the refusal of another seed"
   CHECK(both.second.readiness());
 }
 
-TEST_CASE("after a signal that comes before start(), no peer hears of the member", "[life]") {
-  event_memory seen;
+TEST_CASE("if begin_leave() is called before start(), no peer learns of the member", "[life]") {
+  event_recorder seen;
   cluster seed(member_options("seed"));
   seen.attach(seed);
   cluster member(service_options("a", seeds_of(seed.start())));
@@ -163,7 +169,8 @@ TEST_CASE("after a signal that comes before start(), no peer hears of the member
   CHECK(seen.all_of<lifering::member_event>().empty());
 }
 
-TEST_CASE("a member that never starts ends with stop() or its destructor", "[life]") {
+TEST_CASE("if a member never starts, stop() or its destructor completes wait_for_termination()",
+          "[life]") {
   std::future<result<>> canceled, ended;
   {
     cluster member(member_options("a"));
@@ -175,7 +182,10 @@ TEST_CASE("a member that never starts ends with stop() or its destructor", "[lif
   CHECK(ended.get().error == errc::stopped);
 }
 
-TEST_CASE("signals may come at any time in the life of a static member", "[life]") {
+TEST_CASE(
+    "a signal handler may call begin_leave() on a static member at any time, even after "
+    "destruction",
+    "[life]") {
   alignas(cluster) static std::byte storage[sizeof(cluster)];
   static std::atomic<cluster*> member;
   for (int round = 0; round < 20; ++round) {
@@ -218,28 +228,29 @@ TEST_CASE("only a leave with a shorter timeout changes the components' timeout",
         R"(Left the cluster, but timed out waiting for "queue" to complete the handoff.)");
 }
 
-TEST_CASE("a component that gives up at its timeout still has its error reported", "[life]") {
-  const bool has_silent_peer = GENERATE(true, false);
-  CHECK(is_once_quicker_than(1s, [&] {
+TEST_CASE("a leave reports the error of a component that gives up exactly at its timeout",
+          "[life]") {
+  const bool has_unresponsive_peer = GENERATE(true, false);
+  CHECK(best_time_is_below(1s, [&] {
     slow_component queue;
     pair_of_members both(never_failing_options("b"));
     cluster& member = both.second;
     extension(member).attach(queue, "queue");
     extension(member).report(queue, lifering::component_report{});
     std::optional<freezer> frozen;
-    if (has_silent_peer) frozen.emplace(both.first);
+    if (has_unresponsive_peer) frozen.emplace(both.first);
     member.begin_leave(480ms);
     REQUIRE(eventually([&] { return queue.calls == 1; }));
     std::this_thread::sleep_for(std::chrono::milliseconds(queue.timeout_ms + 1));
     const bool is_waiting = member.self().state != lifering::member_state::left;
-    extension(member).report(
-        queue, {{.settled_in = member_phase::draining, .handed_over = {errc::keys_lost, "lost"}}});
+    extension(member).report(queue, {{.settled_in = member_phase::draining,
+                                      .handoff_result = {errc::keys_lost, "lost"}}});
     // On a busy machine our report may come too late. That attempt doesn't count.
     return is_waiting && member.wait_for_termination().error == errc::keys_lost ? 0s : 2s;
   }));
 }
 
-TEST_CASE("a damped member is a drained member that reports why, and whose broadcasts arrive",
+TEST_CASE("a flap-damped member drains, reports the reason, and can still broadcast and leave",
           "[life][long]") {
   std::atomic<bool> has_arrived = false;
   flapping_cluster all(1h);
@@ -251,7 +262,7 @@ TEST_CASE("a damped member is a drained member that reports why, and whose broad
   }));
   CHECK(
       eventually([&] { return i.readiness().reason == "this member is drained by flap damping"; }));
-  CHECK(eventually([&] { return all.log.says("drained by flap damping"); }));
+  CHECK(eventually([&] { return all.log.contains("drained by flap damping"); }));
   lifering::messenger(all.observer()).on_message([&](const auto&) { has_arrived = true; });
   CHECK(lifering::messenger(i).broadcast("invalidate"));
   CHECK(eventually([&] { return has_arrived.load(); }));
@@ -276,4 +287,4 @@ TEST_CASE("an isolated member still reports its flap damping after that time has
 }
 
 }  // namespace
-}  // namespace life_test
+}  // namespace lifecycle_test

@@ -80,7 +80,8 @@ class many_members {
 
 }  // namespace
 
-TEST_CASE("hundreds that join one seed at once all see each other in seconds", "[many]") {
+TEST_CASE("hundreds of members that join one seed concurrently all see each other within seconds",
+          "[many]") {
   const bool encrypted = GENERATE(false, true);
   CAPTURE(encrypted);
   auto took = bound;

@@ -44,12 +44,12 @@ struct memory_member {
     return options;
   }
 
-  std::ptrdiff_t times_heard(const std::string& payload) {
+  std::ptrdiff_t times_received(const std::string& payload) {
     const std::lock_guard lock(mutex);
     return std::count(messages.begin(), messages.end(), payload);
   }
 
-  event_memory events;
+  event_recorder events;
   std::mutex mutex;
   std::vector<std::string> messages;
   std::optional<lifering::cluster> member;

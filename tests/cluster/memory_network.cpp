@@ -90,7 +90,7 @@ class tapped_transport final : public lifering::transport {
     };
     return std::make_shared<tapped_stream>(
         std::move(opened), recorder(&memory_network::stream::bytes),
-        recorder(&memory_network::stream::answer), network_->loses_responses);
+        recorder(&memory_network::stream::response), network_->loses_responses);
   }
 
   const std::shared_ptr<memory_network> network_;

@@ -14,7 +14,7 @@
 
 namespace lifering_test {
 
-/// Delivers at once, on the sender's thread. Thread-safe.
+/// Delivers immediately, on the sender's thread. Thread-safe.
 class memory_network : public std::enable_shared_from_this<memory_network> {
  public:
   /// For a member at `at`.
@@ -30,7 +30,7 @@ class memory_network : public std::enable_shared_from_this<memory_network> {
     lifering::endpoint from;
     lifering::endpoint to;
     std::vector<std::uint8_t> bytes;  ///< Sent by the side that opened the stream.
-    std::vector<std::uint8_t> answer;
+    std::vector<std::uint8_t> response;
   };
   std::vector<datagram> datagrams();
   std::vector<stream> streams();
@@ -39,7 +39,7 @@ class memory_network : public std::enable_shared_from_this<memory_network> {
   void cut(const lifering::endpoint& at);
 
   /// If set before members start, receives every datagram instead of its addressee, and may pass it
-  /// on with inject(). Called from several threads at once.
+  /// on with inject(). Called from several threads concurrently.
   std::function<void(const datagram&)> divert;
 
   /// While this is set, the side that has opened a stream reads its end instead of the response.

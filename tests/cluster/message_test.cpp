@@ -60,7 +60,7 @@ struct members_with_mailboxes {
 
 }  // namespace
 
-TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]") {
+TEST_CASE("each kind of message is delivered with its payload, sender and kind", "[message]") {
   members_with_mailboxes group(3);
   const std::string bytes("\0\xff\n\"", 4);
   messenger(*group.all[1]).send("n0", bytes).or_throw();
@@ -88,8 +88,7 @@ TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]")
 }
 
 TEST_CASE(
-    "a message of each kind's limit arrives, and one byte more is refused with the limit in the "
-    "message",
+    "a message of the maximum size arrives, and a larger one throws an error that states the limit",
     "[message]") {
   members_with_mailboxes group(2);
   auto& sender = *group.all[1];
@@ -125,10 +124,11 @@ TEST_CASE(
   CHECK(group.boxes[0]->await(3).back().payload == std::string(stream, 's'));
 }
 
-TEST_CASE("a message to nobody, to oneself, before start() or after a leave is refused",
-          "[message]") {
+TEST_CASE(
+    "sending fails for an unknown member, for the sender itself, before start() and after a leave",
+    "[message]") {
   cluster alone(member_options("a"));
-  const auto all_refused_with = [&](errc code) {
+  const auto all_rejected_with = [&](errc code) {
     CHECK(messenger(alone).send("b", "x").error == code);
     CHECK(messenger(alone).send_reliably("b", "x").error == code);
     std::future<lifering::result<>> sent;
@@ -141,22 +141,22 @@ TEST_CASE("a message to nobody, to oneself, before start() or after a leave is r
   CHECK(thrown_by([&] { messenger(alone).send_reliably("b", "x", ignore_result); }) ==
         errc::not_started);
   alone.start();
-  all_refused_with(errc::unknown_member);
+  all_rejected_with(errc::unknown_member);
   CHECK(messenger(alone).send("a", "x").error == errc::unknown_member);
-  CHECK(messenger(alone).broadcast("nobody hears it"));
+  CHECK(messenger(alone).broadcast("nobody receives it"));
   CHECK(eventually([&] {
     for (int i = 0; i < 256; ++i)
       static_cast<void>(messenger(alone).broadcast("flood"));
     return messenger(alone).broadcast("one too many").error == errc::busy;
   }));
   alone.leave().or_throw();
-  all_refused_with(errc::stopped);
+  all_rejected_with(errc::stopped);
   CHECK(messenger(alone).broadcast("x").error == errc::stopped);
   alone.stop();
-  all_refused_with(errc::stopped);
+  all_rejected_with(errc::stopped);
 }
 
-TEST_CASE("a member that died takes no reliable message, and its sender is told", "[message]") {
+TEST_CASE("a reliable message to a stopped member returns an error", "[message]") {
   members_with_mailboxes group(2);
   group.all[0]->stop();
   auto error = messenger(*group.all[1]).send_reliably("n0", "x").error;
@@ -172,8 +172,9 @@ TEST_CASE("a reliable message can be canceled", "[message]") {
   CHECK(sent.get().error == errc::canceled);
 }
 
-TEST_CASE("behind a stuck handler reliable messages are refused, others dropped, all counted",
-          "[message]") {
+TEST_CASE(
+    "if a blocked listener fills the queue, reliable messages are rejected and others are dropped",
+    "[message]") {
   std::latch release(1);
   std::atomic<int> delivered{0};  // Outlives the cluster, which may still deliver.
   auto options = member_options("slow");
@@ -208,19 +209,20 @@ TEST_CASE("behind a stuck handler reliable messages are refused, others dropped,
   CHECK(eventually([&] { return delivered >= 4; }));
 }
 
-TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
-  std::atomic<int> refused{0};
+TEST_CASE("a listener can respond to a message from a member that has only just joined",
+          "[message]") {
+  std::atomic<int> failed_sends{0};
   mailbox box;
   cluster first(member_options("a"));
   messenger(first).on_message([&](const message& received) {
-    auto error = messenger(first).send(received.from, "answer to " + received.payload).error;
-    if (error) ++refused;
+    auto error = messenger(first).send(received.from, "response to " + received.payload).error;
+    if (error) ++failed_sends;
   });
   first.start();
   cluster second(member_options("b"));
   box.attach(second);
   second.start().join(seeds_of(first)).or_throw();
   messenger(second).send_reliably("a", "question").or_throw();
-  CHECK(box.await(1).back().payload == "answer to question");
-  CHECK(refused == 0);
+  CHECK(box.await(1).back().payload == "response to question");
+  CHECK(failed_sends == 0);
 }

@@ -10,12 +10,12 @@ namespace {
 
 struct query_pair {
   query_pair() {
-    asker.start();
+    requester.start();
     peer.start();
-    asker.join(seeds_of(peer)).or_throw();
+    requester.join(seeds_of(peer)).or_throw();
   }
 
-  /// Makes the peer keep its first query unanswered.
+  /// Makes the peer keep its first query without responding.
   std::future<lifering::incoming_query> hold_query() {
     messenger(peer).on_query(
         "load", [this](const lifering::incoming_query& query) { held.set_value(query); });
@@ -23,7 +23,7 @@ struct query_pair {
   }
 
   std::promise<lifering::incoming_query> held;
-  lifering::cluster asker{never_failing_options("asker")};
+  lifering::cluster requester{never_failing_options("requester")};
   lifering::cluster peer{never_failing_options("peer")};
 };
 
@@ -37,39 +37,45 @@ TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "
   messenger(peer).on_query("more", [](const auto& query) {
     query.respond(std::string(query.max_response_size + 1, 'x'));
   });
-  const auto result = messenger(asker).query({"greet", "hello"}, patience).or_throw();
-  CHECK(result.responses.at("peer") == "hello asker");
-  CHECK(result.declined == std::vector<std::string>{"asker"});
-  CHECK(messenger(asker).query({"most"}, patience).or_throw().responses.at("peer").size() > 1250);
-  CHECK(messenger(asker).query({"more"}, patience).or_throw().declined.size() == 2);
+  const auto result = messenger(requester).query({"greet", "hello"}, patience).or_throw();
+  CHECK(result.responses.at("peer") == "hello requester");
+  CHECK(result.declined == std::vector<std::string>{"requester"});
+  CHECK(messenger(requester).query({"most"}, patience).or_throw().responses.at("peer").size() >
+        1250);
+  CHECK(messenger(requester).query({"more"}, patience).or_throw().declined.size() == 2);
   CHECK(stat(peer, "callbacks_thrown") == 1);
-  CHECK(messenger(asker).query({"other"}, patience).or_throw().declined.size() == 2);
+  CHECK(messenger(requester).query({"other"}, patience).or_throw().declined.size() == 2);
   listener.remove();
-  CHECK(messenger(asker).query({"greet"}, patience).or_throw().declined.size() == 2);
-  CHECK_THROWS_WITH(messenger(asker).query({"", std::string(2000, 'x')}, patience).or_throw(),
+  CHECK(messenger(requester).query({"greet"}, patience).or_throw().declined.size() == 2);
+  CHECK_THROWS_WITH(messenger(requester).query({"", std::string(2000, 'x')}, patience).or_throw(),
                     Catch::Matchers::ContainsSubstring("2000"));
 }
 
-TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread", "[query]") {
+TEST_CASE_METHOD(
+    query_pair,
+    "a query may get its response later, from another thread, and only the first response counts",
+    "[query]") {
   auto arrived = hold_query();
   std::future<lifering::result<lifering::query_result>> result;
-  messenger(asker).query({"load"}, into(result));
+  messenger(requester).query({"load"}, into(result));
   const auto query = arrived.get();
   query.respond("first");
   query.respond("second");
   CHECK(result.get().or_throw().responses.at("peer") == "first");
 }
 
-TEST_CASE_METHOD(query_pair, "cancellation and stop() end a query", "[query]") {
+TEST_CASE_METHOD(query_pair,
+                 "cancel() and stop() both complete a pending query with errc::canceled",
+                 "[query]") {
   auto arrived = hold_query();
   std::future<lifering::result<lifering::query_result>> ended;
-  const lifering::pending_call call = messenger(asker).query({"load"}, 1h, into(ended));
+  const lifering::pending_call call = messenger(requester).query({"load"}, 1h, into(ended));
   const auto query = arrived.get();
   SECTION("cancellation") {
     call.cancel();
   }
   SECTION("stop") {
-    asker.stop();
+    requester.stop();
   }
   CHECK(ended.get().error == lifering::errc::canceled);
   peer.stop();

@@ -14,7 +14,7 @@ using lifering::cluster;
 using lifering::end_event;
 using lifering::readiness_event;
 
-std::vector<std::string> readiness_history(event_memory& seen) {
+std::vector<std::string> readiness_history(event_recorder& seen) {
   std::vector<std::string> all;
   for (const readiness_event& each : seen.all_of<readiness_event>())
     all.push_back(to_string(each.readiness));
@@ -22,8 +22,8 @@ std::vector<std::string> readiness_history(event_memory& seen) {
 }
 
 TEST_CASE("each change of readiness is an event, with its reason", "[readiness]") {
-  event_memory seen;
-  lifering::part queue;
+  event_recorder seen;
+  lifering::component queue;
   auto options = member_options("a");
   options.phase = lifering::member_phase::joining;
   cluster member(options);
@@ -54,10 +54,11 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   CHECK(seen.all_of<end_event>().size() == 1);
 }
 
-TEST_CASE("a component's report and its end take effect at once, on an idle member too",
-          "[readiness]") {
+TEST_CASE(
+    "a component's report or its removal changes readiness immediately, even on an idle member",
+    "[readiness]") {
   std::atomic<bool> is_ready = false;
-  lifering::part queue;
+  lifering::component queue;
   auto options = member_options("a");
   options.protocol.probe_interval = 1min;
   cluster member(options);
@@ -65,7 +66,7 @@ TEST_CASE("a component's report and its end take effect at once, on an idle memb
   member.on_event([&](const readiness_event& now) { is_ready = now.readiness.ready; });
   member.start();
   // The member's own timer would notice each change, but only once a second.
-  CHECK(is_once_quicker_than(2s, [&] {
+  CHECK(best_time_is_below(2s, [&] {
     const auto began = std::chrono::steady_clock::now();
     for (int round = 0; round < 5; ++round) {
       REQUIRE(eventually([&] { return is_ready.load(); }));
@@ -78,9 +79,9 @@ TEST_CASE("a component's report and its end take effect at once, on an idle memb
   }));
 }
 
-TEST_CASE("a component that becomes available for its hand-over doesn't make the member ready",
+TEST_CASE("a component that becomes available during a leave doesn't make the member ready",
           "[readiness]") {
-  struct slow_starter : lifering::part {
+  struct slow_starter : lifering::component {
     void on_leave(std::chrono::milliseconds) override {
       lifering::extension(*member).report(*this,
                                           {{.settled_in = lifering::member_phase::draining}});
@@ -97,7 +98,7 @@ TEST_CASE("a component that becomes available for its hand-over doesn't make the
   CHECK_FALSE(queue.was_ready);
 }
 
-TEST_CASE("a member is not ready until a seed has answered", "[readiness]") {
+TEST_CASE("a member is not ready until a seed has responded", "[readiness]") {
   cluster seed(never_failing_options("seed"));
   std::optional<freezer> frozen(seed.start());
   auto options = never_failing_options("a");
@@ -117,7 +118,7 @@ TEST_CASE("a member is not ready until a seed has answered", "[readiness]") {
   CHECK(members_when_ready.get_future().get() == 2);
 }
 
-TEST_CASE("the first member of a cluster is ready when its seeds have refused", "[readiness]") {
+TEST_CASE("the first member of a cluster is ready if its seeds' ports are closed", "[readiness]") {
   auto options = member_options("a");
   options.seeds = {own_host() + ":1"};
   cluster member(options);
@@ -134,7 +135,8 @@ TEST_CASE("a member is not ready while its protocol's thread is stuck", "[readin
   CHECK(eventually([&] { return member.readiness().ready; }));
 }
 
-TEST_CASE("a join after that of start() is logged once", "[readiness]") {
+TEST_CASE("a join() after the automatic join of start() doesn't log the join a second time",
+          "[readiness]") {
   cluster seed(member_options("seed"));
   auto options = member_options("a");
   options.seeds = seeds_of(seed.start());

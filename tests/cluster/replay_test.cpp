@@ -37,12 +37,12 @@ bool replay(memory_network& network, const endpoint& from, const endpoint& to,
   const auto stream = network.open_stream(from, to);
   if (!stream) return false;
   const auto ended = std::make_shared<std::atomic<bool>>(false);
-  const auto answer = std::make_shared<std::array<std::uint8_t, 4096>>();
+  const auto response = std::make_shared<std::array<std::uint8_t, 4096>>();
   const auto kept = std::make_shared<std::vector<std::uint8_t>>(bytes);
   stream->async_write(*kept, [kept](std::error_code, std::size_t) {});
   const auto read = std::make_shared<std::function<void()>>();
-  *read = [stream, ended, answer, weak = std::weak_ptr(read)] {
-    stream->async_read_some(*answer,
+  *read = [stream, ended, response, weak = std::weak_ptr(read)] {
+    stream->async_read_some(*response,
                             [ended, keep = weak.lock()](std::error_code error, std::size_t size) {
                               if (error || size == 0) {
                                 *ended = true;
@@ -93,8 +93,8 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   messenger(*one.member).send("member-2", "direct").or_throw();
   messenger(*one.member).broadcast("broadcast").or_throw();
   one.member->update({.metadata = std::string(400, 'm')});
-  REQUIRE(eventually([&] { return two.times_heard("direct") == 1; }));
-  REQUIRE(eventually([&] { return three.times_heard("broadcast") == 1; }));
+  REQUIRE(eventually([&] { return two.times_received("direct") == 1; }));
+  REQUIRE(eventually([&] { return three.times_received("broadcast") == 1; }));
   REQUIRE(
       eventually([&] { return find_member(*three.member, "member-1")->metadata.size() == 400; }));
   // Replaying the packets of a member that has left must not bring it back.
@@ -132,7 +132,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   for (const auto& each : streams) {
     for (std::uint8_t to = 1; to <= 3; ++to) {
       CHECK(replay(*network, each.from, host_address(to), each.bytes));
-      CHECK(replay(*network, host_address(98), host_address(to), each.answer));
+      CHECK(replay(*network, host_address(98), host_address(to), each.response));
     }
   }
 
@@ -148,9 +148,9 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   }
   for (auto* each : {&one, &two, &three}) {
     CHECK(each->member->members().size() == 3);
-    CHECK(each->times_heard("reliable") == (each == &two ? 1 : 0));
-    CHECK(each->times_heard("direct") == (each == &two ? 1 : 0));
-    CHECK(each->times_heard("broadcast") == (each == &one ? 0 : 1));
+    CHECK(each->times_received("reliable") == (each == &two ? 1 : 0));
+    CHECK(each->times_received("direct") == (each == &two ? 1 : 0));
+    CHECK(each->times_received("broadcast") == (each == &one ? 0 : 1));
     CHECK(each->dropped("repeated") > 0);
     CHECK(each->dropped("unverified") > 0);
   }
@@ -164,7 +164,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   }));
   CHECK(five.dropped("unverified") > 0);
   CHECK(five.member->members().size() == 1);
-  CHECK(five.times_heard("direct") + five.times_heard("broadcast") == 0);
+  CHECK(five.times_received("direct") + five.times_received("broadcast") == 0);
 }
 
 TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") {
@@ -177,8 +177,8 @@ TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") 
   for (int round = 0; round < 5; ++round) {
     const std::string text = "reliable " + std::to_string(round);
     messenger(*one.member).send_reliably("member-2", text).or_throw();
-    REQUIRE(eventually([&] { return two.times_heard(text) == 1; }));
-    // Replay at once: later the sequence number would be outside of the replay window anyway.
+    REQUIRE(eventually([&] { return two.times_received(text) == 1; }));
+    // Replay immediately: later the sequence number would be outside of the replay window anyway.
     const auto last_stream = network->streams().back();
     REQUIRE(last_stream.from == host_address(1));
     const auto dropped = two.dropped("repeated");
@@ -187,6 +187,6 @@ TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") 
     for (const auto& each : frames)
       network->inject(host_address(1), host_address(2), each);
     CHECK(eventually([&] { return two.dropped("repeated") >= dropped + frames.size(); }));
-    CHECK(two.times_heard(text) == 1);
+    CHECK(two.times_received(text) == 1);
   }
 }

@@ -59,7 +59,8 @@ TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {
   CHECK(eventually([&] { return serves(both.first, "b"); }));
 }
 
-TEST_CASE("tombstones are listed with how they went, and forgotten ones as left", "[role]") {
+TEST_CASE("tombstones() lists failed and left members, and force_leave() turns failed into left",
+          "[role]") {
   cluster first(member_options("a"));
   first.start();
   CHECK(monitor(first).tombstones().empty());
@@ -83,7 +84,8 @@ TEST_CASE("tombstones are listed with how they went, and forgotten ones as left"
   CHECK(monitor(first).force_leave("nobody").error == errc::unknown_member);
 }
 
-TEST_CASE("a crashed member is unreplaced, but missing only if it had keys", "[role][long]") {
+TEST_CASE("a crashed member counts as unreplaced, but as missing only if it owned keys",
+          "[role][long]") {
   const std::string role = GENERATE("serving", "drained", "observer");
   CAPTURE(role);
   pair_of_members both;
@@ -98,8 +100,9 @@ TEST_CASE("a crashed member is unreplaced, but missing only if it had keys", "[r
   CHECK(monitor(both.second).protocol_lag() == 0ms);
 }
 
-TEST_CASE("agreement counts the peers that have our ring, and those not heard since it changed",
-          "[role][long]") {
+TEST_CASE(
+    "agreement() counts a peer as agreeing again after a ring change, and not after it has failed",
+    "[role][long]") {
   pair_of_members both;
   const auto all_agree = [&] {
     const auto seen = monitor(both.first).agreement();

@@ -16,7 +16,7 @@
 
 #include "cluster/test_hooks.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
 
 namespace routing_test {
@@ -40,7 +40,7 @@ struct test_cluster {
 
   cluster& add(options config) {
     members.push_back(std::make_unique<cluster>(std::move(config)));
-    cluster_detail::set_ring_gather(*members.back(), std::chrono::milliseconds(10));
+    cluster_detail::set_ring_coalescing_time(*members.back(), std::chrono::milliseconds(10));
     members.back()->start();
     for (const auto& each : members)
       REQUIRE(monitor(*each).wait_for(members.size(), long_enough));
@@ -60,10 +60,10 @@ member_names pinned_members(cluster& viewer, const std::string& key) {
 }
 
 /// Gives `target` a pin of that generation, as a member with another clock would.
-void pin_with_generation(cluster& asker, const std::string& key, const std::string& target,
+void pin_with_generation(cluster& requester, const std::string& key, const std::string& target,
                          std::uint64_t generation) {
   const std::string request = std::string{'p', '\0'} + std::to_string(generation) + ' ' + key;
-  REQUIRE(messenger(asker)
+  REQUIRE(messenger(requester)
               .query({"lifering.pin", request, {target}}, long_enough)
               .value.responses.size() == 1);
 }
@@ -110,7 +110,8 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
   CHECK(routing(b).pins().back().key == "big");
 }
 
-TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routing][long]") {
+TEST_CASE("if a key is pinned to two members concurrently, exactly one pin remains",
+          "[cluster][routing][long]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
@@ -134,7 +135,8 @@ TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routi
   }
 }
 
-TEST_CASE("of two pins the later one stays, in whatever order they arrive", "[cluster][routing]") {
+TEST_CASE("the pin with the later generation wins, regardless of the order of arrival",
+          "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
@@ -156,8 +158,9 @@ TEST_CASE("of two pins the later one stays, in whatever order they arrive", "[cl
   }
 }
 
-TEST_CASE("a pin outranks one from a clock that is ahead, and a losing pin() gets an error",
-          "[cluster][routing]") {
+TEST_CASE(
+    "a new pin wins over one from a clock that is ahead, and a pin() that loses returns an error",
+    "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   all.add(all.options_of("b"));
@@ -166,13 +169,13 @@ TEST_CASE("a pin outranks one from a clock that is ahead, and a losing pin() get
   REQUIRE(routing(a).pin("big", "a", long_enough));
   CHECK(pinned_members(a, "big") == member_names{"a"});
 
-  // No generation is above this one, so b drops its new pin at once, as if it had lost a race.
+  // No generation is above this one, so b drops its new pin immediately, as if it had lost a race.
   pin_with_generation(a, "big", "a", max_pin_generation);
   CHECK(routing(a).pin("big", "b", long_enough).error == errc::pin_conflict);
   CHECK(pinned_members(a, "big") == member_names{"a"});
 }
 
-TEST_CASE("a key stays with its pin until the member of the later pin serves",
+TEST_CASE("an older pin remains until the member with the newer pin is serving",
           "[cluster][routing]") {
   test_cluster all;
   auto config = all.options_of("a");
@@ -187,9 +190,8 @@ TEST_CASE("a key stays with its pin until the member of the later pin serves",
   CHECK(eventually([&] { return pinned_members(a, "big") == member_names{"b"}; }));
 }
 
-TEST_CASE(
-    "a member keeps a pin from its options while it overlaps with the member that it replaces",
-    "[cluster][routing]") {
+TEST_CASE("two members that both have the same pin in their options both keep it",
+          "[cluster][routing]") {
   test_cluster all;
   for (const char* name : {"a", "b"}) {
     auto config = all.options_of(name);
@@ -202,8 +204,9 @@ TEST_CASE(
   CHECK(pinned_members(b, "big") == member_names{"a", "b"});
 }
 
-TEST_CASE("a pin that was moved while its member was cut off doesn't return with it",
-          "[cluster][routing][long]") {
+TEST_CASE(
+    "a pin that was moved while its member was isolated doesn't return when the partition heals",
+    "[cluster][routing][long]") {
   testing::network network;
   cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
   for (cluster* each : {&a, &b, &c})
@@ -224,10 +227,11 @@ TEST_CASE("a pin that was moved while its member was cut off doesn't return with
   }));
 }
 
-TEST_CASE("with a pins file a restart keeps pins and dedication, but not what was undone",
-          "[cluster][routing]") {
-  const lifering_test::scratch_folder folder;
-  const std::string file = folder / "pins";
+TEST_CASE(
+    "the pins file restores pins and dedication after a restart, except those that were removed",
+    "[cluster][routing]") {
+  const lifering_test::scratch_directory directory;
+  const std::string file = directory / "pins";
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   auto config = all.options_of("b");
@@ -272,11 +276,12 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
   }
 }
 
-TEST_CASE("a pin that a later one replaces leaves the pins file too", "[cluster][routing]") {
-  const lifering_test::scratch_folder folder;
+TEST_CASE("a pin that a newer pin replaces is also removed from the pins file",
+          "[cluster][routing]") {
+  const lifering_test::scratch_directory directory;
   test_cluster all;
   auto config = all.options_of("a");
-  config.pins_file = folder / "pins";
+  config.pins_file = directory / "pins";
   cluster& a = all.add(config);
   all.add(all.options_of("b"));
   const auto is_in_file = [&] {
@@ -288,10 +293,10 @@ TEST_CASE("a pin that a later one replaces leaves the pins file too", "[cluster]
   CHECK(eventually([&] { return !is_in_file(); }));
 }
 
-TEST_CASE("a pins file that can't be used gets one warning, and the member runs",
+TEST_CASE("an unusable pins file causes one warning, and the member still starts",
           "[cluster][routing]") {
-  const lifering_test::scratch_folder folder;
-  const std::string file = folder / "pins";
+  const lifering_test::scratch_directory directory;
+  const std::string file = directory / "pins";
   test_cluster all;
   auto config = all.options_of("a");
   config.pins_file = file;
@@ -309,28 +314,28 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
   SECTION("intact") {
     warning.clear();
   }
-  SECTION("cut off") {
+  SECTION("truncated") {
     std::filesystem::resize_file(file, size - 1);
   }
-  SECTION("changed") {
+  SECTION("corrupted") {
     std::fstream(file).seekp(-9, std::ios::end).put('x');
   }
   SECTION("of another cluster") {
     config.cluster = "other";
   }
-  SECTION("unfit for the placement") {
+  SECTION("incompatible with the placement") {
     config.placement = placement_options::classic();
   }
-  SECTION("in a folder that is missing") {
+  SECTION("in a directory that is missing") {
     config.pins_file += ".missing/pins";
     warning = "Failed to save pins to";
   }
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   config.log = log.sink();
   cluster second(all.network.attach(config));
   second.start();
   CHECK(second.self().claims_on().pins.contains("big") == warning.empty());
-  CHECK(eventually([&] { return warning.empty() || log.says(warning); }));
+  CHECK(eventually([&] { return warning.empty() || log.contains(warning); }));
   second.stop();
   const auto is_about_file = [&](const std::string& line) {
     return line.find("pins from") != line.npos || line.find("pins to") != line.npos;
@@ -338,8 +343,9 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
   CHECK(std::ranges::count_if(log.lines(), is_about_file) == (warning.empty() ? 0 : 1));
 }
 
-TEST_CASE("a dedicated member takes only its pins, which fall back when it goes",
-          "[cluster][routing]") {
+TEST_CASE(
+    "a dedicated member owns only its pinned keys, which move to other members when it drains",
+    "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   auto config = all.options_of("canary");
@@ -359,7 +365,8 @@ TEST_CASE("a dedicated member takes only its pins, which fall back when it goes"
   CHECK(config.validate().value().code == errc::invalid_placement);
 }
 
-TEST_CASE("pins and claims that don't fit into the record are refused", "[cluster][routing]") {
+TEST_CASE("pins and claims that don't fit into the member's record are rejected",
+          "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
@@ -378,8 +385,9 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
   CHECK(routing(a).pins().size() == count);
 }
 
-TEST_CASE("a pin fails if its member is silent, or if its request exceeds a datagram",
-          "[routing]") {
+TEST_CASE(
+    "pin() fails if the target is unresponsive, or if the request doesn't fit into a datagram",
+    "[routing]") {
   test_cluster all;
   const std::string long_name(200, 's');
   auto config = all.options_of("a", {{long_name, "a:1"}});
@@ -393,7 +401,7 @@ TEST_CASE("a pin fails if its member is silent, or if its request exceeds a data
   CHECK(routing(a).pin("key", "b", std::chrono::milliseconds(20)).error == errc::timed_out);
 }
 
-TEST_CASE("another placement than slots refuses pins and dedications", "[routing]") {
+TEST_CASE("pin() and dedicate() fail with any placement other than slots", "[routing]") {
   auto options = member_options("a");
   options.placement = lifering::placement_options::classic();
   lifering::cluster member(options);
@@ -403,8 +411,9 @@ TEST_CASE("another placement than slots refuses pins and dedications", "[routing
   CHECK(pins.pins().empty());
 }
 
-TEST_CASE("a service ring has the members of one service, and events of its own",
-          "[cluster][routing]") {
+TEST_CASE(
+    "a service ring contains only the members that offer the service, and has separate events",
+    "[cluster][routing]") {
   std::mutex mutex;
   std::vector<ring_event> events;
   std::vector<std::string> main_events;
@@ -453,7 +462,7 @@ TEST_CASE("a service ring has the members of one service, and events of its own"
   CHECK(std::ranges::all_of(main_events, &std::string::empty));
 }
 
-TEST_CASE("a service ring that is in use follows each change of a member", "[cluster][routing]") {
+TEST_CASE("a service ring that is in use reflects each change of a member", "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b", {{"history", "b:1"}}));
@@ -489,7 +498,9 @@ TEST_CASE("a member uses at most 64 service rings", "[cluster][routing]") {
   CHECK(member.ring("63").empty());
 }
 
-TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[cluster][routing]") {
+TEST_CASE(
+    "during warm-up, a member starts at a tenth of its weight and then reaches its full weight",
+    "[cluster][routing]") {
   test_cluster all;
   auto config = all.options_of("slow");
   config.weight = 2;
@@ -510,8 +521,10 @@ TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[c
   CHECK_FALSE(extension(quick).warming_up());
 }
 
-TEST_CASE("without a key a pin needs a stream, and its sender is logged", "[routing]") {
-  lifering_test::log_memory log;
+TEST_CASE(
+    "without encryption a pin request is sent over a stream, and the receiver logs its sender",
+    "[routing]") {
+  lifering_test::log_recorder log;
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   auto logging = all.options_of("b");
@@ -519,14 +532,14 @@ TEST_CASE("without a key a pin needs a stream, and its sender is logged", "[rout
   logging.log = log.sink();
   cluster& b = all.add(logging);
   const auto streams = [&a] {
-    const auto rows = monitor(a).stats();
-    return std::ranges::find(rows, "streams_opened", &metric::name)->value;
+    const auto samples = monitor(a).stats();
+    return std::ranges::find(samples, "streams_opened", &metric::name)->value;
   };
   const double before = streams();
   REQUIRE(routing(a).pin("key", "b", long_enough));
   CHECK(eventually([&] { return streams() > before; }));
   b.stop();
-  CHECK(log.says("at the request of member \"a\" at " + a.self().address.to_string()));
+  CHECK(log.contains("at the request of member \"a\" at " + a.self().address.to_string()));
 }
 
 }  // namespace

@@ -24,7 +24,7 @@ TEST_CASE("a partition takes a member out of the ring, and healing brings it bac
   CHECK(testing::eventually([&] { return a.ring().size() == 3; }));
 }
 
-TEST_CASE("lost packets are datagrams, and streams still arrive", "[testing]") {
+TEST_CASE("lose_packets() drops datagrams, but doesn't affect streams", "[testing]") {
   std::vector<std::string> received;
   testing::network network;
   cluster a(network.attach(never_failing_options("a")));
@@ -41,7 +41,7 @@ TEST_CASE("lost packets are datagrams, and streams still arrive", "[testing]") {
   CHECK(received == std::vector<std::string>{"stream"});
 }
 
-TEST_CASE("a name keeps its address over a restart, and the network may be destroyed first",
+TEST_CASE("a member keeps its address across a restart, and may outlive the network object",
           "[testing]") {
   std::optional<testing::network> network(std::in_place);
   cluster a(network->options("a"));
@@ -94,7 +94,7 @@ std::string read_two_bytes(lifering::transport_stream& stream) {
 
 }  // namespace
 
-TEST_CASE("a stream in memory delivers its bytes before its end, and breaks in a partition",
+TEST_CASE("an in-memory stream delivers its bytes before it ends, and is reset by a partition",
           "[testing]") {
   testing::network network;
   const auto client = network.options("client").transport;
@@ -113,7 +113,7 @@ TEST_CASE("a stream in memory delivers its bytes before its end, and breaks in a
   if (ending == "shutdown") stream->shutdown_send();
   if (ending == "close") stream->close();
   if (ending == "heal" || ending == "another partition") {
-    network.partition({"server"});  // The extra port is cut off with its member.
+    network.partition({"server"});  // The extra port is isolated with its member.
     write();
     ending == "heal" ? network.heal() : network.partition({"client", "server"});
     write();
@@ -125,13 +125,15 @@ TEST_CASE("a stream in memory delivers its bytes before its end, and breaks in a
   server->close();
 }
 
-TEST_CASE("the network's options are quiet, and 0 is a valid share of lost packets", "[testing]") {
+TEST_CASE("network::options() turns logging off, and lose_packets() accepts a rate of 0",
+          "[testing]") {
   testing::network network;
   CHECK(network.options("a").level == lifering::log_level::off);
   CHECK_NOTHROW(network.lose_packets(0));
 }
 
-TEST_CASE("the network refuses invalid arguments, and eventually() can fail", "[testing]") {
+TEST_CASE("the network rejects invalid arguments, and eventually() returns false at its timeout",
+          "[testing]") {
   testing::network network;
   CHECK(thrown_by([&] { network.partition({"nobody"}); }) == errc::unknown_member);
   CHECK(thrown_by([&] { network.lose_packets(20); }) == errc::invalid_option);

@@ -1,4 +1,5 @@
-// All calls at once from many threads, for ThreadSanitizer and the library's assertions to check.
+// All calls concurrently, from many threads, for ThreadSanitizer and the library's assertions to
+// check.
 #include <thread>
 
 #include "cluster/facade_support.hpp"
@@ -141,7 +142,7 @@ void watch(cluster& member, std::atomic<int>& inside, std::atomic<bool>& overlap
 
 }  // namespace
 
-TEST_CASE("Of two threads that start an object at once, one does", "[threads]") {
+TEST_CASE("if two threads call start() concurrently, exactly one succeeds", "[threads]") {
   for (int round = 0; round < 50; ++round) {
     auto options = member_options("started by one of two, round " + std::to_string(round));
     options.metadata.assign(500, 'm');
@@ -156,7 +157,7 @@ TEST_CASE("Of two threads that start an object at once, one does", "[threads]") 
   }
 }
 
-TEST_CASE("An object that is stopped while it starts stays stopped", "[threads]") {
+TEST_CASE("a cluster object that is stopped during start() stays stopped", "[threads]") {
   for (int round = 0; round < 50; ++round) {
     cluster member(member_options("a"));
     std::error_code error;
@@ -168,7 +169,8 @@ TEST_CASE("An object that is stopped while it starts stays stopped", "[threads]"
   }
 }
 
-TEST_CASE("a cluster object withstands all calls at once, and a stop() among them", "[thread]") {
+TEST_CASE("all functions of a cluster object may be called concurrently, including stop()",
+          "[thread]") {
   cluster first(member_options("a"));
   messenger(first).on_message([](const lifering::message&) {});
   first.start();

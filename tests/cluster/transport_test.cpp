@@ -14,7 +14,7 @@ using lifering::event_kind;
 namespace {
 
 bool receives(memory_member& receiver, const std::string& payload) {
-  return eventually([&] { return receiver.times_heard(payload) > 0; });
+  return eventually([&] { return receiver.times_received(payload) > 0; });
 }
 
 std::size_t open_sockets() {
@@ -94,7 +94,7 @@ TEST_CASE("a reliable message whose confirmation is lost may have taken effect",
   CHECK(lifering::may_have_taken_effect(sent.error));
 }
 
-TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") {
+TEST_CASE("streams time out even if the transport never reports anything", "[transport]") {
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);
   options.protocol.stream_timeout = 300ms;
@@ -103,22 +103,23 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
   // On a busy machine the join may need more than the short timeout.
   REQUIRE(eventually([&] { return two.member->join({host_address(1).to_string()}).value == 1; }));
 
-  SECTION("a connection that never comes") {
+  SECTION("a connection attempt that never completes times out") {
     REQUIRE(monitor(*one.member).wait_for(2, patience));
     network->cut(host_address(2));
     auto error = messenger(*one.member).send_reliably("member-2", "lost").error;
     CHECK((error == errc::timed_out || error == errc::unknown_member));
   }
-  SECTION("a silent stream is closed") {
-    const auto silent = network->open_stream(host_address(9), host_address(1));
-    REQUIRE(silent);
+  SECTION("an idle incoming stream is closed") {
+    const auto idle = network->open_stream(host_address(9), host_address(1));
+    REQUIRE(idle);
     REQUIRE(eventually([&] { return stat(*one.member, "streams_accepted") >= 2; }));
     CHECK(eventually([&] { return stat(*one.member, "streams_open") == 0; }));
     CHECK(eventually([&] { return stat(*one.member, "streams_failed") >= 1; }));
   }
 }
 
-TEST_CASE("over a transport one source opens no more streams than its limit", "[transport]") {
+TEST_CASE("streams_per_source also limits the incoming streams of a custom transport",
+          "[transport]") {
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);
   options.protocol.stream_timeout = 1min;  // No stream times out during the test.
@@ -133,8 +134,9 @@ TEST_CASE("over a transport one source opens no more streams than its limit", "[
   CHECK(stat(*one.member, "dropped", "no_room") == 2);
 }
 
-TEST_CASE("what unknown senders send over a transport is judged as over sockets",
-          "[transport][long]") {
+TEST_CASE(
+    "invalid datagrams from a custom transport are dropped and counted as they are for sockets",
+    "[transport][long]") {
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);
   options.allow = {"10.0.0.0/24"};
@@ -158,7 +160,7 @@ TEST_CASE("what unknown senders send over a transport is judged as over sockets"
   CHECK(eventually([&] { return dropped("not_ours") + dropped("no_room") == 20'001; }));
 }
 
-TEST_CASE("a transport that can't open says why, and the start may be tried again", "[transport]") {
+TEST_CASE("start() reports why a transport can't be opened, and can be retried", "[transport]") {
   const auto network = std::make_shared<memory_network>();
   auto first = memory_member::options_of(network, 1);
   auto second = memory_member::options_of(network, 1);
@@ -175,9 +177,9 @@ TEST_CASE("a transport that can't open says why, and the start may be tried agai
   auto nowhere = member_options("nowhere");
   nowhere.transport = network->make_transport(lifering::endpoint{});
   lifering::cluster without_address(std::move(nowhere));
-  const auto refused = start_problem(without_address);
-  REQUIRE(refused);
-  CHECK(refused->code == errc::invalid_address);
+  const auto rejected = start_problem(without_address);
+  REQUIRE(rejected);
+  CHECK(rejected->code == errc::invalid_address);
 }
 
 TEST_CASE("a stop() during start() returns only when the transport is closed", "[transport]") {

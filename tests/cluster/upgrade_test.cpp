@@ -83,7 +83,7 @@ std::string edit_at(std::string_view message, std::span<const unsigned> path, co
   return edited;
 }
 
-/// Applies `change` to the records in a packet's body: in updates, rows of a view, and deltas.
+/// Applies `change` to the records in a packet's body: in updates, view entries, and deltas.
 std::string edit_records(std::string body, const edit& change) {
   for (const std::vector<unsigned>& path : {std::vector{2U, 2U}, {10U, 1U, 1U}, {15U, 1U, 1U}})
     body = edit_at(body, path, change);
@@ -93,17 +93,17 @@ std::string edit_records(std::string body, const edit& change) {
 const std::string later_version = "99.0.0";
 const std::string later_field = field(99, "of a later version");
 
-/// Raises the protocol version, and adds an unknown field to the packet, to each of its parts and
-/// to the sender's own record.
+/// Increases the protocol version, and adds an unknown field to the packet, to each of its
+/// submessages and to the sender's own record.
 std::string as_later_version(const std::string& sender, const std::string& packet) {
   std::string body = edit_records(packet.substr(header_size(packet)), [&](std::string record) {
     // Of two values for the field `version`, the second counts.
     if (record.starts_with(field(1, sender))) record += field(19, later_version) + later_field;
     return record;
   });
-  for (unsigned part = 1; part <= 24; ++part) {
-    if (part >= 17 && part <= 20) continue;  // These are no messages.
-    body = edit_at(body, std::array{part}, [](std::string each) { return each + later_field; });
+  for (unsigned number = 1; number <= 24; ++number) {
+    if (number >= 17 && number <= 20) continue;  // These are no messages.
+    body = edit_at(body, std::array{number}, [](std::string each) { return each + later_field; });
   }
   body += later_field;
   std::string header = packet.substr(0, header_size(packet));
@@ -285,8 +285,9 @@ TEST_CASE("a cluster is upgraded and rolled back one member at a time", "[cluste
   CHECK(all.damaged == 0);
 }
 
-TEST_CASE("a member whose packets we can't read is refused, and both sides know why",
-          "[cluster][upgrade]") {
+TEST_CASE(
+    "a member with an incompatible protocol version is rejected, and both sides report the reason",
+    "[cluster][upgrade]") {
   mixed_cluster all;
   all.deploy("a", this_version);
   const lifering::cluster& running = all.members.at("a");

@@ -1,4 +1,4 @@
-# Tests of lib/compat, mostly against the answers of the real systems that tests/ring/oracles records.
+# Tests of lib/compat, mostly against the results of the real systems that tests/ring/oracles records.
 
 if(LIFERING_COMPAT)
   lifering_test(compat

@@ -59,13 +59,13 @@ std::optional<oracle_ring> grpc_ring(const oracle_config& config) {
 
 /// The points of a foreign placement without a hash_ring, for rows that give a hash and no key.
 struct foreign_points {
-  explicit foreign_points(const oracle_ring& asked) {
-    for (const ring_node& node : asked.nodes) {
+  explicit foreign_points(const oracle_ring& setup) {
+    for (const ring_node& node : setup.nodes) {
       nodes.push_back(&node);
     }
     std::sort(nodes.begin(), nodes.end(),
               [](const ring_node* a, const ring_node* b) { return a->name < b->name; });
-    table = asked.placement.foreign.rule()->build(nodes, points);
+    table = setup.placement.foreign.rule()->build(nodes, points);
   }
 
   std::string owner_of(std::uint64_t hash) const {
@@ -88,26 +88,26 @@ struct foreign_points {
 
 }  // namespace
 
-TEST_CASE("owners are gRPC's in every row", "[compat]") {
+TEST_CASE("owners match all those recorded from gRPC's ring_hash", "[compat]") {
   CHECK(compare_with_oracle("grpc-ring-hash.tsv", grpc_ring) == agreement{1688, 0});
 }
 
-TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
-  // Left out: the order in which Envoy passes over an overloaded host, which is random.
+TEST_CASE("owners match those that Envoy's unit tests expect", "[compat]") {
+  // Not compared: the order in which Envoy passes over an overloaded host, which is random.
   std::size_t ring_rows = 0;
   std::size_t maglev_rows = 0;
   std::size_t left_out = 0;
   for (const oracle_config& config : read_oracle("envoy-unit-tests.tsv")) {
     CAPTURE(config.id);
     const std::string kind = config.value("kind");
-    oracle_ring asked;
+    oracle_ring setup;
     if (kind == "maglev") {
       compat::maglev options;
       options.size = config.number("size");
       std::vector<std::string> order;
-      asked.nodes = read_nodes(config.value("hosts"), 1, order);
-      asked.placement = options.placement();
-      const foreign_points ring{asked};
+      setup.nodes = read_nodes(config.value("hosts"), 1, order);
+      setup.placement = options.placement();
+      const foreign_points ring{setup};
       for (const oracle_row& row : config.rows) {
         const std::uint64_t slot = std::stoull(row.key) % options.size;
         const auto middle = ((2 * slot + 1) << 31) / options.size;
@@ -116,9 +116,9 @@ TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
       }
     } else if (kind == "ring" || kind == "count") {
       compat::envoy_ring options = read_ring(config);
-      asked.nodes = read_nodes(hosts_of(config), 1, options.order);
-      asked.placement = options.placement();
-      const foreign_points ring{asked};
+      setup.nodes = read_nodes(hosts_of(config), 1, options.order);
+      setup.placement = options.placement();
+      const foreign_points ring{setup};
       std::map<std::string, std::size_t> counts;
       const std::uint64_t total = kind == "count" ? config.number("total") : 0;
       for (std::uint64_t i = 0; i < total; ++i) {
@@ -142,7 +142,7 @@ TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
   CHECK(left_out == 1);
 }
 
-TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", "[compat]") {
+TEST_CASE("narrowing 64-bit points to 32 bits changes no key's owner", "[compat]") {
   random_source random{7};
   for (const std::size_t count : {0U, 1U, 2U, 40U, 1000U}) {
     for (const bool crowded : {false, true}) {
@@ -189,7 +189,7 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
   }
 }
 
-TEST_CASE("rings of impossible sizes are refused, and servers without a point warned of",
+TEST_CASE("envoy_ring and maglev reject invalid sizes, and warn about servers that get no keys",
           "[compat]") {
   compat::envoy_ring options;
   options.minimum = 0;
@@ -216,7 +216,7 @@ TEST_CASE("rings of impossible sizes are refused, and servers without a point wa
   CHECK(table.placement().warnings(nodes).size() == 1);
 }
 
-TEST_CASE("Maglev's shares are even to a slot or two, in proportion to weights", "[compat]") {
+TEST_CASE("Maglev's shares are proportional to weights, to within a few slots", "[compat]") {
   const compat::maglev options;
   std::vector<ring_node> nodes = address_nodes(20);
   nodes[3].weight = weight_of(3000);
@@ -231,7 +231,8 @@ TEST_CASE("Maglev's shares are even to a slot or two, in proportion to weights",
 }
 
 // With -Wextra, this compiles without a warning only if every field has a default initializer.
-TEST_CASE("the settings of each system can be initialized by naming one field", "[compat]") {
+TEST_CASE("the options of each system can be initialized with a single designated initializer",
+          "[compat]") {
   CHECK(compat::envoy_ring{.maximum = 4096}.order.empty());
   CHECK(compat::maglev{.size = 257}.ids.empty());
   CHECK(compat::nginx{.ids = {}}.order.empty());

@@ -90,10 +90,10 @@ void zero_unused_weights(const oracle_config& config, std::vector<read_server>& 
   });
   bool found_backup = false;
   for (read_server& each : servers) {
-    const bool only_one = config.value("option") != "option allbackups" && found_backup;
+    const bool is_spare_backup = config.value("option") != "option allbackups" && found_backup;
     found_backup = found_backup || each.backup;
-    const bool takes_part = has_active ? !each.backup : each.backup && !only_one;
-    each.weight = each.disabled || !takes_part ? 0 : each.weight;
+    const bool gets_requests = has_active ? !each.backup : each.backup && !is_spare_backup;
+    each.weight = each.disabled || !gets_requests ? 0 : each.weight;
   }
   const std::string after = config.value("after");
   if (after == "set weight n3/s1 4") {
@@ -130,7 +130,7 @@ bool is_list(const oracle_config&, const oracle_row& row) {
 
 }  // namespace
 
-TEST_CASE("owners are HAProxy 2.6's in every row", "[compat]") {
+TEST_CASE("owners match those recorded from HAProxy 2.6", "[compat]") {
   // Left out: lists of values in one header (4), and the bounded loads of the case below (477).
   const auto make = [](const oracle_config& config) {
     return config.id.starts_with("bl-") ? std::nullopt : haproxy_ring(config);
@@ -138,20 +138,21 @@ TEST_CASE("owners are HAProxy 2.6's in every row", "[compat]") {
   CHECK(compare_with_oracle("haproxy-consistent.tsv", make, is_list) == agreement{1546, 481});
 }
 
-TEST_CASE("owners are HAProxy 3.5's for every hash-key", "[compat]") {
+TEST_CASE("owners match those recorded from HAProxy 3.5, for every hash-key setting", "[compat]") {
   CHECK(compare_with_oracle("haproxy-3.5-hash-key.tsv", haproxy_ring, is_list) ==
         agreement{1580, 0});
 }
 
-TEST_CASE("picks under load are those of hash-balance-factor", "[compat]") {
+TEST_CASE("under load, pick() chooses the same servers as HAProxy's hash-balance-factor",
+          "[compat]") {
   std::size_t picks = 0;
   for (const oracle_config& config : read_oracle("haproxy-consistent.tsv")) {
     if (!config.id.starts_with("bl-")) {
       continue;
     }
     CAPTURE(config.id);
-    const auto asked = haproxy_ring(config);
-    const hash_ring ring = ring_of(asked->placement, asked->nodes);
+    const auto setup = haproxy_ring(config);
+    const hash_ring ring = ring_of(setup->placement, setup->nodes);
     const auto view = ring.view();
     const auto factor = static_cast<std::uint32_t>(std::stoul(config.value("option").substr(20)));
     std::map<std::string, std::uint64_t> open;
@@ -164,9 +165,9 @@ TEST_CASE("picks under load are those of hash-balance-factor", "[compat]") {
       }
       const std::string key = row.key.substr(words[0].size() + words.at(1).size() + 2);
       const auto load = [&open](const ring_node& node) { return open[node.name]; };
-      const ring_node* taken = view.pick(key, load, factor * 10);
-      REQUIRE(taken != nullptr);
-      CHECK(taken->name == row.owner);
+      const ring_node* picked = view.pick(key, load, factor * 10);
+      REQUIRE(picked != nullptr);
+      CHECK(picked->name == row.owner);
       served[words[1]] = row.owner;
       ++open[row.owner];
       ++picks;
@@ -175,7 +176,9 @@ TEST_CASE("picks under load are those of hash-balance-factor", "[compat]") {
   CHECK(picks == 330);
 }
 
-TEST_CASE("numbers by position are renumbered by a removal, numbers by name are not", "[compat]") {
+TEST_CASE(
+    "removing an HAProxy server moves other servers' keys only if servers are numbered by position",
+    "[compat]") {
   const auto moved_of_others = [](const lifering::placement_options& placement) {
     hash_ring ring = ring_of(placement, {{"a:1"}, {"b:1"}, {"c:1"}, {"d:1"}, {"e:1"}});
     const auto before = ring.snapshot();
@@ -196,7 +199,7 @@ TEST_CASE("numbers by position are renumbered by a removal, numbers by name are 
   CHECK(moved_of_others(options.placement()) == 0);
 }
 
-TEST_CASE("a written configuration gets the numbers that the ring counts with", "[compat]") {
+TEST_CASE("haproxy_numbers() returns the server numbers that the placement uses", "[compat]") {
   compat::haproxy options;
   options.order = {"c", "a"};
   options.ids = {{"b", "2"}};
@@ -230,45 +233,46 @@ TEST_CASE("a written configuration gets the numbers that the ring counts with", 
   }
 }
 
-TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[compat]") {
-  const auto refusal = [](const compat::haproxy& options, const std::vector<ring_node>& nodes) {
+TEST_CASE("invalid or colliding HAProxy servers cause an error or a warning", "[compat]") {
+  const auto validation_error = [](const compat::haproxy& options,
+                                   const std::vector<ring_node>& nodes) {
     const auto found = options.placement().validate(nodes);
     return found ? found->text : "";
   };
   compat::haproxy options;
   options.key = compat::haproxy::keys::addr;
-  CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.2:80"}}) == "");
-  CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) ==
+  CHECK(validation_error(options, {{"10.0.0.1:80"}, {"10.0.0.2:80"}}) == "");
+  CHECK(validation_error(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) ==
         "haproxy: \"10.0.0.1:80\" and \"10.0.0.1:81\" both map to server identity \"10.0.0.1:0\", "
         "so their ring points would collide; use distinct names or ids");
-  CHECK(refusal(options, {{"cache-1"}}) ==
+  CHECK(validation_error(options, {{"cache-1"}}) ==
         "haproxy: \"cache-1\" is not a valid address; key=addr and key=addr-port require an "
         "IP:PORT address for each node, either as its name or in the ids option");
   options.key = compat::haproxy::keys::addr_port;
-  CHECK(refusal(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) == "");
+  CHECK(validation_error(options, {{"10.0.0.1:80"}, {"10.0.0.1:81"}}) == "");
 
   options = {};
-  CHECK(refusal(options, {{"a", weight_of(100'000)}}) == "");
+  CHECK(validation_error(options, {{"a", weight_of(100'000)}}) == "");
   options.unit = 3;
-  CHECK(refusal(options, {{"a", weight_of(100'000)}}) ==
+  CHECK(validation_error(options, {{"a", weight_of(100'000)}}) ==
         "haproxy: invalid weight 100 for \"a\": the weight multiplied by the unit option (3) must "
         "be an integer no greater than 256");
   options.unit = 1;
   options.ids = {{"a", "x"}};
-  CHECK(refusal(options, {{"a"}}) ==
+  CHECK(validation_error(options, {{"a"}}) ==
         "haproxy: invalid server ID \"x\" for \"a\": expected an integer from 1 to 2147483647");
   options.ids = {{"a", "7"}, {"b", "07"}};
-  CHECK(refusal(options, {{"a"}, {"b"}}) ==
+  CHECK(validation_error(options, {{"a"}, {"b"}}) ==
         "haproxy: \"a\" and \"b\" both map to server identity \"7\", so their ring points would "
         "collide; use distinct names or ids");
   options.ids = {{"a", "7"}, {"b", "1048583"}};
-  CHECK(refusal(options, {{"a"}, {"b"}}) == "");
+  CHECK(validation_error(options, {{"a"}, {"b"}}) == "");
   CHECK(options.placement().warnings(std::vector<ring_node>{{"a"}, {"b"}}) ==
         std::vector<std::string>{"haproxy: the server IDs of \"a\" and \"b\" are equal modulo "
                                  "2^20, so their ring points collide; assign different IDs"});
 }
 
-TEST_CASE("the hash `none` reads a key's leading number as HAProxy does", "[compat]") {
+TEST_CASE("the hash `none` parses a key's leading number as HAProxy does", "[compat]") {
   const auto ring = hash_ring(compat::parse("haproxy:hash=none,avalanche=off")).snapshot();
   const std::pair<const char*, std::uint32_t> rows[] = {{"12x", 12},
                                                         {"+12", 12},

@@ -94,8 +94,9 @@ std::optional<oracle_ring> twemproxy_ring(const oracle_config& config) {
     const std::size_t equals = text.find('=', at);
     const std::string name =
         equals == std::string::npos ? text.substr(0, at) : text.substr(equals + 1);
-    const bool is_out = config.id == "auto-eject" && name == "w3";
-    result.nodes.push_back({name, weight_of(is_out ? 0 : 1000 * std::stoul(text.substr(at + 1)))});
+    const bool is_ejected = config.id == "auto-eject" && name == "w3";
+    result.nodes.push_back(
+        {name, weight_of(is_ejected ? 0 : 1000 * std::stoul(text.substr(at + 1)))});
   }
   result.placement = options.placement();
   return result;
@@ -103,7 +104,7 @@ std::optional<oracle_ring> twemproxy_ring(const oracle_config& config) {
 
 }  // namespace
 
-TEST_CASE("MD5 is that of RFC 1321, at every length of the last block", "[compat]") {
+TEST_CASE("MD5 matches RFC 1321 for every length of the last block", "[compat]") {
   const auto digest = [](std::string_view text) {
     std::string out;
     for (const std::uint32_t word : compat::md5_words(text)) {
@@ -124,15 +125,16 @@ TEST_CASE("MD5 is that of RFC 1321, at every length of the last block", "[compat
   CHECK(chain == "c5939369ff0af99cbc406d21b9401e32");
 }
 
-TEST_CASE("owners are libmemcached's in every row", "[compat]") {
+TEST_CASE("owners match all those recorded from libmemcached", "[compat]") {
   CHECK(compare_with_oracle("libmemcached.tsv", libmemcached_ring) == agreement{1824, 0});
 }
 
-TEST_CASE("owners are twemproxy's in every row", "[compat]") {
+TEST_CASE("owners match all those recorded from twemproxy", "[compat]") {
   CHECK(compare_with_oracle("twemproxy.tsv", twemproxy_ring) == agreement{1582, 0});
 }
 
-TEST_CASE("owners are libmemcached's without weights, where no point is an MD5", "[compat]") {
+TEST_CASE("owners match libmemcached's in the unweighted configurations that do not use MD5",
+          "[compat]") {
   const auto make = [](const oracle_config& config) {
     const auto made = libmemcached_ring(config);
     const std::string text{made->placement.text()};
@@ -142,7 +144,8 @@ TEST_CASE("owners are libmemcached's without weights, where no point is an MD5",
   CHECK(compare_with_oracle("libmemcached.tsv", make) == agreement{728, 1096});
 }
 
-TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one server", "[compat]") {
+TEST_CASE("ketama rejects the 15-bit hash `crc` if it would send all keys to one server",
+          "[compat]") {
   compat::ketama options;
   options.hash = hashes::crc;
   REQUIRE(options.placement().validate());
@@ -156,7 +159,7 @@ TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one ser
   CHECK_FALSE(options.placement().validate());
 }
 
-TEST_CASE("a weight that rounds to no point is warned of", "[compat]") {
+TEST_CASE("ketama warns about a weight that rounds to zero points", "[compat]") {
   const compat::ketama options;
   const auto warned = [&options](std::uint64_t heavy) {
     return options.placement().warnings(std::vector<ring_node>{{"a:1"}, {"b:1", weight_of(heavy)}});
@@ -171,15 +174,18 @@ TEST_CASE("a weight that rounds to no point is warned of", "[compat]") {
   CHECK(ring.owners("key", 3) == std::vector<std::string>{"b:1"});
 }
 
-TEST_CASE("points of equal servers fall to 156 where single precision does", "[compat]") {
+TEST_CASE(
+    "equal ketama servers get 156 points instead of 160 where the clients' float math rounds down",
+    "[compat]") {
   for (const std::size_t count : {24U, 25U, 26U, 47U, 50U, 55U}) {
-    const bool falls = count != 24 && count != 26;
+    const bool rounds_down = count != 24 && count != 26;
     const hash_ring ring = ring_of(compat::ketama{}.placement(), address_nodes(count));
-    CHECK(ring.points() == count * (falls ? 156 : 160));
+    CHECK(ring.points() == count * (rounds_down ? 156 : 160));
   }
 }
 
-TEST_CASE("what only one of the clients has is refused with the other", "[compat]") {
+TEST_CASE("ketama rejects options and server names that the selected client does not support",
+          "[compat]") {
   compat::ketama options;
   options.client = compat::ketama::clients::twemproxy;
   CHECK_FALSE(options.placement().validate());

@@ -35,21 +35,21 @@ std::optional<oracle_ring> nginx_ring(const oracle_config& config) {
 
 }  // namespace
 
-TEST_CASE("owners are nginx's in every row but those of its order of tries", "[compat]") {
+TEST_CASE("owners match those recorded from nginx, apart from the failover records", "[compat]") {
   const auto make = [](const oracle_config& config) {
     return config.id == "failover" ? std::nullopt : nginx_ring(config);
   };
   CHECK(compare_with_oracle("nginx-hash-consistent.tsv", make) == agreement{1632, 55});
 }
 
-TEST_CASE("the order of preference is the order in which nginx tries servers", "[compat]") {
+TEST_CASE("the preference list matches the order in which nginx tries servers", "[compat]") {
   std::size_t rows = 0;
   for (const oracle_config& config : read_oracle("nginx-hash-consistent.tsv")) {
     if (config.id != "failover") {
       continue;
     }
-    const auto asked = nginx_ring(config);
-    const hash_ring ring = ring_of(asked->placement, asked->nodes);
+    const auto setup = nginx_ring(config);
+    const hash_ring ring = ring_of(setup->placement, setup->nodes);
     for (const oracle_row& row : config.rows) {
       CHECK(ring.owners(row.key, 3) == split(row.owner, ','));
       ++rows;
@@ -58,7 +58,7 @@ TEST_CASE("the order of preference is the order in which nginx tries servers", "
   CHECK(rows == 55);
 }
 
-TEST_CASE("a server's port is what nginx takes as one", "[compat]") {
+TEST_CASE("a server's address is split into host and port as nginx does it", "[compat]") {
   compat::nginx options;
   options.ids = {{"a", "10.0.0.1"}, {"b", "10.0.0.1:"}, {"c", "unix:/tmp/s:80"}, {"d", "UNIX:/t"}};
   const auto placement = options.placement();
@@ -71,29 +71,29 @@ TEST_CASE("a server's port is what nginx takes as one", "[compat]") {
   CHECK_FALSE(placement.validate(std::vector<ring_node>{{"a"}, {"c"}, {"d"}}));
 }
 
-TEST_CASE("weights that nginx can't have, or that would fill memory, are refused with their number",
+TEST_CASE("weights that nginx does not support, or that require too many points, are rejected",
           "[compat]") {
-  const auto refusal = [](const compat::nginx& options, std::uint64_t thousandths) {
+  const auto validation_error = [](const compat::nginx& options, std::uint64_t thousandths) {
     const std::vector<ring_node> nodes{{"a", weight_of(thousandths)}, {"b"}};
     const auto found = options.placement().validate(nodes);
     return found ? found->text : "";
   };
-  CHECK(refusal({}, 100'000) == "");
-  CHECK(refusal({}, 500) ==
+  CHECK(validation_error({}, 100'000) == "");
+  CHECK(validation_error({}, 500) ==
         "nginx: invalid weight 0.5 for \"a\": the weight multiplied by the unit option (1) must be "
         "an integer no greater than 100000000");
   compat::nginx tens;
   tens.unit = 10;
-  CHECK(refusal(tens, 500) == "");
+  CHECK(validation_error(tens, 500) == "");
   compat::nginx perl;  // The Perl client accepts fractional weights.
   perl.points = 150;
-  CHECK(refusal(perl, 500) == "");
+  CHECK(validation_error(perl, 500) == "");
   CHECK(ring_of(perl.placement(), {{"a", weight_of(500)}}).points() == 75);
 
   compat::nginx large;
   large.unit = 1000;
   large.points = 65536;
-  CHECK(refusal(large, 100'000) ==
+  CHECK(validation_error(large, 100'000) ==
         "nginx: ring is too large: the weights require 6619136000 points, but the limit is "
         "67108864; reduce the weights");
   hash_ring ring{large.placement()};
@@ -103,7 +103,7 @@ TEST_CASE("weights that nginx can't have, or that would fill memory, are refused
   CHECK(ring.size() == 0);
 }
 
-TEST_CASE("a server that nginx would give no key is warned of", "[compat]") {
+TEST_CASE("a warning reports a server to which nginx would send no keys", "[compat]") {
   const std::vector<ring_node> nodes{
       {"a", weight_of(100'000)}, {"b"}, {"c", weight_of(10)}, {"idle", weight_of(0)}};
   const auto warnings = [&nodes](const char* text) { return compat::parse(text).warnings(nodes); };
@@ -120,7 +120,7 @@ TEST_CASE("a server that nginx would give no key is warned of", "[compat]") {
   CHECK(ring.view().share("a") == std::uint64_t{1} << 32);
 }
 
-TEST_CASE("raising a weight under nginx only takes keys", "[compat]") {
+TEST_CASE("with nginx, increasing a server's weight moves keys only to that server", "[compat]") {
   const compat::nginx options;
   hash_ring ring = ring_of(options.placement(), {{"a:1"}, {"b:1"}, {"c:1"}});
   const auto before = ring.snapshot();
@@ -132,8 +132,9 @@ TEST_CASE("raising a weight under nginx only takes keys", "[compat]") {
   }
 }
 
-TEST_CASE("of equal points nginx keeps only the first, so the other server is no replica",
-          "[compat]") {
+TEST_CASE(
+    "if two nginx servers have identical points, the second is neither an owner nor a replica",
+    "[compat]") {
   const hash_ring ring = ring_of(compat::parse("nginx:order=b;a,ids=a@x;b@x"), {{"a"}, {"b"}});
   CHECK(ring.points() == 160);
   CHECK(ring.owners("key", 2) == std::vector<std::string>{"b"});

@@ -47,13 +47,14 @@ std::vector<ring_node> some_nodes(std::size_t count) {
 
 }  // namespace
 
-TEST_CASE("a foreign ring is a function of its set of nodes, not of history", "[compat]") {
+TEST_CASE("a foreign ring depends only on its set of nodes, not on the order of changes",
+          "[compat]") {
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
     const auto placement = compat::parse(each.text);
     random_source random{5};
     std::vector<ring_node> nodes = some_nodes(12);
-    const hash_ring at_once = ring_of(placement, nodes);
+    const hash_ring in_one_batch = ring_of(placement, nodes);
     random.shuffle(nodes);
     hash_ring one_by_one{placement};
     for (const ring_node& node : nodes) {
@@ -64,24 +65,26 @@ TEST_CASE("a foreign ring is a function of its set of nodes, not of history", "[
     for (const ring_node& node : nodes) {
       one_by_one.set_weight(node.name, node.weight);
     }
-    CHECK(same_ring(at_once, one_by_one));
+    CHECK(same_ring(in_one_batch, one_by_one));
   }
 }
 
-TEST_CASE("all ways of a lookup agree, and replicas begin with the owner", "[compat]") {
+TEST_CASE(
+    "on a foreign ring, all lookup functions agree, and preference lists begin with the owner",
+    "[compat]") {
   const auto keys = some_keys(2000);
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
     const hash_ring ring = ring_of(compat::parse(each.text), some_nodes(12));
     const auto view = ring.view();
-    const std::vector<std::string_view> asked(keys.begin(), keys.end());
-    std::vector<const ring_node*> answers(keys.size());
-    view.owner(asked, answers);
+    const std::vector<std::string_view> key_views(keys.begin(), keys.end());
+    std::vector<const ring_node*> batch_owners(keys.size());
+    view.owner(key_views, batch_owners);
     for (std::size_t i = 0; i < keys.size(); ++i) {
       const ring_node* owner = view.owner(keys[i]);
       REQUIRE(owner != nullptr);
       REQUIRE(!owner->weight.owns_nothing());
-      REQUIRE(answers[i] == owner);
+      REQUIRE(batch_owners[i] == owner);
       REQUIRE(view.owner_at(view.token(keys[i])) == owner);
       REQUIRE(view.owners(keys[i], 1).front() == owner);
       const auto all = view.owners(keys[i], 99);
@@ -98,13 +101,14 @@ TEST_CASE("all ways of a lookup agree, and replicas begin with the owner", "[com
   }
 }
 
-TEST_CASE("what moved is what a comparison finds, and shares fill the circle", "[compat]") {
+TEST_CASE("on a foreign ring, a change's moved count matches diff(), and shares add up to 2^32",
+          "[compat]") {
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
     hash_ring ring{compat::parse(each.text)};
     std::vector<ring_node> nodes = some_nodes(8);
     auto before = ring.snapshot();
-    const auto holds = [&](const ring_change& change) {
+    const auto check_change = [&](const ring_change& change) {
       const auto after = ring.snapshot();
       CHECK(change.moved == lifering::diff(before, after).moved());
       std::uint64_t sum = 0;
@@ -114,19 +118,20 @@ TEST_CASE("what moved is what a comparison finds, and shares fill the circle", "
       CHECK(sum == (after.owner("key") == nullptr ? 0 : std::uint64_t{1} << 32));
       before = after;
     };
-    holds(ring.assign(nodes));
-    holds(ring.add({"10.7.7.7:1"}));
-    holds(ring.set_weight(nodes[1].name, weight_of(5000)));
-    holds(ring.set_weight(nodes[2].name, weight_of(0)));
-    holds(ring.remove(nodes[3].name));
-    holds(ring.reset());
+    check_change(ring.assign(nodes));
+    check_change(ring.add({"10.7.7.7:1"}));
+    check_change(ring.set_weight(nodes[1].name, weight_of(5000)));
+    check_change(ring.set_weight(nodes[2].name, weight_of(0)));
+    check_change(ring.remove(nodes[3].name));
+    check_change(ring.reset());
     CHECK(ring.view().owner("key") == nullptr);
     CHECK(ring.view().pick(
               "key", [](const ring_node&) { return std::uint64_t{0}; }, 1250) == nullptr);
   }
 }
 
-TEST_CASE("a node that goes takes its own keys where the system says so", "[compat]") {
+TEST_CASE("removing a node moves only its own keys if, and only if, the imitated system does so",
+          "[compat]") {
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
     hash_ring ring = ring_of(compat::parse(each.text), some_nodes(12));
@@ -144,7 +149,7 @@ TEST_CASE("a node that goes takes its own keys where the system says so", "[comp
 }
 
 TEST_CASE(
-    "without zones the second of the preference takes over, where only a node's own keys move",
+    "without zones, a consistent foreign placement replaces a removed owner with the next replica",
     "[compat]") {
   const auto keys = some_keys(500);
   for (const candidate& each : candidates) {
@@ -161,7 +166,9 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("a list of servers decides the order, and names decide where it is silent", "[compat]") {
+TEST_CASE(
+    "listed servers come first in the given order, and unlisted servers follow sorted by name",
+    "[compat]") {
   const auto nodes = address_nodes(6);
   std::vector<std::string> names;
   for (const ring_node& node : nodes) {
@@ -174,11 +181,11 @@ TEST_CASE("a list of servers decides the order, and names decide where it is sil
     CAPTURE(text);
     const auto by_name = compat::parse(text);
     const auto given = compat::with_servers(by_name, names, {});
-    const auto turned = compat::with_servers(by_name, reversed, {});
+    const auto in_reverse = compat::with_servers(by_name, reversed, {});
     const auto partly = compat::with_servers(by_name, {names[5]}, {});
     const hash_ring ring = ring_of(by_name, nodes);
     CHECK(lifering::diff(ring.view(), ring_of(given, nodes).view()).moved() == 0);
-    CHECK(lifering::diff(ring.view(), ring_of(turned, nodes).view()).moved() > 0);
+    CHECK(lifering::diff(ring.view(), ring_of(in_reverse, nodes).view()).moved() > 0);
     CHECK(ring.fingerprint() != ring_of(given, nodes).fingerprint());
     const auto first = compat::with_servers(
         by_name, {names[5], names[0], names[1], names[2], names[3], names[4]}, {});
@@ -186,7 +193,7 @@ TEST_CASE("a list of servers decides the order, and names decide where it is sil
   }
 }
 
-TEST_CASE("ids stand for names", "[compat]") {
+TEST_CASE("a server's id is hashed instead of its name", "[compat]") {
   for (const char* text : {"nginx", "haproxy:key=addr-port", "haproxy:key=guid",
                            "ketama:weighted=off", "envoy_ring", "maglev"}) {
     CAPTURE(text);
@@ -200,7 +207,8 @@ TEST_CASE("ids stand for names", "[compat]") {
   }
 }
 
-TEST_CASE("the hashes, shares and sizes of all foreign placements are what they were", "[compat]") {
+TEST_CASE("the hashes, shares and sizes of all foreign placements match the recorded digest",
+          "[compat]") {
   // The recorded owners of other systems are samples. This digest also covers single points.
   lifering::ring_detail::hash64 digest{0};
   for (const candidate& each : candidates) {

@@ -36,7 +36,7 @@ std::vector<std::pair<std::string, std::uint64_t>> ends_of(const hash_ring& ring
 
 }  // namespace
 
-TEST_CASE("key slots are Redis Cluster's in every row", "[compat]") {
+TEST_CASE("key slots match all those recorded from Redis Cluster", "[compat]") {
   const auto placement = compat::redis_slots{}.placement();
   const hash_ring ring = ring_of(placement, address_nodes(16));
   std::size_t rows = 0;
@@ -52,7 +52,7 @@ TEST_CASE("key slots are Redis Cluster's in every row", "[compat]") {
   CHECK(rows == 533);
 }
 
-TEST_CASE("without tags the whole key counts", "[compat]") {
+TEST_CASE("if hash tags are disabled, the whole key is hashed", "[compat]") {
   compat::redis_slots options;
   const auto tagged = compat::slot(options.placement(), "{user}:1");
   CHECK(tagged == compat::slot(options.placement(), "user"));
@@ -81,7 +81,9 @@ TEST_CASE("slots are spread as redis-cli spreads them over new masters", "[compa
   }
 }
 
-TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
+TEST_CASE(
+    "a slot belongs to the node that its range specifies, and has no owner without such a node",
+    "[compat]") {
   using ends = std::vector<std::pair<std::string, std::uint64_t>>;
   compat::redis_slots options;
   options.ranges = {{8192, 16000, "b"}, {0, 99, "a"}, {100, 8191, "gone"}};
@@ -114,8 +116,8 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
   CHECK(ring.owners(in(16001, 16383), 3).empty());
   CHECK(ring.owners(in(0, 99), 3) == std::vector<std::string>{"a", "b"});
   CHECK(ring.owners(in(8192, 16000), 3) == std::vector<std::string>{"b", "a"});
-  const auto nobody = [](const ring_node&) { return std::uint64_t{0}; };
-  CHECK(ring.view().pick(in(100, 8191), nobody, 1250) == nullptr);
+  const auto no_load = [](const ring_node&) { return std::uint64_t{0}; };
+  CHECK(ring.view().pick(in(100, 8191), no_load, 1250) == nullptr);
 
   // A node that comes back brings its slots.
   CHECK(ring.add({"gone"}).moved == std::uint64_t{8191 - 100 + 1} << 18);
@@ -125,7 +127,7 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
         "with 0 <= FIRST <= LAST <= 16383");
 }
 
-TEST_CASE("partitions are the clients' in every row", "[compat]") {
+TEST_CASE("partitions match all those recorded from Kafka's clients", "[compat]") {
   std::size_t rows = 0;
   for (const oracle_config& config : read_oracle("kafka-partitioners.tsv")) {
     CAPTURE(config.id);
@@ -152,7 +154,8 @@ TEST_CASE("partitions are the clients' in every row", "[compat]") {
   CHECK(rows == 1275);
 }
 
-TEST_CASE("partitions are dealt out as Kafka's assignors deal them", "[compat]") {
+TEST_CASE("partitions are assigned as Kafka's range and round-robin assignors assign them",
+          "[compat]") {
   using ends = std::vector<std::pair<std::string, std::uint64_t>>;
   compat::kafka options;
   options.partitions = 8;

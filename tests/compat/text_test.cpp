@@ -9,13 +9,13 @@ namespace compat = lifering::compat;
 
 namespace {
 
-std::string refusal(std::string_view text) {
+std::string parse_error(std::string_view text) {
   return thrown_by([&] { compat::parse(text); }).message;
 }
 
 }  // namespace
 
-TEST_CASE("the text of a placement reads back as the same placement", "[compat]") {
+TEST_CASE("parsing a placement's text gives the same placement", "[compat]") {
   for (const char* text : {
            "nginx",
            "nginx:method=modulo",
@@ -40,7 +40,7 @@ TEST_CASE("the text of a placement reads back as the same placement", "[compat]"
   CHECK(compat::parse("redis_slots:ranges=5@a").text() == "redis_slots:ranges=5-5@a");
 }
 
-TEST_CASE("options that say the same are one placement with one id, others have others",
+TEST_CASE("equivalent options give the same placement id, and different options give different ids",
           "[compat]") {
   const auto id = [](std::string_view text) { return compat::parse(text).id(); };
   CHECK(id("haproxy:hash=sdbm,avalanche=on") == id("haproxy"));
@@ -61,49 +61,52 @@ TEST_CASE("options that say the same are one placement with one id, others have 
   CHECK(id("haproxy") == 0x3ad9'c8c6'2365'21ec);
 }
 
-TEST_CASE("what is wrong with a text is said with what would be right", "[compat]") {
-  CHECK(refusal("squid") ==
+TEST_CASE("the error for an invalid placement text states the problem and what was expected",
+          "[compat]") {
+  CHECK(parse_error("squid") ==
         "unknown placement \"squid\": expected nginx, haproxy, ketama, envoy_ring, maglev, "
         "redis_slots or kafka");
-  CHECK(refusal("nginx:") ==
+  CHECK(parse_error("nginx:") ==
         "nginx: malformed option \"\": expected comma-separated option=value pairs");
-  CHECK(refusal("nginx:method") ==
+  CHECK(parse_error("nginx:method") ==
         "nginx: malformed option \"method\": expected comma-separated option=value pairs");
-  CHECK(refusal("nginx:method=ring") ==
+  CHECK(parse_error("nginx:method=ring") ==
         "nginx: invalid method \"ring\": expected consistent or modulo");
-  CHECK(refusal("nginx:methods=modulo") ==
+  CHECK(parse_error("nginx:methods=modulo") ==
         "nginx: unknown option \"methods\"; valid options are method, points, unit, order, ids");
-  CHECK(refusal("nginx:unit=1,unit=2") == "nginx: unit is specified more than once");
-  CHECK(refusal("nginx:unit=x") == "nginx: invalid unit \"x\": expected an integer from 1 to 1000");
-  CHECK(refusal("nginx:unit=") == "nginx: invalid unit \"\": expected an integer from 1 to 1000");
-  CHECK(refusal("nginx:unit=-1") ==
+  CHECK(parse_error("nginx:unit=1,unit=2") == "nginx: unit is specified more than once");
+  CHECK(parse_error("nginx:unit=x") ==
+        "nginx: invalid unit \"x\": expected an integer from 1 to 1000");
+  CHECK(parse_error("nginx:unit=") ==
+        "nginx: invalid unit \"\": expected an integer from 1 to 1000");
+  CHECK(parse_error("nginx:unit=-1") ==
         "nginx: invalid unit \"-1\": expected an integer from 1 to 1000");
-  CHECK(refusal("nginx:unit=1001") == "nginx: invalid unit 1001: expected 1 to 1000");
-  CHECK(refusal("nginx:points=99999999999") ==
+  CHECK(parse_error("nginx:unit=1001") == "nginx: invalid unit 1001: expected 1 to 1000");
+  CHECK(parse_error("nginx:points=99999999999") ==
         "nginx: invalid points \"99999999999\": expected an integer from 1 to 65536");
-  CHECK(refusal("haproxy:avalanche=yes") ==
+  CHECK(parse_error("haproxy:avalanche=yes") ==
         "haproxy: invalid avalanche \"yes\": expected on or off");
-  CHECK(refusal("haproxy:hash=md5") ==
+  CHECK(parse_error("haproxy:hash=md5") ==
         "haproxy: invalid hash \"md5\": expected sdbm, djb2, wt6, crc32 or none");
-  CHECK(refusal("haproxy:ids=a") ==
+  CHECK(parse_error("haproxy:ids=a") ==
         "haproxy: invalid ids \"a\": expected semicolon-separated NAME@ID entries");
-  CHECK(refusal("haproxy:ids=a@1;a@2") ==
+  CHECK(parse_error("haproxy:ids=a@1;a@2") ==
         "haproxy: invalid ids list: each server must be listed only once");
-  CHECK(refusal("haproxy:ids=a@") ==
+  CHECK(parse_error("haproxy:ids=a@") ==
         "haproxy: invalid ids entry for \"a\": the ID must not be empty");
-  CHECK(refusal("haproxy:order=a;a") ==
+  CHECK(parse_error("haproxy:order=a;a") ==
         "haproxy: invalid order entry \"a\": each server must be listed only once");
-  CHECK(refusal("haproxy:order=a\\xg0") ==
+  CHECK(parse_error("haproxy:order=a\\xg0") ==
         "haproxy: invalid order \"a\\xg0\": a backslash must start a \\xHH escape sequence");
-  CHECK(refusal("haproxy:order=a\\x1") ==
+  CHECK(parse_error("haproxy:order=a\\x1") ==
         "haproxy: invalid order \"a\\x1\": a backslash must start a \\xHH escape sequence");
-  CHECK(refusal("redis_slots:ranges=1-x@a") ==
+  CHECK(parse_error("redis_slots:ranges=1-x@a") ==
         "redis_slots: invalid ranges \"1-x@a\": expected semicolon-separated FIRST-LAST@NAME "
         "entries");
-  CHECK(refusal("redis_slots:ranges=5-4@a") ==
+  CHECK(parse_error("redis_slots:ranges=5-4@a") ==
         "redis_slots: invalid ranges entry 5-4: expected non-overlapping FIRST-LAST ranges with 0 "
         "<= FIRST <= LAST <= 16383");
-  CHECK(refusal("kafka") == "kafka: invalid partitions 0: expected 1 to 1000000");
+  CHECK(parse_error("kafka") == "kafka: invalid partitions 0: expected 1 to 1000000");
   try {
     compat::parse("nginx:unit=0");
     FAIL("taken");
@@ -126,7 +129,7 @@ TEST_CASE("every value type of compat is printed as parse() reads it", "[compat]
   CHECK(printed(compat::redis_slots::range{0, 8191, "a"}) == "0-8191@a");
 }
 
-TEST_CASE("a foreign placement can't be half given", "[compat]") {
+TEST_CASE("inconsistent options for a foreign placement are rejected", "[compat]") {
   placement_options options;
   options.kind = placement_kind::foreign;
   CHECK(options.validate()->text ==
@@ -143,13 +146,14 @@ TEST_CASE("a foreign placement can't be half given", "[compat]") {
   CHECK(options.validate()->text ==
         "the vnodes, label, segments and hash options are not supported by placement nginx; leave "
         "them at their defaults");
-  // An enumerator that is out of range is refused.
+  // An enumerator that is out of range is rejected.
   compat::haproxy proxy;
   proxy.hash = static_cast<compat::haproxy::hashes>(9);
   CHECK(proxy.placement().validate());
 }
 
-TEST_CASE("servers from elsewhere replace those of the placement", "[compat]") {
+TEST_CASE("with_servers() replaces the order and the ids, where the placement has them",
+          "[compat]") {
   const auto first = compat::parse("haproxy:order=a;b,ids=a@1");
   CHECK(compat::with_servers(first, {"b", "a"}, {}).text() == "haproxy:order=b;a,ids=a@1");
   CHECK(compat::with_servers(first, {}, {{"b", "2"}}).text() == "haproxy:order=a;b,ids=b@2");
@@ -159,8 +163,7 @@ TEST_CASE("servers from elsewhere replace those of the placement", "[compat]") {
         "kafka:partitions=3");
 }
 
-TEST_CASE("every placement takes a list of servers, and is as valid with it as without",
-          "[compat]") {
+TEST_CASE("every foreign placement stays valid after with_servers() sets an order", "[compat]") {
   for (const char* text :
        {"nginx", "nginx:method=modulo", "haproxy", "haproxy:number=name", "haproxy:key=addr-port",
         "ketama", "ketama:client=twemproxy", "ketama:client=twemproxy,distribution=modula",
@@ -171,15 +174,16 @@ TEST_CASE("every placement takes a list of servers, and is as valid with it as w
     CHECK_FALSE(listed.validate(nodes));
     CHECK(compat::parse(listed.text()) == listed);
   }
-  // twemproxy sorts its servers by itself, so an order would have no effect.
+  // twemproxy always sorts its servers, so an order would have no effect.
   CHECK(compat::with_servers(compat::parse("ketama:client=twemproxy"), {"b", "a"}, {}) ==
         compat::parse("ketama:client=twemproxy"));
-  CHECK(refusal("ketama:client=twemproxy,order=b;a") ==
+  CHECK(parse_error("ketama:client=twemproxy,order=b;a") ==
         "ketama: client=twemproxy cannot be combined with weighted=off, the spy option or the "
         "order option");
 }
 
-TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[compat]") {
+TEST_CASE("a placement warns about unequal weights if, and only if, it ignores weights",
+          "[compat]") {
   for (const char* text : {"nginx", "nginx:method=modulo", "haproxy", "ketama",
                            "ketama:weighted=off", "ketama:distribution=modula",
                            "ketama:client=twemproxy", "ketama:client=twemproxy,distribution=modula",
@@ -203,7 +207,7 @@ TEST_CASE("a placement warns of unequal weights exactly if it ignores them", "[c
       R"(kafka ignores weights, but "a" has weight 1 and "b" has weight 10; use equal weights or a different placement)");
 }
 
-TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[compat]") {
+TEST_CASE("errors and warnings escape the unprintable bytes of a node's name", "[compat]") {
   const std::string hostile_name = "\"\n\\\x1b[2J\xff" + std::string(250, 'x');
   const auto is_printable = [](const std::string& text) {
     return std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; });
@@ -211,8 +215,8 @@ TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[comp
   const auto check = [&](const placement_options& placement, const std::vector<ring_node>& nodes) {
     CAPTURE(placement.text());
     std::vector<std::string> texts = placement.warnings(nodes);
-    if (const auto refused = placement.validate(nodes)) {
-      texts.push_back(refused->text);
+    if (const auto rejected = placement.validate(nodes)) {
+      texts.push_back(rejected->text);
     }
     REQUIRE_FALSE(texts.empty());
     for (const std::string& text : texts) {
@@ -242,53 +246,54 @@ TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[comp
   check(prefixed, {{'1' + hostile_name.substr(0, 200)}, {hostile_name.substr(0, 200)}});
 }
 
-TEST_CASE("every limit of a foreign placement lies exactly where its system has it", "[compat]") {
-  enum class verdict { fine, warned, refused };
+TEST_CASE("each foreign placement has exactly the limits of the system that it imitates",
+          "[compat]") {
+  enum class outcome { accepted, warned, rejected };
   struct row {
     std::string text;
     std::vector<ring_node> nodes;
-    verdict expected;
+    outcome expected;
   };
-  const auto fine = verdict::fine, warned = verdict::warned, refused = verdict::refused;
+  const auto accepted = outcome::accepted, warned = outcome::warned, rejected = outcome::rejected;
   const row rows[] = {
-      {"haproxy:ids=a@0", {{"a"}}, refused},
-      {"haproxy:ids=a@1;b@2147483647", {{"a"}, {"b"}}, fine},
-      {"haproxy:ids=a@2147483648", {{"a"}}, refused},
-      {"haproxy:key=id32,ids=a@x", {{"a"}}, refused},
-      {"haproxy:key=id32,ids=a@7;b@1048583", {{"a"}, {"b"}}, fine},
-      {"haproxy:key=guid,ids=a@x;b@x", {{"a"}, {"b"}}, refused},
-      {"haproxy", {{"a", 256}}, fine},
-      {"haproxy", {{"a", 257}}, refused},
-      {"ketama:client=twemproxy", {{std::string(78, 'x')}}, fine},
-      {"ketama:client=twemproxy", {{std::string(79, 'x')}}, refused},
-      {"ketama:client=twemproxy,distribution=modula,hash=crc", {{"a"}, {"b", 1000}}, fine},
-      {"ketama:weighted=off", {{std::string(79, 'x')}, {"b"}}, fine},
-      {"ketama:ids=a@/run/socket;b@/run/socket:0", {{"a"}, {"b"}}, fine},
-      {"ketama:ids=a@[::1]:5;b@::1:5", {{"a"}, {"b"}}, refused},
-      {"nginx:ids=a@UNIX:/t;b@unix:/t", {{"a"}, {"b"}}, refused},
-      {"nginx:ids=a@unix:;b@:", {{"a"}, {"b"}}, refused},
-      {"nginx:points=65536", {{"a", 1024}}, fine},
-      {"nginx:points=65536", {{"a", 1024}, {"b"}}, refused},
-      {"nginx:method=modulo", {{"a", 32767}, {"b"}}, fine},
+      {"haproxy:ids=a@0", {{"a"}}, rejected},
+      {"haproxy:ids=a@1;b@2147483647", {{"a"}, {"b"}}, accepted},
+      {"haproxy:ids=a@2147483648", {{"a"}}, rejected},
+      {"haproxy:key=id32,ids=a@x", {{"a"}}, rejected},
+      {"haproxy:key=id32,ids=a@7;b@1048583", {{"a"}, {"b"}}, accepted},
+      {"haproxy:key=guid,ids=a@x;b@x", {{"a"}, {"b"}}, rejected},
+      {"haproxy", {{"a", 256}}, accepted},
+      {"haproxy", {{"a", 257}}, rejected},
+      {"ketama:client=twemproxy", {{std::string(78, 'x')}}, accepted},
+      {"ketama:client=twemproxy", {{std::string(79, 'x')}}, rejected},
+      {"ketama:client=twemproxy,distribution=modula,hash=crc", {{"a"}, {"b", 1000}}, accepted},
+      {"ketama:weighted=off", {{std::string(79, 'x')}, {"b"}}, accepted},
+      {"ketama:ids=a@/run/socket;b@/run/socket:0", {{"a"}, {"b"}}, accepted},
+      {"ketama:ids=a@[::1]:5;b@::1:5", {{"a"}, {"b"}}, rejected},
+      {"nginx:ids=a@UNIX:/t;b@unix:/t", {{"a"}, {"b"}}, rejected},
+      {"nginx:ids=a@unix:;b@:", {{"a"}, {"b"}}, rejected},
+      {"nginx:points=65536", {{"a", 1024}}, accepted},
+      {"nginx:points=65536", {{"a", 1024}, {"b"}}, rejected},
+      {"nginx:method=modulo", {{"a", 32767}, {"b"}}, accepted},
       {"nginx:method=modulo", {{"a", 32768}, {"b"}}, warned},
-      {"envoy_ring:min=2,max=2", {{"a"}, {"b"}, {"c", weight_of(0)}}, fine},
-      {"maglev:size=2", {{"a"}, {"b"}}, fine},
+      {"envoy_ring:min=2,max=2", {{"a"}, {"b"}, {"c", weight_of(0)}}, accepted},
+      {"maglev:size=2", {{"a"}, {"b"}}, accepted},
       {"maglev:size=2", {{"a"}, {"b"}, {"c"}}, warned},
-      {"maglev:size=49", {}, refused},
-      {"kafka:partitions=2", {{"a"}, {"b"}}, fine},
-      {"redis_slots:ranges=0-9@a;10-16383@b", {{"a"}, {"b"}}, fine},
-      {"redis_slots:ranges=0-9@a;9-16383@b", {}, refused},
-      {"redis_slots:ranges=0-16384@a", {}, refused},
-      {"redis_slots:ranges=1-2-3@a", {}, refused},
-      {"nginx:=1", {}, refused},
-      {"nginx:order=a\\y41", {}, refused},
-      {"nginx:ids=\\@a", {}, refused},
+      {"maglev:size=49", {}, rejected},
+      {"kafka:partitions=2", {{"a"}, {"b"}}, accepted},
+      {"redis_slots:ranges=0-9@a;10-16383@b", {{"a"}, {"b"}}, accepted},
+      {"redis_slots:ranges=0-9@a;9-16383@b", {}, rejected},
+      {"redis_slots:ranges=0-16384@a", {}, rejected},
+      {"redis_slots:ranges=1-2-3@a", {}, rejected},
+      {"nginx:=1", {}, rejected},
+      {"nginx:order=a\\y41", {}, rejected},
+      {"nginx:ids=\\@a", {}, rejected},
   };
   for (const row& each : rows) {
     CAPTURE(each.text, each.nodes.size());
-    verdict found = refused;
-    if (refusal(each.text).empty() && !compat::parse(each.text).validate(each.nodes))
-      found = compat::parse(each.text).warnings(each.nodes).empty() ? fine : warned;
+    outcome found = rejected;
+    if (parse_error(each.text).empty() && !compat::parse(each.text).validate(each.nodes))
+      found = compat::parse(each.text).warnings(each.nodes).empty() ? accepted : warned;
     CHECK(found == each.expected);
   }
 }

@@ -24,17 +24,17 @@ if(TARGET lifering::ownership)
 endif()
 
 # The broad cases of lib/control for the short run, which cost next to nothing to compile.
-set(verdict_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/health_report_test.py $<TARGET_FILE:lifering-agent>)
-lifering_add_test(control.verdicts COMMAND ${verdict_test} Verdicts LABELS process WAITS)
-lifering_add_test(control.all_routes COMMAND ${verdict_test} Routes LABELS process WAITS)
-lifering_add_test(control.why COMMAND ${verdict_test} Why LABELS process long WAITS)
-lifering_add_test(control.commands COMMAND ${verdict_test} $<TARGET_FILE:lifering-cli> Commands LABELS process long WAITS)
-lifering_add_test(control.agent_server COMMAND ${verdict_test} Server Keys LABELS process long WAITS)
+set(health_report_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/health_report_test.py $<TARGET_FILE:lifering-agent>)
+lifering_add_test(control.health COMMAND ${health_report_test} Health LABELS process WAITS)
+lifering_add_test(control.all_routes COMMAND ${health_report_test} Routes LABELS process WAITS)
+lifering_add_test(control.why COMMAND ${health_report_test} Why LABELS process long WAITS)
+lifering_add_test(control.commands COMMAND ${health_report_test} $<TARGET_FILE:lifering-cli> Commands LABELS process long WAITS)
+lifering_add_test(control.agent_server COMMAND ${health_report_test} Server Keys LABELS process long WAITS)
 
 set(commands_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/commands_test.py $<TARGET_FILE:lifering-cli>)
 lifering_add_test(control.scripted_commands COMMAND ${commands_test} Changes Views Errors LABELS cli process long WAITS)
 lifering_add_test(control.scripted_rolling COMMAND ${commands_test} Rolling LABELS cli process long WAITS)
-lifering_add_test(control.scripted_silence COMMAND ${commands_test} Silence LABELS cli process long WAITS)
+lifering_add_test(control.scripted_timeouts COMMAND ${commands_test} Timeouts LABELS cli process long WAITS)
 
 # The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace {
 
@@ -23,10 +23,10 @@ caller client_at(const char* ip, std::string bearer_token = "") {
           .bearer_token = std::move(bearer_token)};
 }
 
-int status_under(const lifering::options& settings, const lifering::control::request& asked,
+int status_under(const lifering::options& settings, const lifering::control::request& req,
                  const caller& from) {
-  const auto refusal = access_control(settings, {}).decide(asked, from, some_time).refusal;
-  return refusal ? refusal->status : 200;
+  const auto rejection = access_control(settings, {}).decide(req, from, some_time).rejection;
+  return rejection ? rejection->status : 200;
 }
 
 }  // namespace
@@ -45,22 +45,23 @@ TEST_CASE("web pages can't use a Unix socket through a tunnel") {
   CHECK(status_under({}, make_leave, {.origin = "null"}) == 403);
 }
 
-TEST_CASE("without a bearer token, only host names that no web site can have are accepted") {
-  const auto refusal_for = [](caller from, std::string_view host) {
+TEST_CASE(
+    "without a bearer token, only Host headers that are safe from DNS rebinding are accepted") {
+  const auto rejection_for = [](caller from, std::string_view host) {
     from.host = host;
     const lifering::options settings;
     return access_control(settings, {})
         .decide(read_members, from, some_time)
-        .refusal.value_or(lifering::control::response{})
+        .rejection.value_or(lifering::control::response{})
         .body;
   };
   for (const char* host : {"", "localhost", "localhost:80", "[::1]", "10.0.0.1:80"})
-    CHECK(refusal_for(client_at("127.0.0.1"), host) == "");
+    CHECK(rejection_for(client_at("127.0.0.1"), host) == "");
   for (const char* host : {"/run/a.sock", "%2Frun%2Fa.sock"})
-    CHECK(refusal_for({}, host) == "");
-  CHECK_THAT(refusal_for(client_at("127.0.0.1"), "x"),
+    CHECK(rejection_for({}, host) == "");
+  CHECK_THAT(rejection_for(client_at("127.0.0.1"), "x"),
              Catch::Matchers::ContainsSubstring("use localhost or an IP"));
-  CHECK_THAT(refusal_for(client_at("192.0.2.1"), ""),
+  CHECK_THAT(rejection_for(client_at("192.0.2.1"), ""),
              Catch::Matchers::ContainsSubstring("remote clients can access only"));
 }
 
@@ -90,13 +91,13 @@ TEST_CASE("the allow list covers every route but GET /ready, with any bearer tok
   CHECK(status_under(settings, make_leave, {}) == 200);
 }
 
-TEST_CASE("wrong bearer tokens are counted, logged once, and refused one at a time") {
+TEST_CASE("wrong bearer tokens are counted, logged once, and rejected at a limited rate") {
   const lifering::options settings{.control_token = "secret"};
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   access_control rules(settings, {log.sink(), lifering::log_level::info});
   const auto guess = [&] {
-    const lifering::control::request asked{.method = "GET", .path = "/", .caller = "somebody"};
-    return rules.decide(asked, client_at("192.0.2.1", "guess"), some_time).not_before - some_time;
+    const lifering::control::request req{.method = "GET", .path = "/", .caller = "somebody"};
+    return rules.decide(req, client_at("192.0.2.1", "guess"), some_time).not_before - some_time;
   };
   CHECK(guess() == 500ms);
   CHECK(guess() == 600ms);
@@ -109,12 +110,12 @@ TEST_CASE("wrong bearer tokens are counted, logged once, and refused one at a ti
                            "Rejected a request with an invalid control token from somebody."});
 }
 
-TEST_CASE("a quick answer doesn't reveal the right bearer token, and no other address waits") {
+TEST_CASE("after a wrong bearer token, valid tokens are delayed too, but only for that address") {
   const lifering::options settings{.control_token = "secret", .control_read_token = "reader"};
   access_control rules(settings, {});
-  const auto delay = [&](const auto& asked, const caller& from, std::chrono::milliseconds later) {
+  const auto delay = [&](const auto& req, const caller& from, std::chrono::milliseconds later) {
     const auto now = some_time + later;
-    return std::max(now, rules.decide(asked, from, now).not_before) - now;
+    return std::max(now, rules.decide(req, from, now).not_before) - now;
   };
   CHECK(delay(make_leave, client_at("192.0.2.1", "secret"), 0ms) == 0ms);
   for (int i = 0; i < 1000; ++i)

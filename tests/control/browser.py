@@ -21,7 +21,7 @@ class Browser(contextlib.ExitStack):
                  "--disable-component-update", "--remote-debugging-pipe", f"--user-data-dir={profile}",
                  "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"]
         flags += ["--no-sandbox"] if os.geteuid() == 0 else []
-        # Chromium reads commands from descriptor 3, answers on 4, and ends when they are closed.
+        # Chromium reads commands from descriptor 3, responds on 4, and exits when they are closed.
         self.process = self.enter_context(subprocess.Popen(
             ["sh", "-c", 'exec chromium "$@" 3<&0 4>&1 >/dev/null 2>&1', "sh", *flags],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE))
@@ -54,10 +54,10 @@ class Browser(contextlib.ExitStack):
     def evaluate(self, script):
         return self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)["result"].get("value")
 
-    def await_text(self, selector, part):
+    def await_text(self, selector, substring):
         def text():
             return self.evaluate(f"document.querySelector('{selector}')?.textContent") or ""
-        eventually(lambda: part in text(), lambda: f"{selector} says {text()!r}, not {part!r}; {self.exceptions}")
+        eventually(lambda: substring in text(), lambda: f"{selector} says {text()!r}, not {substring!r}; {self.exceptions}")
 
     def screenshot(self, path):
         with open(path, "wb") as file:

@@ -19,131 +19,133 @@ namespace {
 
 /// Sends SIGSTOP, and waits until all threads of the agent have stopped.
 void freeze_agent(agent& frozen) {
-  frozen.own().signal(SIGSTOP);
+  frozen.child().signal(SIGSTOP);
   siginfo_t ignored{};
-  REQUIRE(::waitid(P_PID, static_cast<id_t>(frozen.own().pid()), &ignored, WSTOPPED) == 0);
+  REQUIRE(::waitid(P_PID, static_cast<id_t>(frozen.child().pid()), &ignored, WSTOPPED) == 0);
 }
 
 }  // namespace
 
 TEST_CASE("lifering controls an agent from its join to its leave") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});
   agent second("b\x1b[2J");
   process watch({LIFERING_CLI, "watch", "--at", at});
   int changes = 0;
   REQUIRE(eventually([&] {  // Until `watch` has connected.
-    first.ask("set-meta " + std::to_string(++changes));
+    first.run_command("set-meta " + std::to_string(++changes));
     return !watch.lines().empty();
   }));
-  first.own().close_input();
-  CHECK(ask_at(at, {"join", second.address()}).code == 0);
-  CHECK_THAT(ask_at(at, {"members"}).out, ContainsSubstring("\nb\\x1b[2J  "));
-  CHECK(ask_at(at, {"owner", "--json", "--", "--k &+%"}).answer()["key"].text() == "--k &+%");
+  first.child().close_input();
+  CHECK(run_cli_at(at, {"join", second.address()}).code == 0);
+  CHECK_THAT(run_cli_at(at, {"members"}).out, ContainsSubstring("\nb\\x1b[2J  "));
+  CHECK(run_cli_at(at, {"owner", "--json", "--", "--k &+%"}).json_output()["key"].text() ==
+        "--k &+%");
 
-  CHECK(ask_at(at, {"log", "info"}).code == 0);
-  CHECK(ask_at(at, {"drain", "--wait"}).code == 0);
+  CHECK(run_cli_at(at, {"log", "info"}).code == 0);
+  CHECK(run_cli_at(at, {"drain", "--wait"}).code == 0);
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "8"})
     CHECK(second.owner(key) == second.name());
   CHECK(eventually_logs(first, ": draining."));
   CHECK(eventually_logs(first, "Control request from user " + std::to_string(::getuid())));
 
   freeze_agent(second);
-  const auto unconfirmed = ask_at(at, {"uncordon", "--wait", "--timeout=0.1", "--json"});
+  const auto unconfirmed = run_cli_at(at, {"uncordon", "--wait", "--timeout=0.1", "--json"});
   CHECK(unconfirmed.code == 75);
-  CHECK(unconfirmed.answer()["lagging"][0].text() == second.name());
+  CHECK(unconfirmed.json_output()["lagging"][0].text() == second.name());
 
   second.kill();
-  const auto says_failed = [](const std::string& line) {
+  const auto is_failed_event = [](const std::string& line) {
     return line.find("Z  failed") != line.npos;
   };
-  REQUIRE(watch.wait_for_line(says_failed, agent_patience));
-  CHECK(ask_at(at, {"force-leave", second.name()}).code == 0);
-  CHECK(ask_at(at, {"force-leave", "nobody"}).code == 1);
-  CHECK(ask_at(at, {"leave", "b"}).code == 2);
-  CHECK(ask_at(at, {"leave"}).out == "a has left.\n");
+  REQUIRE(watch.wait_for_line(is_failed_event, agent_patience));
+  CHECK(run_cli_at(at, {"force-leave", second.name()}).code == 0);
+  CHECK(run_cli_at(at, {"force-leave", "nobody"}).code == 1);
+  CHECK(run_cli_at(at, {"leave", "b"}).code == 2);
+  CHECK(run_cli_at(at, {"leave"}).out == "a has left.\n");
   CHECK(first.exit_code() == 0);
   CHECK(watch.wait(agent_patience) == 75);
-  CHECK(ask_at(at, {"members"}).code == 75);
+  CHECK(run_cli_at(at, {"members"}).code == 75);
 }
 
 TEST_CASE("lifering pins keys to another member, on the cluster ring and on a service ring") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000", "--pin", "acme"});
   agent second("b", {}, {"--named-service", "history=b:1", "--tolerated-outage", "60000"});
-  REQUIRE(ask_at(at, {"join", second.address(), "--timeout=60"}).code == 0);
-  CHECK_THAT(ask_at(at, {"pins"}).out, ContainsSubstring("\nacme  a "));
+  REQUIRE(run_cli_at(at, {"join", second.address(), "--timeout=60"}).code == 0);
+  CHECK_THAT(run_cli_at(at, {"pins"}).out, ContainsSubstring("\nacme  a "));
 
-  CHECK(ask_at(at, {"pin", "acme", "b", "--timeout=60"}).code == 0);
+  CHECK(run_cli_at(at, {"pin", "acme", "b", "--timeout=60"}).code == 0);
   CHECK(second.owner("acme") == "b");
-  CHECK(ask_at(at, {"dedicate", "b", "--timeout=60"}).code == 0);
+  CHECK(run_cli_at(at, {"dedicate", "b", "--timeout=60"}).code == 0);
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "8"})
     CHECK(second.owner(key) == "a");
-  CHECK(ask_at(at, {"owner", "1", "--ring", "history"}).out == "b\n");
-  CHECK(ask_at(at, {"pin", "1", "b", "--ring", "history", "--timeout=60"}).code == 0);
-  CHECK_THAT(ask_at(at, {"pins"}).out,
+  CHECK(run_cli_at(at, {"owner", "1", "--ring", "history"}).out == "b\n");
+  CHECK(run_cli_at(at, {"pin", "1", "b", "--ring", "history", "--timeout=60"}).code == 0);
+  CHECK_THAT(run_cli_at(at, {"pins"}).out,
              ContainsSubstring("history") && ContainsSubstring("Dedicated members: b"));
 
-  CHECK(ask_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
-  CHECK(ask_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
-  const auto needless = ask_at(at, {"unpin", "1", "--timeout=60"});
+  CHECK(run_cli_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
+  CHECK(run_cli_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
+  const auto needless = run_cli_at(at, {"unpin", "1", "--timeout=60"});
   CHECK(needless.code == 0);
   CHECK_THAT(needless.out, ContainsSubstring("1 was not pinned on this ring"));
-  CHECK(ask_at(at, {"pin", "\xfe", "b", "--timeout=60"}).code == 0);
-  CHECK_THAT(ask_at(at, {"pins", "--json"}).out,
+  CHECK(run_cli_at(at, {"pin", "\xfe", "b", "--timeout=60"}).code == 0);
+  CHECK_THAT(run_cli_at(at, {"pins", "--json"}).out,
              ContainsSubstring(R"("\\xfe")", Catch::CaseSensitive::No));
-  CHECK(ask_at(at, {"drain", "--ring", "history"}).code == 2);
-  CHECK(ask_at(at, {"unpin", "acme", "--timeout=60"}).code == 0);
+  CHECK(run_cli_at(at, {"drain", "--ring", "history"}).code == 2);
+  CHECK(run_cli_at(at, {"unpin", "acme", "--timeout=60"}).code == 0);
   CHECK(second.owner("acme") == "a");
 }
 
 TEST_CASE("a pin survives the crash of an agent that has a pins file") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
-  const agent::words flags{"--control", at, "--pins-file", folder / "pins"};
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
+  const agent::words flags{"--control", at, "--pins-file", directory / "pins"};
   {
     agent crashing("a", {}, flags);
-    REQUIRE(ask_at(at, {"pin", "acme", "a", "--timeout=60"}).code == 0);
-    crashing.own().signal(SIGKILL);
-    REQUIRE(crashing.own().wait(agent_patience));
+    REQUIRE(run_cli_at(at, {"pin", "acme", "a", "--timeout=60"}).code == 0);
+    crashing.child().signal(SIGKILL);
+    REQUIRE(crashing.child().wait(agent_patience));
   }
   const agent restarted("a", {}, flags);
-  CHECK_THAT(ask_at(at, {"pins"}).out, ContainsSubstring("\nacme  a "));
+  CHECK_THAT(run_cli_at(at, {"pins"}).out, ContainsSubstring("\nacme  a "));
 }
 
-TEST_CASE("lifering finds the only socket, and never guesses among several") {
-  const scratch_folder folder;
+TEST_CASE("lifering uses the only live control socket, and fails if there are several") {
+  const scratch_directory directory;
   const auto owner = [&](const std::string& chosen) {
-    return run_to_end({"/usr/bin/env", "XDG_RUNTIME_DIR=" + folder.path,
+    return run_to_end({"/usr/bin/env", "XDG_RUNTIME_DIR=" + directory.path,
                        "LIFERING_CONTROL=" + chosen, LIFERING_CLI, "owner", "key"});
   };
-  agent("crashed", {}, {"--control", folder / "lifering/a.sock"}).kill();
-  agent("gone", {}, {"--control", folder / "lifering/gone.sock"}).kill();
-  agent first("a", {}, {"--control", folder / "lifering/a.sock"});
+  agent("crashed", {}, {"--control", directory / "lifering/a.sock"}).kill();
+  agent("gone", {}, {"--control", directory / "lifering/gone.sock"}).kill();
+  agent first("a", {}, {"--control", directory / "lifering/a.sock"});
   if (!std::filesystem::exists("/run/lifering")) CHECK(owner("").out == "a\n");
-  agent second("b", {}, {"--control", folder / "lifering/b.sock"});
+  agent second("b", {}, {"--control", directory / "lifering/b.sock"});
   CHECK_THAT(owner("").err, ContainsSubstring("a.sock") && ContainsSubstring("b.sock"));
-  CHECK(owner(folder / "lifering/b.sock").out == "b\n");
+  CHECK(owner(directory / "lifering/b.sock").out == "b\n");
 }
 
 TEST_CASE("the agent and its control address print a member in the same form") {
-  const scratch_folder folder;
-  agent only("a", {}, {"--control", folder / "a.sock", "--named-service", "http=h:80"});
-  only.ask("members");
+  const scratch_directory directory;
+  agent only("a", {}, {"--control", directory / "a.sock", "--named-service", "http=h:80"});
+  only.run_command("members");
   const std::string start = R"({"members":[)";
-  const auto line = only.own().wait_for_line(
+  const auto line = only.child().wait_for_line(
       [&](const std::string& each) { return each.starts_with(start); }, agent_patience);
   // The control address adds fields of its own, so the member's closing brace is left off.
   const auto fields = line.value().substr(start.size(), line->rfind("}]}") - start.size());
   CHECK_THAT(fields, ContainsSubstring(R"("weight":1,)") &&
                          ContainsSubstring(R"("services":{"http":"h:80"})"));
-  CHECK_THAT(ask_at(folder / "a.sock", {"members", "--json"}).out, ContainsSubstring(fields));
+  CHECK_THAT(run_cli_at(directory / "a.sock", {"members", "--json"}).out,
+             ContainsSubstring(fields));
 
-  const std::string said = run_to_end({LIFERING_AGENT, "--version"}).out;
-  const std::string version = said.substr(said.find(' ') + 1);  // With the end of the line.
-  CHECK_THAT(ask_at(folder / "a.sock", {"members"}).out,
+  const std::string output = run_to_end({LIFERING_AGENT, "--version"}).out;
+  const std::string version = output.substr(output.find(' ') + 1);  // With the end of the line.
+  CHECK_THAT(run_cli_at(directory / "a.sock", {"members"}).out,
              ContainsSubstring("  VERSION\n") && ContainsSubstring("  " + version));
 }
 
@@ -159,49 +161,50 @@ TEST_CASE("with the read token lifering only reads, and changes need the control
   agent first("a", {},
               {"--control", at, "--control-token-file", control_token.path(),
                "--control-read-token-file", read_token.path()});
-  CHECK_THAT(ask_at(at, {"members"}).err, ContainsSubstring("requires a bearer token"));
-  CHECK(ask_at(at, {"owner", "key", "--control-token-file", read_token.path()}).out == "a\n");
-  CHECK_THAT(ask_at(at, {"drain", "--control-token-file", read_token.path()}).err,
+  CHECK_THAT(run_cli_at(at, {"members"}).err, ContainsSubstring("requires a bearer token"));
+  CHECK(run_cli_at(at, {"owner", "key", "--control-token-file", read_token.path()}).out == "a\n");
+  CHECK_THAT(run_cli_at(at, {"drain", "--control-token-file", read_token.path()}).err,
              ContainsSubstring("is read-only"));
-  CHECK(ask_at(at, {"drain", "--control-token-file", control_token.path()}).code == 0);
+  CHECK(run_cli_at(at, {"drain", "--control-token-file", control_token.path()}).code == 0);
 }
 
-TEST_CASE("a shell makes the member's name, and nothing else, of a command that we suggest") {
+TEST_CASE("a suggested command quotes the member's name safely for a shell") {
   const std::string name = GENERATE("-a b;echo $(echo x)'*", "a'\\\n\x1b`echo x`");
-  const scratch_folder folder;
-  agent first("a", {}, {"--control", folder / "a.sock"});
+  const scratch_directory directory;
+  agent first("a", {}, {"--control", directory / "a.sock"});
   agent second("b", {first.address()}, {"--name=" + name});
-  REQUIRE(eventually([&] { return ask_at(folder / "a.sock", {"status"}).code == 0; }));
+  REQUIRE(eventually([&] { return run_cli_at(directory / "a.sock", {"status"}).code == 0; }));
   second.kill();
   first.wait_for_event("failed", name);
-  const auto said = ask_at(folder / "a.sock", {"status"}).out;
-  REQUIRE_THAT(said, ContainsSubstring("For details, run: "));
+  const auto output = run_cli_at(directory / "a.sock", {"status"}).out;
+  REQUIRE_THAT(output, ContainsSubstring("For details, run: "));
   const std::string show_words = R"(lifering() { printf '<%s>' "$@"; echo; }; )";
-  CHECK(run_to_end({"/bin/bash", "-c", show_words + said.substr(said.find("run: ") + 5)}).out ==
+  CHECK(run_to_end({"/bin/bash", "-c", show_words + output.substr(output.find("run: ") + 5)}).out ==
         (name.starts_with('-') ? "<why><--><" : "<why><") + name + ">\n");
 }
 
 TEST_CASE("a rolling restart doesn't begin if a name is unsafe in a command, or no peer serves") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at});
   agent second("b;reboot", {first.address()});
-  const auto is_refused = [&](const agent::words& words, const char* reason) {
-    return eventually([&] { return ask_at(at, words).err.find(reason) != std::string::npos; });
+  const auto is_rejected = [&](const agent::words& words, const char* reason) {
+    return eventually([&] { return run_cli_at(at, words).err.find(reason) != std::string::npos; });
   };
-  CHECK(is_refused({"rolling", "--", "ssh", "{name}"}, "cannot be safely substituted"));
-  second.ask("drain");
-  CHECK(is_refused({"rolling", "--", "false"}, "b;reboot is draining"));
-  CHECK(is_refused({"rolling", "a", "--", "false"}, "no other member can take over the keys of a"));
+  CHECK(is_rejected({"rolling", "--", "ssh", "{name}"}, "cannot be safely substituted"));
+  second.run_command("drain");
+  CHECK(is_rejected({"rolling", "--", "false"}, "b;reboot is draining"));
+  CHECK(
+      is_rejected({"rolling", "a", "--", "false"}, "no other member can take over the keys of a"));
   CHECK(first.count_events("updated", "a") == 0);
 }
 
-TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
+TEST_CASE("every JSON parser rejects deeply nested input") {
   const auto nested = [](std::size_t depth) {
     return R"({"a":)" + std::string(depth, '[') + std::string(depth, ']') + R"(,"b":1,"c":2})";
   };
-  CHECK(lifering::control::parse_answer(nested(4)).size() == 3);
-  CHECK_THROWS(lifering::control::parse_answer(nested(30'000)));
+  CHECK(lifering::control::parse_response(nested(4)).size() == 3);
+  CHECK_THROWS(lifering::control::parse_response(nested(30'000)));
 
   const auto at = any_port().substr(0, any_port().find(':')) + ":17947";
   std::vector<agent::words> readers{{LIFERING_CLI, "--at", at, "--json", "members"}};
@@ -216,49 +219,50 @@ TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
         eventually([&] { return (accepted = ::accept(server.socket(), nullptr, nullptr)) >= 0; }));
     const lifering::base::descriptor connection(accepted);
     const auto body = nested(500'000);
-    const auto answer =
+    const auto response =
         "HTTP/1.1 200 OK\r\nContent-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body;
-    ::send(connection.get(), answer.data(), answer.size(), MSG_NOSIGNAL);
-    CHECK(eventually([&] { return reader.errors().find("nested too deeply") != answer.npos; }));
+    ::send(connection.get(), response.data(), response.size(), MSG_NOSIGNAL);
+    CHECK(eventually([&] { return reader.errors().find("nested too deeply") != response.npos; }));
   }
 }
 
-TEST_CASE("status names a member that is out of file descriptors, and blames no firewall") {
+TEST_CASE("status reports a member that is out of file descriptors, and not a blocked path") {
   // UndefinedBehaviorSanitizer opens a pipe to check a type, and ends the process if it can't.
   if (is_sanitized) return;
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});
   agent second("b", {first.address()},
-               {"--control", folder / "b.sock", "--tolerated-outage", "60000"});
-  const auto is_well = [&] { return ask_at(at, {"status"}).code == 0; };
-  REQUIRE(eventually(is_well));
+               {"--control", directory / "b.sock", "--tolerated-outage", "60000"});
+  const auto is_healthy = [&] { return run_cli_at(at, {"status"}).code == 0; };
+  REQUIRE(eventually(is_healthy));
 
   rlimit usual{};
-  REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, nullptr, &usual) == 0);
+  REQUIRE(::prlimit(second.child().pid(), RLIMIT_NOFILE, nullptr, &usual) == 0);
   const rlimit none{3, usual.rlim_max};
-  REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &none, nullptr) == 0);
+  REQUIRE(::prlimit(second.child().pid(), RLIMIT_NOFILE, &none, nullptr) == 0);
   CHECK(eventually([&] {
-    return ask_at(at, {"status"})
+    return run_cli_at(at, {"status"})
         .out.starts_with(
             "Unhealthy (2 members present): \"b\" is out of file descriptors (increase the limit "
             "or restart it). For details, run: lifering why b\n");
   }));
 
-  REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &usual, nullptr) == 0);
-  CHECK(eventually(is_well));
+  REQUIRE(::prlimit(second.child().pid(), RLIMIT_NOFILE, &usual, nullptr) == 0);
+  CHECK(eventually(is_healthy));
 }
 
-TEST_CASE("a failed member is a fault until it is replaced, whichever member is asked", "[long]") {
-  const scratch_folder folder;
+TEST_CASE("every member reports a failed member as a fault until it is replaced", "[long]") {
+  const scratch_directory directory;
   const auto start = [&](const std::string& name, const agent::words& seeds) {
-    return std::make_unique<agent>(name, seeds, agent::words{"--control", folder / name + ".sock"});
+    return std::make_unique<agent>(name, seeds,
+                                   agent::words{"--control", directory / name + ".sock"});
   };
   const auto status_at = [&](const std::string& name) {
-    return ask_at(folder / name + ".sock", {"status"});
+    return run_cli_at(directory / name + ".sock", {"status"});
   };
-  // A member that answers late is a fault too, so on a busy machine we may have to ask again.
-  const auto becomes_well = [&](const std::string& name) {
+  // A member that responds late is a fault too, so on a busy machine we may have to retry.
+  const auto becomes_healthy = [&](const std::string& name) {
     return eventually([&] { return status_at(name).code == 0; });
   };
   agents all;
@@ -267,11 +271,11 @@ TEST_CASE("a failed member is a fault until it is replaced, whichever member is 
   all.push_back(start("b", seeds));
   all.push_back(start("c", seeds));
   await_agreement(all, 3);
-  REQUIRE(becomes_well("a"));
+  REQUIRE(becomes_healthy("a"));
   all.pop_back();
   await_agreement(all, 2);
   all[1].reset();
-  all[1] = start("b", seeds);  // It has never heard from c, and does not replace it.
+  all[1] = start("b", seeds);  // It has never received a packet from c, and does not replace it.
   await_agreement(all, 2);
   for (const char* name : {"a", "b"})
     CHECK(eventually(
@@ -281,17 +285,17 @@ TEST_CASE("a failed member is a fault until it is replaced, whichever member is 
   all.push_back(start("d", seeds));
   await_agreement(all, 3);
   for (const char* name : {"a", "b", "d"})
-    CHECK(becomes_well(name));
+    CHECK(becomes_healthy(name));
   CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 0; }));
 }
 
-TEST_CASE("a member whose only peer falls silent is unready only while that failure is recent",
+TEST_CASE("a member whose only peer stops responding is unready only while that failure is recent",
           "[long]") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--no-serve-alone", "--missing-time", "5000"});
   agent second("b", {first.address()});
-  REQUIRE(eventually([&] { return ask_at(at, {"status"}).code == 0; }));
+  REQUIRE(eventually([&] { return run_cli_at(at, {"status"}).code == 0; }));
   const auto is_ready = [&] {
     return run_to_end({"/usr/bin/env", "curl", "-sf", "--unix-socket", at, "localhost/ready"})
                .code == 0;
@@ -302,48 +306,51 @@ TEST_CASE("a member whose only peer falls silent is unready only while that fail
   second.kill();
 }
 
-TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes part", "[long]") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+TEST_CASE("a rolling restart neither waits for an observer nor restarts it unless it is named",
+          "[long]") {
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agents all;
   all.push_back(std::make_unique<agent>("a", agent::words{}, agent::words{"--control", at}));
   const agent::words seeds{all[0]->address()};
   for (const std::string name : {"b", "a-front-end", "killed"}) {
-    all.push_back(std::make_unique<agent>(
-        name, seeds,
-        agent::words{"--control", folder / name + ".sock", "--weight", name == "b" ? "1" : "0"}));
+    all.push_back(std::make_unique<agent>(name, seeds,
+                                          agent::words{"--control", directory / name + ".sock",
+                                                       "--weight", name == "b" ? "1" : "0"}));
   }
   await_agreement(all, 4);
   all.pop_back();
   await_agreement(all, 3);
-  // The command fails, so the answer lists the whole plan as still to do.
-  const auto comes_to_print = [&](const agent::words& words, const char* part) {
-    return eventually([&] { return ask_at(at, words).out.find(part) != std::string::npos; });
+  // The command fails, so the response lists the whole plan as still to do.
+  const auto eventually_prints = [&](const agent::words& words, const char* substring) {
+    return eventually(
+        [&] { return run_cli_at(at, words).out.find(substring) != std::string::npos; });
   };
-  CHECK(comes_to_print({"rolling", "--json", "--", "false"}, R"("remaining":["b","a"])"));
-  CHECK(comes_to_print({"rolling", "--json", "a-front-end", "--", "false"},
-                       "stopped at a-front-end: false exited with status 1"));
+  CHECK(eventually_prints({"rolling", "--json", "--", "false"}, R"("remaining":["b","a"])"));
+  CHECK(eventually_prints({"rolling", "--json", "a-front-end", "--", "false"},
+                          "stopped at a-front-end: false exited with status 1"));
 }
 
-TEST_CASE("drains, pins and a rolling restart go on while other rings keep changing", "[long]") {
-  const scratch_folder folder;
+TEST_CASE("drains, pins and a rolling restart make progress while the ring keeps changing",
+          "[long]") {
+  const scratch_directory directory;
   agents all;
   for (const std::string name : {"a", "b", "restless"}) {
     // The rings are small, so that a member can rebuild its ring as often as the weight changes.
     all.push_back(std::make_unique<agent>(
         name, all.empty() ? agent::words{} : agent::words{all[0]->address()},
-        agent::words{"--control", folder / name + ".sock", "--segments=10", "--tolerated-outage",
+        agent::words{"--control", directory / name + ".sock", "--segments=10", "--tolerated-outage",
                      "60000"}));
   }
   await_agreement(all, 3);
   int weight = 0;
   const auto output_among_changes = [&](agent::words words) {
-    words.insert(words.begin(), {LIFERING_CLI, "--at", folder / "a.sock"});
+    words.insert(words.begin(), {LIFERING_CLI, "--at", directory / "a.sock"});
     process command(words);
     while (!command.wait(std::chrono::milliseconds(10))) {
-      all[2]->ask("set-weight 1." + std::to_string(100 + ++weight % 900));
+      all[2]->run_command("set-weight 1." + std::to_string(100 + ++weight % 900));
       for (const auto& each : all)
-        each->own().take_lines();  // An agent whose output isn't read stops answering.
+        each->child().take_lines();  // An agent whose output isn't read stops responding.
     }
     return (command.lines().empty() ? "" : command.lines().back()) + command.errors();
   };
@@ -356,7 +363,7 @@ TEST_CASE("drains, pins and a rolling restart go on while other rings keep chang
       {{"unpin", "acme"}, "The key is now owned by"},
       {{"rolling", "b", "--", "false"}, "stopped at b: false exited with status 1"}};
   for (const auto& step : steps) {
-    // A member waits only two seconds for a peer's answer, whatever --timeout says. On a busy
+    // A member waits only two seconds for a peer's response, whatever --timeout says. On a busy
     // machine a command may therefore end with "try again".
     std::string output;
     eventually([&] {
@@ -369,30 +376,30 @@ TEST_CASE("drains, pins and a rolling restart go on while other rings keep chang
 
 TEST_CASE("a drain doesn't succeed if the member serves again before all have confirmed it",
           "[long]") {
-  const scratch_folder folder;
-  const auto at = folder / "a.sock";
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
   agents all;
   for (const std::string name : {"a", "b", "slow"}) {
     all.push_back(std::make_unique<agent>(
         name, all.empty() ? agent::words{} : agent::words{all[0]->address()},
-        agent::words{"--control", folder / name + ".sock", "--tolerated-outage", "60000"}));
+        agent::words{"--control", directory / name + ".sock", "--tolerated-outage", "60000"}));
   }
   await_agreement(all, 3);
   freeze_agent(*all[2]);
   process drain({LIFERING_CLI, "--at", at, "drain", "b", "--wait", "--timeout=8"});
-  const auto a_comes_to_see_b = [&](const std::string& phase) {
+  const auto a_eventually_sees_b = [&](const std::string& phase) {
     return eventually([&] {
-      const auto members = all[0]->ask("members")["members"].items();
+      const auto members = all[0]->run_command("members")["members"].items();
       return std::ranges::any_of(members, [&](const json& each) {
         return each["name"].text() == "b" && each["phase"].text() == phase;
       });
     });
   };
-  REQUIRE(a_comes_to_see_b("draining"));
+  REQUIRE(a_eventually_sees_b("draining"));
   // This gives the command time to begin its wait for the confirmation. It fails in either case.
   CHECK_FALSE(drain.wait(std::chrono::seconds(4)) == 0);
-  REQUIRE(ask_at(folder / "b.sock", {"uncordon"}).code == 0);
-  REQUIRE(a_comes_to_see_b("serving"));
-  all[2]->own().signal(SIGCONT);
+  REQUIRE(run_cli_at(directory / "b.sock", {"uncordon"}).code == 0);
+  REQUIRE(a_eventually_sees_b("serving"));
+  all[2]->child().signal(SIGCONT);
   CHECK(drain.wait(agent_patience) == 75);
 }

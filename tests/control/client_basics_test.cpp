@@ -20,22 +20,23 @@ constexpr std::chrono::milliseconds patience = std::chrono::minutes(1);
 struct two_members {
   lifering::options options_of(const std::string& name) {
     auto options = network.options(name);
-    options.control = folder / name;
+    options.control = directory / name;
     options.protocol.tolerated_outage = patience;
     return options;
   }
 
-  scratch_folder folder;
+  scratch_directory directory;
   lifering::testing::network network;
   lifering::cluster a{options_of("a")}, b{options_of("b")};
 };
 
-TEST_CASE_METHOD(two_members,
-                 "a client follows a join, a pin and an address, and outlasts its member") {
+TEST_CASE_METHOD(
+    two_members,
+    "a client sees a join, a pin and an address change, and fails over when its member leaves") {
   std::promise<lifering::result<>> first_table;
-  const ring_client client({.members = {folder / "a", folder / "b"}});
+  const ring_client client({.members = {directory / "a", directory / "b"}});
   client.wait_for_table(patience, [&](lifering::result<> got) { first_table.set_value(got); });
-  const auto comes_to_agree_with = [&client](const lifering::cluster& member, std::size_t size) {
+  const auto eventually_agrees_with = [&client](const lifering::cluster& member, std::size_t size) {
     return eventually([&] {
       const auto table = client.ring();
       const auto ring = member.ring();
@@ -52,17 +53,17 @@ TEST_CASE_METHOD(two_members,
   CHECK(first_table.get_future().get());
   CHECK(client.age() < patience);
   b.start();
-  REQUIRE(comes_to_agree_with(b, 2));
+  REQUIRE(eventually_agrees_with(b, 2));
   const std::string other = b.ring().owns("a", "7") ? "b" : "a";
   lifering::routing(b).pin("7", other, patience).or_throw();
   CHECK(eventually([&] { return client.ring().owner("7")->name == other; }));
   b.update({.service = "b:80"});
   CHECK(eventually([&] { return client.ring().members().back().service == "b:80"; }));
   a.leave(patience).or_throw();
-  CHECK(comes_to_agree_with(b, 1));
+  CHECK(eventually_agrees_with(b, 1));
 }
 
-TEST_CASE_METHOD(two_members, "a client without a table says what is wrong") {
+TEST_CASE_METHOD(two_members, "a client without a table reports why it has none") {
   CHECK(lifering::ring_client_options().validate());
   const auto fails_with = [](lifering::ring_client_options options, lifering::errc error) {
     const ring_client client(std::move(options));
@@ -70,10 +71,10 @@ TEST_CASE_METHOD(two_members, "a client without a table says what is wrong") {
            client.ring().owner("key") == nullptr;
   };
   a.start();
-  CHECK(fails_with({.members = {folder / "b"}}, lifering::errc::unreachable));
+  CHECK(fails_with({.members = {directory / "b"}}, lifering::errc::unreachable));
   CHECK(fails_with({.members = {"localhost:1"}}, lifering::errc::unreachable));
-  CHECK(
-      fails_with({.members = {folder / "a"}, .cluster = "other"}, lifering::errc::invalid_option));
+  CHECK(fails_with({.members = {directory / "a"}, .cluster = "other"},
+                   lifering::errc::invalid_option));
 }
 
 }  // namespace

@@ -97,30 +97,30 @@ std::string with_right_checksum(std::string table) {
   return table;
 }
 
-/// A server that answers every request with the bytes that it was last given.
+/// A server that responds to every request with the bytes that it was last given.
 class scripted_server {
  public:
   /// `listening` is a non-blocking socket, and must outlive the server.
   explicit scripted_server(int listening) : listening_(listening) {}
 
-  void answer_with(const std::string& bytes) { answer_in_turn({bytes}); }
+  void respond_with(const std::string& bytes) { respond_in_turn({bytes}); }
 
-  void answer_in_turn(std::vector<std::string> answers) {
+  void respond_in_turn(std::vector<std::string> responses) {
     const std::lock_guard lock(mutex_);
-    answers_ = std::move(answers);
+    responses_ = std::move(responses);
     requests_.clear();
-    answered_ = 0;
+    response_count_ = 0;
   }
 
-  /// The requests since the answers were last set.
+  /// The requests since the responses were last set.
   std::vector<std::string> requests() {
     const std::lock_guard lock(mutex_);
     return requests_;
   }
 
-  /// Waits until the client has dealt with so many answers, which its next request shows.
-  bool is_heard(std::size_t answers = 1) const {
-    return eventually([&] { return answered_ > answers; });
+  /// Waits until the client has processed this many responses, which its next request shows.
+  bool await_processed(std::size_t responses = 1) const {
+    return eventually([&] { return response_count_ > responses; });
   }
 
  private:
@@ -133,17 +133,17 @@ class scripted_server {
       ::recv(client.get(), request, sizeof request - 1, 0);
       const std::lock_guard lock(mutex_);
       requests_.emplace_back(request);
-      const std::string& bytes = answers_[answered_ % answers_.size()];
+      const std::string& bytes = responses_[response_count_ % responses_.size()];
       ::send(client.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
-      ++answered_;
+      ++response_count_;
     }
   }
 
   const int listening_;
   std::mutex mutex_;
-  std::vector<std::string> answers_{""};
+  std::vector<std::string> responses_{""};
   std::vector<std::string> requests_;
-  std::atomic<std::size_t> answered_ = 0;
+  std::atomic<std::size_t> response_count_ = 0;
   std::jthread thread_{[this](const std::stop_token& stop) { serve(stop); }};
 };
 
@@ -162,16 +162,16 @@ std::string table_response(char id, bool is_minority, const std::string& names) 
 
 }  // namespace
 
-TEST_CASE("the client gives the answers that the specification's test vectors state") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+TEST_CASE("the client's lookups match the specification's test vectors") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
   const auto tables = specified_tables();
-  server.answer_with(status_200 + tables[0]);
-  const lifering::ring_client client({.members = {folder / "s"}});
+  server.respond_with(status_200 + tables[0]);
+  const lifering::ring_client client({.members = {directory / "s"}});
   REQUIRE(client.wait_for_table(agent_patience));
   const auto whole = client.ring();
-  server.answer_with(status_200 + tables[1]);
+  server.respond_with(status_200 + tables[1]);
   REQUIRE(eventually([&] { return client.ring().fingerprint() == 0xfedcba9876543210; }));
   const auto changed = client.ring();
   CHECK(whole.members()[0].address == "10.0.0.1:7946");
@@ -201,7 +201,7 @@ TEST_CASE("the client gives the answers that the specification's test vectors st
   CHECK(rows >= 4);
 }
 
-TEST_CASE("every truncated or damaged table is refused") {
+TEST_CASE("every truncated or corrupt table is rejected") {
   const auto tables = specified_tables();
   const auto held = parse_table(tables[0], {}).or_throw();
   for (const auto& good : tables) {
@@ -244,33 +244,34 @@ TEST_CASE("every truncated or damaged table is refused") {
   }
 }
 
-TEST_CASE("a client keeps its table when the answers are malformed", "[long]") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+TEST_CASE("a client keeps its table when the responses are malformed", "[long]") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
   const auto tables = specified_tables();
-  server.answer_with(status_200 + tables[0]);
-  const lifering::ring_client client({.members = {folder / "s"}, .timeout = 60s});
+  server.respond_with(status_200 + tables[0]);
+  const lifering::ring_client client({.members = {directory / "s"}, .timeout = 60s});
   REQUIRE(client.wait_for_table(agent_patience));
   for (const std::string& bytes :
        {std::string(), std::string("HTTP/1.\r\n\r\n"), std::string("SSH-2.0\r\n\r\n"), status_200,
         status_200 + tables[1].substr(0, 60), status_200 + "<html>"}) {
-    server.answer_with(bytes);
-    REQUIRE(server.is_heard());
+    server.respond_with(bytes);
+    REQUIRE(server.await_processed());
     CHECK(client.last_error().error == lifering::errc::not_a_member);
     CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
   }
 }
 
-TEST_CASE("an address that has only accepted the connection may not hold a request", "[long]") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket first(folder / "s");
-  const lifering::control::listening_socket proxy(folder / "t");
+TEST_CASE("a client doesn't long-poll an address that has not responded yet", "[long]") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket first(directory / "s");
+  const lifering::control::listening_socket proxy(directory / "t");
   scripted_server server(first.socket());
-  server.answer_with(status_200 + specified_tables()[0]);
-  const lifering::ring_client client({.members = {folder / "s", folder / "t"}, .timeout = 60s});
+  server.respond_with(status_200 + specified_tables()[0]);
+  const lifering::ring_client client(
+      {.members = {directory / "s", directory / "t"}, .timeout = 60s});
   REQUIRE(client.wait_for_table(agent_patience));
-  server.answer_with("");
+  server.respond_with("");
   int accepted = -1;
   REQUIRE(eventually([&] { return (accepted = ::accept(proxy.socket(), nullptr, nullptr)) >= 0; }));
   const lifering::base::descriptor held(accepted);
@@ -279,19 +280,23 @@ TEST_CASE("an address that has only accepted the connection may not hold a reque
   CHECK_THAT(request, ContainsSubstring("&timeout_ms=0&"));
 }
 
-TEST_CASE("a request names the last table, and may be held only once that table is in use") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+TEST_CASE(
+    "a request carries the last table's tag, and is a long poll only if that table is in use") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
   const std::string typed =
       "HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream; cluster=c%20\r\n\r\n";
-  server.answer_in_turn({table_response(1, true, "a"),
-                         typed + table_response(2, false, "ab").substr(status_200.size()),
-                         "HTTP/1.1 204 No Content\r\n\r\n", table_response(3, true, "a"),
-                         table_response(2, false, "ab")});
-  const lifering::ring_client client(
-      {.members = {folder / "s"}, .token = "t", .ring = "d b", .heartbeat = 700ms, .timeout = 60s});
-  REQUIRE(server.is_heard(5));
+  server.respond_in_turn({table_response(1, true, "a"),
+                          typed + table_response(2, false, "ab").substr(status_200.size()),
+                          "HTTP/1.1 204 No Content\r\n\r\n", table_response(3, true, "a"),
+                          table_response(2, false, "ab")});
+  const lifering::ring_client client({.members = {directory / "s"},
+                                      .token = "t",
+                                      .ring = "d b",
+                                      .heartbeat = 700ms,
+                                      .timeout = 60s});
+  REQUIRE(server.await_processed(5));
   const auto request = [](char tag, const std::string& wait, const std::string& cluster) {
     return "GET /ring/table?format=1&changes=1&after=" + std::string(15, '0') + tag +
            "&timeout_ms=" + wait + "&ring=d%20b&cluster=" + cluster +
@@ -306,29 +311,28 @@ TEST_CASE("a request names the last table, and may be held only once that table 
 }
 
 TEST_CASE(
-    "after 16 answers of minorities a client takes the largest, or else the one with the first "
-    "name") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+    "after 16 minority tables a client uses the largest, breaking ties by the first member name") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
-  std::vector<std::string> answers(16, table_response(1, true, "a"));
-  answers[2] = table_response(2, true, "de");
-  answers[3] = table_response(3, true, "bc");
-  answers[4] = table_response(4, true, "fg");
-  server.answer_in_turn(answers);
+  std::vector<std::string> responses(16, table_response(1, true, "a"));
+  responses[2] = table_response(2, true, "de");
+  responses[3] = table_response(3, true, "bc");
+  responses[4] = table_response(4, true, "fg");
+  server.respond_in_turn(responses);
   std::atomic<std::size_t> requests_at_first_table = 0;
   const auto note = [&](auto&) { requests_at_first_table = server.requests().size(); };
   const lifering::ring_client client(
-      {.members = {folder / "s"}, .timeout = 60s, .on_change = note});
+      {.members = {directory / "s"}, .timeout = 60s, .on_change = note});
   REQUIRE(eventually([&] { return requests_at_first_table > 0; }));
   CHECK(requests_at_first_table == 16);
   CHECK(client.ring().fingerprint() == 3);
 }
 
-TEST_CASE("each kind of wrong response has its own error, which the next table clears") {
+TEST_CASE("each kind of bad response has a specific error, which the next table clears") {
   using lifering::errc;
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
   const std::size_t largest = (16 << 20) - status_200.size();
   const std::tuple<std::string, errc, std::string> rows[] = {
@@ -341,14 +345,14 @@ TEST_CASE("each kind of wrong response has its own error, which the next table c
       {status_200 + std::string(largest + 1, 'x'), errc::not_a_member,
        "the response is larger than 16 MiB: " + make_error_code(errc::not_a_member).message()}};
   for (const auto& [bytes, code, message] : rows) {
-    server.answer_with(bytes);
-    const lifering::ring_client client({.members = {folder / "s"}, .timeout = 60s});
+    server.respond_with(bytes);
+    const lifering::ring_client client({.members = {directory / "s"}, .timeout = 60s});
     REQUIRE(eventually([&] { return !client.last_error(); }));
     CHECK(client.last_error().error == code);
     CHECK(client.last_error().message ==
-          "failed to fetch the ring table from " + folder / "s" + ": " + message);
+          "failed to fetch the ring table from " + directory / "s" + ": " + message);
     if (code != errc::busy) continue;
-    server.answer_with(table_response(1, false, "a"));
+    server.respond_with(table_response(1, false, "a"));
     CHECK(client.wait_for_table(agent_patience));
     CHECK(client.last_error());
   }
@@ -364,35 +368,36 @@ TEST_CASE("a client's options may have the values at both ends of their ranges")
   CHECK(options{.members = {longest_path + 's'}}.validate());
 }
 
-TEST_CASE("a client that gets no table says why") {
+TEST_CASE(
+    "a client reports each configuration or server problem that keeps it from getting a table") {
   served_cluster all;
   auto classic = all.options('a');
   classic.placement = lifering::placement_options::classic();
   all.start(classic);
-  const auto complaint_of = [](const lifering::ring_client_options& given, const char* part) {
+  const auto error_of = [](const lifering::ring_client_options& given, const char* substring) {
     const lifering::ring_client client(given);
     CHECK(eventually(
-        [&] { return client.wait_for_table(0ms).message.find(part) != std::string::npos; }));
+        [&] { return client.wait_for_table(0ms).message.find(substring) != std::string::npos; }));
     CHECK(client.age() == std::chrono::milliseconds::max());
     const auto ring = client.ring();
     CHECK(ring.owner("key") == nullptr);
     return client.last_error().error;
   };
   auto given = following("a");
-  CHECK(complaint_of(given, "requires the slots placement") == lifering::errc::invalid_option);
+  CHECK(error_of(given, "requires the slots placement") == lifering::errc::invalid_option);
   given.cluster = "another &one";
-  complaint_of(given, R"(not to \"another &one\")");
+  error_of(given, R"(not to \"another &one\")");
   given.token = "";
-  complaint_of(given, "missing control token");
-  CHECK(complaint_of(following("z"), "refused") == lifering::errc::unreachable);
-  served_cluster apart;
-  auto newcomer = apart.options('b');
+  error_of(given, "missing control token");
+  CHECK(error_of(following("z"), "refused") == lifering::errc::unreachable);
+  served_cluster separate;
+  auto newcomer = separate.options('b');
   newcomer.phase = lifering::member_phase::joining;
-  apart.start(newcomer);
-  CHECK(complaint_of(following("b"), "its ring is empty") == lifering::errc::busy);
-  const lifering::control::listening_socket silent(control_of('s'));
-  CHECK(complaint_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
-                     "failed to fetch the ring table from") == lifering::errc::timed_out);
+  separate.start(newcomer);
+  CHECK(error_of(following("b"), "its ring is empty") == lifering::errc::busy);
+  const lifering::control::listening_socket unresponsive(control_of('s'));
+  CHECK(error_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
+                 "failed to fetch the ring table from") == lifering::errc::timed_out);
   CHECK(lifering::ring_client_options{}.validate());
   CHECK((lifering::ring_client_options{.members = {"/s"}, .heartbeat = 30001ms}.validate()));
   CHECK((lifering::ring_client_options{.members = {"/s"}, .timeout = 99ms}.validate()));
@@ -405,7 +410,8 @@ TEST_CASE("a client that gets no table says why") {
   CHECK(thrown_by([&] { lifering::ring_client{given}; }) == lifering::errc::invalid_option);
 }
 
-TEST_CASE("a callback learns of the first table, its timeout, a cancellation or the client's end") {
+TEST_CASE(
+    "a wait_for_table callback runs on the first table, a timeout, a cancellation or destruction") {
   std::optional<lifering::ring_client> client(following("a"));
   lifering::pending_call latest;
   const auto wait = [&](std::chrono::milliseconds timeout) {
@@ -446,7 +452,8 @@ TEST_CASE("a callback learns of the first table, its timeout, a cancellation or 
   }
 }
 
-TEST_CASE("a member serves only a table that can be trusted") {
+TEST_CASE(
+    "a member serves no table if it is not running, its ring is empty or it has a custom hash") {
   served_cluster all;
   auto given = all.options('a');
   given.control = {};
@@ -468,29 +475,31 @@ TEST_CASE("a member serves only a table that can be trusted") {
   CHECK(status_with(given, [](auto&) {}) == 409);
 }
 
-TEST_CASE("a new address is a new table, which is sent as a few bytes of changes") {
+TEST_CASE("a changed service address produces a new table, which is sent as a small delta") {
   served_cluster all;
   lifering::cluster member(all.options('a'));
   const lifering::control::handler handle(member);
   member.start();
   const auto first = parse_table(handle({"GET", "/ring/table"}).body, {}).or_throw();
-  const auto ask = [&](const char* name, const char* value) {
+  const auto get_table = [&](const char* name, const char* value) {
     const auto tag = lifering::fingerprint_text(first.tag);
     return handle({"GET", "/ring/table", {{name, value}, {"after", tag}, {"timeout_ms", "0"}}});
   };
-  CHECK(ask("format", "1").status == 204);
-  CHECK(ask("format", "2").status == 400);
-  CHECK(ask("after", "123").status == 400);
+  CHECK(get_table("format", "1").status == 204);
+  CHECK(get_table("format", "2").status == 400);
+  CHECK(get_table("after", "123").status == 400);
   member.update({.service = "a:81"});
-  CHECK(ask("changes", "0").body.size() > 1 << 18);
-  CHECK(ask("changes", "1").body.size() < 100);
-  const auto second = parse_table(ask("changes", "1").body, first).or_throw();
+  CHECK(get_table("changes", "0").body.size() > 1 << 18);
+  CHECK(get_table("changes", "1").body.size() < 100);
+  const auto second = parse_table(get_table("changes", "1").body, first).or_throw();
   CHECK(second.fingerprint == first.fingerprint);
   CHECK(second.members[0].service == "a:81");
   CHECK(second.owners == first.owners);
 }
 
-TEST_CASE("both clients name the members' owners through joins, a pin and crashes", "[long]") {
+TEST_CASE(
+    "the C++ and Python clients agree with the members on owners after joins, a pin and crashes",
+    "[long]") {
   const std::string service = GENERATE("", "history");
   served_cluster all;
   const auto start = [&](char name) {
@@ -556,7 +565,8 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
   CHECK(kept.owner("key") != nullptr);
 }
 
-TEST_CASE("a client trusts a member that is alone only if no other one answers", "[long]") {
+TEST_CASE("a client uses the table of a member that is alone only if no other member responds",
+          "[long]") {
   served_cluster all;
   served_cluster elsewhere;
   elsewhere.start(elsewhere.options('a'));
@@ -564,25 +574,25 @@ TEST_CASE("a client trusts a member that is alone only if no other one answers",
   all.start(all.options('c'));
   all.await_rings_of(2);
   auto given = following("ab");
-  std::atomic<bool> has_believed_a = false;
+  std::atomic<bool> has_used_table_of_a = false;
   given.on_change = [&](const lifering::table_view& table) {
-    if (table.members()[0].name == "a") has_believed_a = true;
+    if (table.members()[0].name == "a") has_used_table_of_a = true;
   };
   const lifering::ring_client client(given);
   REQUIRE(eventually([&] { return client.ring().members().size() == 2; }));
   all.members.clear();
-  CHECK(eventually([&] { return has_believed_a.load(); }));
+  CHECK(eventually([&] { return has_used_table_of_a.load(); }));
   all.start(all.options('b'));
   all.start(all.options('c'));
   CHECK(eventually([&] { return client.ring().members().size() == 2; }));
 }
 
-TEST_CASE("a client without a cluster id keeps that of the first table that it uses", "[long]") {
+TEST_CASE("a client without a cluster id adopts the id of the first table that it uses", "[long]") {
   served_cluster ours;
   served_cluster theirs;
   auto foreign = theirs.options('a');
   foreign.cluster = "other";
-  theirs.start(foreign);  // It is asked first, but is alone.
+  theirs.start(foreign);  // It is tried first, but is alone.
   const auto start_ours = [&](std::string_view names) {
     for (const char name : names) {
       auto given = ours.options(name);
@@ -608,7 +618,8 @@ TEST_CASE("a client without a cluster id keeps that of the first table that it u
   CHECK(eventually([&] { return client.ring().members().size() == 3; }));
 }
 
-TEST_CASE("both clients turn from the smaller side of a partition to the larger", "[long]") {
+TEST_CASE("the C++ and Python clients switch from the smaller side of a partition to the larger",
+          "[long]") {
   served_cluster all;
   for (const char name : std::string("abcde"))
     all.start(all.options(name));
@@ -628,7 +639,9 @@ TEST_CASE("both clients turn from the smaller side of a partition to the larger"
   CHECK(eventually([&] { return of_minority.ring().members().size() == 2; }));
 }
 
-TEST_CASE("the smaller side is the minority, or else the one without the first name", "[long]") {
+TEST_CASE(
+    "the smaller side of a partition is the minority, and in a tie the side without the first name",
+    "[long]") {
   const std::string names = GENERATE("abcd", "abcde");
   const bool are_equal = names.size() == 4;
   served_cluster all;
@@ -646,7 +659,7 @@ TEST_CASE("the smaller side is the minority, or else the one without the first n
   }));
 }
 
-TEST_CASE("a client prefers a ring with owners to the empty one of newcomers that are apart") {
+TEST_CASE("a client prefers a ring with owners to the empty ring of partitioned newcomers") {
   served_cluster running, newcomers;
   for (const char name : {'a', 'b'})
     running.start(running.options(name));
@@ -661,30 +674,34 @@ TEST_CASE("a client prefers a ring with owners to the empty one of newcomers tha
   CHECK(eventually([&] { return client.ring().members().size() == 2; }));
 }
 
-TEST_CASE("a client behind one address uses a minority's table only after many such answers") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+TEST_CASE(
+    "a client with one address uses a minority table only after many consecutive minority "
+    "responses") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
   const auto majority = specified_tables()[0];
   auto minority = majority;
   minority[4] = minority[12] = minority[20] = 1;  // Its tag, its fingerprint and its flag.
   minority[13] = 0;
   minority = status_200 + with_right_checksum(minority);
-  std::vector<std::string> answers(8, minority);
-  answers[3] = "HTTP/1.1 503 Isolated\r\n\r\n";
-  answers.back() = status_200 + majority;
-  server.answer_in_turn(answers);
+  std::vector<std::string> responses(8, minority);
+  responses[3] = "HTTP/1.1 503 Isolated\r\n\r\n";
+  responses.back() = status_200 + majority;
+  server.respond_in_turn(responses);
   std::atomic<int> changes = 0;
   const lifering::ring_client client(
-      {.members = {folder / "s"}, .timeout = 60s, .on_change = [&](auto&) { ++changes; }});
-  REQUIRE(server.is_heard(25));
+      {.members = {directory / "s"}, .timeout = 60s, .on_change = [&](auto&) { ++changes; }});
+  REQUIRE(server.await_processed(25));
   CHECK(changes == 1);
   CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
-  server.answer_with(minority);
+  server.respond_with(minority);
   CHECK(eventually([&] { return changes == 2; }));
 }
 
-TEST_CASE("a table may list 262144 services and sharers, and each shared segment once") {
+TEST_CASE(
+    "a table is rejected if it has over 262144 services and claimants, or a duplicate shared "
+    "segment") {
   const auto error_for = [](int last_services, int shared_segments) {
     std::string bytes = specified_tables()[0].substr(0, 21) + std::string{1, 8, 0};
     for (int member = 1000; member < 3048; ++member) {
@@ -703,33 +720,34 @@ TEST_CASE("a table may list 262144 services and sharers, and each shared segment
   CHECK_THAT(error_for(0, 2), ContainsSubstring("duplicate shared segment"));
 }
 
-TEST_CASE("no message of a client shows its bearer token") {
-  const scratch_folder folder;
-  const lifering::control::listening_socket listener(folder / "s");
+TEST_CASE("a client's error messages never contain its bearer token") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
   const std::string padding(GENERATE(0U, 55U, 290U), '.');  // So that the token is cut in two.
   const std::string header = GENERATE("", "HTTP/1.1 400 Bad\r\n\r\n");
-  server.answer_with(header + padding + read_token);
+  server.respond_with(header + padding + read_token);
   const lifering::ring_client client(
-      {.members = {folder / "s"}, .token = read_token, .timeout = 60s});
+      {.members = {directory / "s"}, .token = read_token, .timeout = 60s});
   REQUIRE(eventually([&] { return !client.last_error(); }));
   CHECK_THAT(client.last_error().message, !ContainsSubstring("token-"));
   if (padding.empty()) CHECK_THAT(client.last_error().message, ContainsSubstring("[token]"));
 
-  server.answer_with("HTTP/1.1 400 Bad\r\n\r\n{\"error\": \"Bearer " + read_token + "\"}");
-  std::ofstream(folder / "token") << read_token;
-  CHECK_THAT(ask_at(folder / "s", {"status", "--control-token-file", folder / "token"}).err,
-             ContainsSubstring("Bearer [token]"));
+  server.respond_with("HTTP/1.1 400 Bad\r\n\r\n{\"error\": \"Bearer " + read_token + "\"}");
+  std::ofstream(directory / "token") << read_token;
+  CHECK_THAT(
+      run_cli_at(directory / "s", {"status", "--control-token-file", directory / "token"}).err,
+      ContainsSubstring("Bearer [token]"));
   const lifering::ring_client_options url{.members = {"http://" + read_token + "@host:80"}};
   CHECK_THAT(url.validate().value().text, !ContainsSubstring("token-"));
 }
 
-TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[long]") {
+TEST_CASE("a client fails over from an unresponsive member and from an isolated member", "[long]") {
   served_cluster all;
   for (const char name : {'a', 'b', 'c'})
     all.start(all.options(name));
   all.await_rings_of(3);
-  const lifering::control::listening_socket silent(control_of('s'));
+  const lifering::control::listening_socket unresponsive(control_of('s'));
   auto given = following("sab");
   given.timeout = 1s;
   const lifering::ring_client client(given);
@@ -741,7 +759,9 @@ TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[
   }));
 }
 
-TEST_CASE("the ring of a service that nobody offers is empty, and uses up no service ring") {
+TEST_CASE(
+    "the table of an unknown service is empty, and doesn't count toward the limit of service "
+    "rings") {
   served_cluster all;
   lifering::cluster member(all.options('a'));
   const lifering::control::handler handle(member);
@@ -757,7 +777,7 @@ TEST_CASE("the ring of a service that nobody offers is empty, and uses up no ser
   CHECK(eventually([&] { return members_of("99") == 1; }));
 }
 
-TEST_CASE("no number of requests uses up the service rings of the application") {
+TEST_CASE("control requests don't count toward the application's limit of service rings") {
   served_cluster all;
   auto given = all.options('a');
   given.control = {};
@@ -793,7 +813,7 @@ TEST_CASE("no number of requests uses up the service rings of the application") 
   CHECK(lifering::routing(member, offer(165)).snapshot().size() == 1);
 }
 
-TEST_CASE("tables and changes name the ring's owners on both sides of 255 members") {
+TEST_CASE("full tables and deltas have the correct owners below and above 255 members") {
   lifering::hash_ring ring(lifering::placement_options::slots(12));
   lifering::control::cached_table before;
   lifering::client_detail::table held;
@@ -826,7 +846,7 @@ TEST_CASE("tables and changes name the ring's owners on both sides of 255 member
   }
 }
 
-TEST_CASE("a client that names no ring follows the one by which the members place their keys") {
+TEST_CASE("a client that specifies no ring follows the member's default ring") {
   served_cluster all;
   auto given = all.options('a');
   given.control_ring = GENERATE("", "cache");
@@ -844,8 +864,8 @@ TEST_CASE("a client that names no ring follows the one by which the members plac
   }));
 }
 
-TEST_CASE("a client finds a member by a host name, and goes on after a name that is unknown") {
-  const std::string unknown = "nowhere.onion:80";  // Resolvers refuse it without asking a server.
+TEST_CASE("a client resolves a member's host name, and skips a name that doesn't resolve") {
+  const std::string unknown = "nowhere.onion:80";  // Resolvers reject it without querying a server.
   const lifering::ring_client lost({.members = {unknown}});
   REQUIRE(eventually([&] { return !lost.last_error(); }));
   CHECK(lost.last_error().error == lifering::errc::unreachable);
@@ -862,7 +882,7 @@ TEST_CASE("a client finds a member by a host name, and goes on after a name that
   REQUIRE(::getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address), &size) == 0);
   const auto known = "localhost:" + std::to_string(ntohs(address.sin_port));
   scripted_server server(socket.get());
-  server.answer_with(status_200 + specified_tables()[0]);
+  server.respond_with(status_200 + specified_tables()[0]);
   const lifering::ring_client client({.members = {unknown, known}});
   REQUIRE(client.wait_for_table(agent_patience));
   CHECK(client.ring().fingerprint() == 0x0123456789abcdef);

@@ -22,18 +22,18 @@ HANG_UP = None
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
-    """Notes the request, and sends the next of the server's `answers`, of which the last is repeated.
+    """Records the request, and sends the next of the server's `responses`, of which the last is repeated.
 
-    An answer is a body, or a pair of a status and a body, or HANG_UP. A body is bytes, or a value for JSON."""
+    A response is a body, or a pair of a status and a body, or HANG_UP. A body is bytes, or a value for JSON."""
 
     def do_GET(self):
         self.server.requests.append(f"{self.command} {urllib.parse.unquote_plus(self.path)}".rstrip("?"))
         self.server.headers = self.headers
-        answers = self.server.answers
-        answer = answers.pop(0) if len(answers) > 1 else answers[0]
-        if answer is HANG_UP:
+        responses = self.server.responses
+        response = responses.pop(0) if len(responses) > 1 else responses[0]
+        if response is HANG_UP:
             return
-        status, body = answer if isinstance(answer, tuple) else (200, answer)
+        status, body = response if isinstance(response, tuple) else (200, response)
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
         with contextlib.suppress(OSError):
             self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)) + body)
@@ -45,34 +45,34 @@ class Case(unittest.TestCase):
     maxDiff = None
 
     def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
-        self.at = str(self.folder / "a.sock")
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = pathlib.Path(directory.name)
+        self.at = str(self.directory / "a.sock")
         self.server = self.serve(socketserver.UnixStreamServer(self.at, Handler))
 
     def serve(self, server):
-        server.requests, server.answers = [], [{}]
+        server.requests, server.responses = [], [{}]
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         return server
 
-    def run_lifering(self, line, *answers, stdout=subprocess.PIPE, **variables):
+    def run_lifering(self, line, *responses, stdout=subprocess.PIPE, **variables):
         """Returns the exit code, stdout, and stderr without the program's name."""
-        self.server.requests, self.server.answers = [], list(answers) or [{}]
+        self.server.requests, self.server.responses = [], list(responses) or [{}]
         ended = subprocess.run([LIFERING, *shlex.split(line)], stdout=stdout, stderr=subprocess.PIPE, encoding="utf-8",
-                               env={**os.environ, "LIFERING_CONTROL": self.at, **variables}, cwd=self.folder, timeout=120)
+                               env={**os.environ, "LIFERING_CONTROL": self.at, **variables}, cwd=self.directory, timeout=120)
         return ended.returncode, ended.stdout, ended.stderr.removeprefix("lifering: ").rstrip("\n")
 
-    def check_output(self, line, answers, requests, lines, code=0):
+    def check_output(self, line, responses, requests, lines, code=0):
         with self.subTest(line):
-            self.assertEqual(self.run_lifering(line, *answers), (code, "".join(each + "\n" for each in lines), ""))
+            self.assertEqual(self.run_lifering(line, *responses), (code, "".join(each + "\n" for each in lines), ""))
             self.assertEqual(self.server.requests, requests)
 
-    def check_error(self, line, answers, code, message, **variables):
+    def check_error(self, line, responses, code, message, **variables):
         with self.subTest(line, message=message):
-            self.assertEqual(self.run_lifering(line, *answers, **variables), (code, "", message))
+            self.assertEqual(self.run_lifering(line, *responses, **variables), (code, "", message))
 
 
 def member(name, phase="serving", epoch=1, weight=1, address="10.0.0.1:7946"):
@@ -85,10 +85,10 @@ def status(*members, problems=(), **fields):
 
 
 class Changes(Case):
-    def test_each_command_sends_its_request_and_says_what_it_has_achieved(self):
+    def test_each_command_sends_its_request_and_prints_the_result(self):
         default = "timeout_ms=10000"
         pins_file = "The pin survives a restart of b only if that member uses --pins-file."
-        for line, answer, request, *lines in [
+        for line, response, request, *lines in [
             ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
             ("uncordon --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/uncordon?timeout_ms=600000&wait=1",
              "a is serving. All members have updated their hash ring."),
@@ -119,27 +119,27 @@ class Changes(Case):
              "Rotated the encryption key on all 2 members. Their key files now contain only the new key (ID k2). "
              "Copy the new key file to the following absent members before they rejoin: c."),
         ]:
-            self.check_output(line, [answer], ["POST " + request], lines)
-            self.check_output("--json " + line, [answer], ["POST " + request], [json.dumps(answer, separators=",:")])
+            self.check_output(line, [response], ["POST " + request], lines)
+            self.check_output("--json " + line, [response], ["POST " + request], [json.dumps(response, separators=",:")])
 
     def test_a_drain_of_another_member_waits_only_for_that_member(self):
         drained = member("b", "draining")
-        others_are_sick = status(drained, problems=["c is sick"], unresponsive=["c"], rebalancing=["c"])
-        self.check_output("drain b --wait --timeout 600", [{}, status(member("b")), others_are_sick, {"phase": "draining"}],
+        others_are_unhealthy = status(drained, problems=["c is sick"], unresponsive=["c"], rebalancing=["c"])
+        self.check_output("drain b --wait --timeout 600", [{}, status(member("b")), others_are_unhealthy, {"phase": "draining"}],
                           ["POST /phase?name=b&phase=draining", "GET /status", "GET /status", "GET /confirmed?name=b&timeout_ms=10000"],
                           ["b is draining. All members have updated their hash ring."])
-        for reason, *answers in [("b is gone", status(member("a"), member("c"))),
+        for reason, *responses in [("b is gone", status(member("a"), member("c"))),
                                  ("b is serving", status(member("b"))),
                                  ("x; y", status(drained, problems=["x", "y"], unresponsive=["b"])),
                                  ("x", status(drained, problems=["x"], rebalancing=["b"])),
                                  ("b is joining", status(drained), {"phase": "joining"}),
                                  ("not yet", status(drained), (503, {"error": "not yet"}))]:
-            self.check_error("drain b --wait --timeout 0.001", [{}, *answers * 2], 75,
+            self.check_error("drain b --wait --timeout 0.001", [{}, *responses * 2], 75,
                              "timed out waiting for b to complete the request: " + reason)
 
 
 class Views(Case):
-    def test_members_are_listed_in_columns_without_those_that_are_empty(self):
+    def test_members_are_listed_in_a_table_that_omits_empty_columns(self):
         def row(name, state="alive", **fields):
             return {"name": name, "state": state, "phase": "serving", "address": "h:1", "zone": "", "service": "",
                     "since": None, "rtt": None, "ring": None, "version": "1", **fields}
@@ -152,7 +152,7 @@ class Views(Case):
             "c      failed  -        0.0%   h:1      -      -      -      -     1",
             "d      left    -        0.0%   h:1      -      -      -      -     1"])
 
-    def test_held_keys_have_their_age_in_the_largest_unit_of_which_it_has_two(self):
+    def test_the_age_of_a_held_key_is_shown_in_the_largest_unit_that_gives_at_least_2(self):
         ages = {-1: "0s", 119: "119s", 120: "2m", 7199: "120m", 7200: "2h", 172799: "48h", 172800: "2d"}
         keys = [{"key": "k", "stage": "active", "age": age, "guards": 2, "stuck": False} for age in ages]
         self.check_output("held --all", [{"groups": [{"name": "g", "total": 7, "keys": keys}]}], ["GET /held?limit=1000000"],
@@ -170,14 +170,14 @@ class Views(Case):
         self.check_output("pins", [{"pins": [pin, {**pin, "owner": None}], "dedicated": []}], ["GET /pins"], [
             *table, "k    a       db    7        -", "Pins with different values in the MEMBER and OWNER columns are not in effect. This happens when the pinned member cannot currently own keys, or when another pin takes precedence."])
 
-    def test_questions_about_health_have_the_answer_in_their_exit_code(self):
+    def test_read_only_commands_print_the_result_and_report_health_in_their_exit_code(self):
         healthy = {"summary": "Healthy.", "suspect": None, "well": True, "services": []}
-        sick = {"summary": "Unhealthy.", "suspect": "-b", "well": False, "services": [{"name": "a", "report": "2 keys"}]}
+        unhealthy = {"summary": "Unhealthy.", "suspect": "-b", "well": False, "services": [{"name": "a", "report": "2 keys"}]}
         key = {"name": "a", "encryption": "require", "keys": ["k1", "k2", "k3"], "problem": ""}
         findings = [{"explanation": "One."}, {"explanation": "Two."}]
-        for line, answer, request, code, *lines in [
+        for line, response, request, code, *lines in [
             ("status", healthy, "/status", 0, "Healthy."),
-            ("status", sick, "/status", 75, "Unhealthy. For details, run: lifering why -- -b", "NAME  COMPONENTS", "a     2 keys"),
+            ("status", unhealthy, "/status", 75, "Unhealthy. For details, run: lifering why -- -b", "NAME  COMPONENTS", "a     2 keys"),
             ("why b", {"well": True, "findings": findings[:1]}, "/why?target=b", 0, "One."),
             ("why b", {"well": False, "findings": findings}, "/why?target=b", 1, "One.", "Two."),
             ("owner k --ring db", {"owner": "b"}, "/owner?key=k&ring=db", 0, "b"),
@@ -185,8 +185,8 @@ class Views(Case):
             ("keys list", {"members": [{**key, "keys": [], "problem": "failed"}, {**key, "keys": []}]}, "/keys", 75,
              "NAME  ENCRYPTION  PROBLEM", "a     require     failed", "a     require     -"),
         ]:
-            self.check_output(line, [answer], ["GET " + request], lines, code)
-            self.check_output(line + " --json", [answer], ["GET " + request], [json.dumps(answer, separators=",:")], code)
+            self.check_output(line, [response], ["GET " + request], lines, code)
+            self.check_output(line + " --json", [response], ["GET " + request], [json.dumps(response, separators=",:")], code)
         for line, request in {"members": "/members?all=0", "held": "/held?limit=100", "pins": "/pins"}.items():
             self.check_output(line + " --json", [{"any": 1}], ["GET " + request], ['{"any":1}'])
         self.check_error("owner k", [{"owner": None}], 75, "no member currently owns keys")
@@ -206,12 +206,12 @@ class Views(Case):
                          (75, "".join(f"1970-01-01T00:01:01Z  {line}\n" for line in events), f"the member at {self.at} has stopped"))
         self.assertEqual(self.server.requests, ["GET /events?last=0"])
         with open("/dev/full", "w") as full:
-            for line, answer in {"watch": stream.encode(), "log off": {}}.items():
-                self.assertEqual(self.run_lifering(line, answer, stdout=full), (1, None, "failed to write to stdout"))
+            for line, response in {"watch": stream.encode(), "log off": {}}.items():
+                self.assertEqual(self.run_lifering(line, response, stdout=full), (1, None, "failed to write to stdout"))
 
 
 class Errors(Case):
-    def test_wrong_use_is_explained_and_sends_nothing(self):
+    def test_a_usage_error_is_explained_and_sends_no_request(self):
         for line, message in {
             "": "missing command; run 'lifering --help' for a list of commands",
             "stop": "unknown command \"stop\"; run 'lifering --help' for a list of commands",
@@ -231,21 +231,21 @@ class Errors(Case):
             self.check_error(line, [], 2, message)
             self.assertEqual(self.server.requests, [])
 
-    def test_an_answer_of_another_version_is_called_that(self):
+    def test_an_unparsable_response_is_reported_with_the_client_and_member_versions(self):
         ours = self.run_lifering("--version")[1].split()[1]
         members = {"self": "b", "members": [{"name": "a", "version": "0.1.0"}, {"name": "b", "version": "0.9.0"}]}
         for line in ("status", "why a", "keys list", "owner k", "held", "pins", "members", "rolling a -- true"):
-            for answers, theirs in (([{}], "unknown"), ([members], "0.9.0")):
+            for responses, theirs in (([{}], "unknown"), ([members], "0.9.0")):
                 with self.subTest(line, theirs=theirs):
-                    code, _, message = self.run_lifering(line, *answers)
+                    code, _, message = self.run_lifering(line, *responses)
                     self.assertEqual(code, 1)
                     self.assertNotIn("json.exception", message)
                     self.assertIn(f"The client version is {ours}, but the member's version is {theirs}; use the lifering command", message)
 
     def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
         code, text, _ = self.run_lifering("--help")
-        for part in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the cluster members.\n", "\n  ring owner|report|diff ..."]:
-            self.assertIn(part, text)
+        for substring in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the cluster members.\n", "\n  ring owner|report|diff ..."]:
+            self.assertIn(substring, text)
         for line in ("-h", "help"):
             self.assertEqual(self.run_lifering(line), (0, text, ""))
         code, text, _ = self.run_lifering("--json force-leave --help")
@@ -256,26 +256,26 @@ class Errors(Case):
     def test_each_failure_of_a_request_has_its_exit_code_and_message(self):
         def nested(depth):
             return b'{"a":' + b"[" * depth + b"]" * depth + b"}"
-        give_it = "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN"
-        for answer, code, message in [
+        hint = "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN"
+        for response, code, message in [
             ((400, {"error": "wrong\x1b"}), 2, "wrong\\x1b"),
             ((503, {"error": "later"}), 75, "later"),
             ((500, {}), 1, "status 500"),
-            ((401, b""), 1, f"{self.at} requires a bearer token{give_it}"),
+            ((401, b""), 1, f"{self.at} requires a bearer token{hint}"),
             (b"<html>", 1, f"unexpected response from {self.at}: expected a JSON object; check that this is a member's control address"),
             (nested(17), 1, f"the response from {self.at} is nested too deeply"),
             (b"{}".ljust((64 << 20) + 1), 1, f"the response from {self.at} is too large"),
             (HANG_UP, 75, f"no response from {self.at}: the request timed out or the connection was closed"),
         ]:
-            self.check_error("log off", [answer], code, message)
+            self.check_error("log off", [response], code, message)
         self.assertEqual(self.run_lifering("log off", nested(16))[0], 0)
         self.check_error("log off --at none.sock", [], 75, "failed to connect to none.sock; is the member running?")
-        self.check_error("log off", [(401, b"")], 1, f"{self.at} rejected the bearer token{give_it}", LIFERING_CONTROL_TOKEN="t")
+        self.check_error("log off", [(401, b"")], 1, f"{self.at} rejected the bearer token{hint}", LIFERING_CONTROL_TOKEN="t")
         self.check_error("log off", [(409, {"error": "ken, ken"})], 1, "[token], [token]", LIFERING_CONTROL_TOKEN="ken")
         self.assertEqual(self.run_lifering("log off --json", (503, {"lagging": ["b"], "error": "later"})),
                          (75, '{"lagging":["b"],"error":"later"}\n', "later"))
 
-    def test_an_answer_without_a_field_and_a_closed_pipe_are_errors_and_no_crashes(self):
+    def test_a_missing_response_field_or_a_closed_pipe_is_an_error_and_not_a_crash(self):
         code, _, message = self.run_lifering("leave")
         self.assertEqual((code, "lagging" in message), (1, True))
         reader, writer = os.pipe()
@@ -284,9 +284,9 @@ class Errors(Case):
         self.assertEqual(self.run_lifering("log off", stdout=writer), (1, None, "failed to write to stdout"))
 
     @unittest.skipIf(os.path.exists("/run/lifering"), "real members may run here")
-    def test_without_an_address_the_only_socket_that_is_in_use_is_taken(self):
-        sockets = self.folder / "lifering"
-        variables = {"LIFERING_CONTROL": "", "XDG_RUNTIME_DIR": str(self.folder)}
+    def test_without_an_address_the_only_live_control_socket_is_used(self):
+        sockets = self.directory / "lifering"
+        variables = {"LIFERING_CONTROL": "", "XDG_RUNTIME_DIR": str(self.directory)}
         sockets.mkdir()
         (sockets / "file").touch()
         self.check_error("log off", [], 75, f"no control socket found in {', '.join(sorted(['/run/lifering', str(sockets)]))}; "
@@ -300,7 +300,7 @@ class Errors(Case):
         self.check_error("log off", [], 2, f"found multiple control sockets; select one with --at: {sockets}/a, {sockets}/b", **variables)
 
     def test_the_address_and_the_bearer_token_come_from_a_flag_or_else_from_the_environment(self):
-        (self.folder / "token").write_text("of-file\n")
+        (self.directory / "token").write_text("of-file\n")
         for line, variables, sent in [("", {}, None), ("", {"LIFERING_CONTROL_TOKEN": "of-variable"}, "Bearer of-variable"),
                                       ("--control-token-file token", {"LIFERING_CONTROL_TOKEN": "of-variable"}, "Bearer of-file")]:
             self.run_lifering("log off " + line, **variables)
@@ -313,22 +313,22 @@ class Errors(Case):
             self.assertEqual(by_tcp.headers["Host"], host)
 
 
-class Silence(Case):
-    def test_a_silent_member_is_given_up_soon_after_the_timeout(self):
-        with socket.socket(socket.AF_UNIX) as silent:
-            silent.bind(str(self.folder / "silent.sock"))
-            silent.listen()
+class Timeouts(Case):
+    def test_a_request_to_an_unresponsive_member_times_out(self):
+        with socket.socket(socket.AF_UNIX) as unresponsive:
+            unresponsive.bind(str(self.directory / "silent.sock"))
+            unresponsive.listen()
             self.check_error("status --at silent.sock --timeout 0.001", [], 75, "no response from silent.sock: the request timed out or the connection was closed")
 
 
 A, B, OBSERVER = member("a"), member("b", address="[::2]:7946"), member("o", "draining", weight=0)
 DRAINED_B, NEW_B = {**B, "phase": "draining"}, {**B, "epoch": 2}
-# The answers until `rolling b` runs its command: the first status, the drain, the next status, and the confirmation.
+# The responses until `rolling b` runs its command: the first status, the drain, the next status, and the confirmation.
 UNTIL_DRAINED = [status(A, B), {}, status(A, DRAINED_B), {"phase": "draining"}]
 
 
 class Rolling(Case):
-    def test_members_are_drained_and_restarted_one_by_one_and_the_one_that_is_asked_comes_last(self):
+    def test_members_are_drained_and_restarted_one_by_one_and_the_target_member_comes_last(self):
         ended = self.run_lifering(
             "rolling -- sh -c 'echo {name}{name} {host} $LIFERING_MEMBER $LIFERING_MEMBER_HOST'",
             status(A, B, OBSERVER), {}, status(A, DRAINED_B, {**OBSERVER, "epoch": 2}), {"phase": "draining"}, status(A, NEW_B),
@@ -355,7 +355,7 @@ class Rolling(Case):
             self.check_error(f"rolling {names} -- echo {{name}}", [first], code, message)
             self.assertEqual(self.server.requests, ["GET /status"])
 
-    def test_a_drain_that_does_not_finish_is_undone_if_the_member_is_still_the_same(self):
+    def test_a_failed_drain_is_undone_unless_the_member_has_restarted_or_left(self):
         for reason, later, ending in [
             ("timed out waiting for the drain to complete (x)", status(A, DRAINED_B, problems=["x"]), ". The member was uncordoned"),
             ("timed out waiting for the drain to complete (b is serving)", status(A, B), ". The member was uncordoned"),
@@ -368,7 +368,7 @@ class Rolling(Case):
             self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"rolling restart stopped at b: {reason}{ending}. Remaining members: b, a")
             self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "uncordoned" in ending else "GET /status")
 
-    def test_an_answer_of_another_version_stops_the_restart_and_says_what_is_left(self):
+    def test_an_unparsable_response_stops_the_restart_and_lists_the_remaining_members(self):
         for last, ending in ((status(A, DRAINED_B), "The member was uncordoned"), ({}, "The member may not have been uncordoned; check with lifering status")):
             code, _, message = self.run_lifering("rolling -- true", status(A, B), {}, {}, {}, last)
             self.assertEqual(code, 1)
@@ -387,14 +387,14 @@ class Rolling(Case):
 
     def test_a_restart_is_complete_when_the_new_epoch_serves_in_a_healthy_cluster(self):
         changing = status(A, NEW_B, problems=["views differ"], changing=True, differing=["a"])
-        answers = [*UNTIL_DRAINED, status(A, B), status(A), status(A, {**NEW_B, "phase": "joining"}), status(A, NEW_B, problems=["x"]),
+        responses = [*UNTIL_DRAINED, status(A, B), status(A), status(A, {**NEW_B, "phase": "joining"}), status(A, NEW_B, problems=["x"]),
                    changing, {"phase": "joining"}, changing, {"phase": "serving"}]
-        self.assertEqual(self.run_lifering("rolling b -- true", *answers), (0, "b: drained\nb: restarted\nRestarted 1 of 2 members.\n", ""))
-        self.assertEqual(len(self.server.requests), len(answers))
+        self.assertEqual(self.run_lifering("rolling b -- true", *responses), (0, "b: drained\nb: restarted\nRestarted 1 of 2 members.\n", ""))
+        self.assertEqual(len(self.server.requests), len(responses))
 
-    def test_a_named_observer_that_has_gone_meanwhile_stops_the_restart(self):
-        answers = [status(A, B, OBSERVER), *UNTIL_DRAINED[1:], status(A, NEW_B)]
-        self.assertEqual(self.run_lifering("rolling b o -- true", *answers), (1, "b: drained\nb: restarted\n", "rolling restart stopped at o: the member is no longer in the cluster. Remaining members: o"))
+    def test_the_restart_stops_if_a_named_observer_has_left_in_the_meantime(self):
+        responses = [status(A, B, OBSERVER), *UNTIL_DRAINED[1:], status(A, NEW_B)]
+        self.assertEqual(self.run_lifering("rolling b o -- true", *responses), (1, "b: drained\nb: restarted\n", "rolling restart stopped at o: the member is no longer in the cluster. Remaining members: o"))
 
 
 if __name__ == "__main__":

@@ -26,14 +26,14 @@ process_evidence evidence_after(void (*change)(process_evidence&)) {
 }
 
 /// Each finding as "CAUSE SIDE".
-std::string verdict_after(void (*change)(process_evidence&)) {
+std::string findings_after(void (*change)(process_evidence&)) {
   std::string all;
   for (const control::finding& each : diagnose(evidence_after(change)))
     all += each.cause + ' ' + each.side;
   return all;
 }
 
-process_evidence& silent(process_evidence& c) {
+process_evidence& unresponsive(process_evidence& c) {
   c.inspected.udp = c.inspected.tcp = errc::timed_out;
   c.inspected.tcp_connected = false;
   c.peers_to_target = {{"c", {}}};
@@ -49,10 +49,10 @@ TEST_CASE("the findings of a member with another transport never mention UDP") {
   // clang-format off
   const std::pair<const char*, void (*)(process_evidence&)> rows[] = {
       {"none", [](process_evidence&) {}},
-      {"host_gone", [](process_evidence& c) { silent(c); }},
+      {"host_gone", [](process_evidence& c) { unresponsive(c); }},
       {"tcp_blocked", [](process_evidence& c) { c.inspected.udp = errc::timed_out; }},
       {"tcp_blocked", [](process_evidence& c) { c.target_to_us = {false, false}; }},
-      {"wrong_address", [](process_evidence& c) { c.answers_as_advertised = false; }},
+      {"wrong_address", [](process_evidence& c) { c.responds_as_advertised = false; }},
       {"wrong_transport", [](process_evidence& c) { c.inspected.tcp = errc::wrong_transport; }}};
   // clang-format on
   for (const auto& [cause, change] : rows) {
@@ -67,8 +67,8 @@ TEST_CASE("the findings of a member with another transport never mention UDP") {
   }
 }
 
-TEST_CASE("an accepted connection proves nothing if it may be a sidecar's") {
-  auto evidence = evidence_after([](process_evidence& c) { silent(c); });
+TEST_CASE("an accepted connection without a response is diagnosed as possibly a sidecar's") {
+  auto evidence = evidence_after([](process_evidence& c) { unresponsive(c); });
   evidence.transport = GENERATE("", "TCP");
   evidence.inspected.tcp_connected = true;
   evidence.inspected.tcp = GENERATE(errc::timed_out, errc::busy);
@@ -79,14 +79,14 @@ TEST_CASE("an accepted connection proves nothing if it may be a sidecar's") {
 }
 
 TEST_CASE("a refused connection may mean that this member's own sidecar is down") {
-  auto evidence =
-      evidence_after([](process_evidence& c) { silent(c).inspected.udp = errc::unreachable; });
+  auto evidence = evidence_after(
+      [](process_evidence& c) { unresponsive(c).inspected.udp = errc::unreachable; });
   evidence.transport = "TCP";
   CHECK_THAT(diagnose(evidence).at(0).explanation,
              Catch::Matchers::ContainsSubstring("own sidecar"));
 }
 
-TEST_CASE("a rejected connection between two members may be the fault of either") {
+TEST_CASE("a transport mismatch is blamed on the target only if it is not already a member") {
   auto evidence =
       evidence_after([](process_evidence& c) { c.inspected.tcp = errc::wrong_transport; });
   CHECK(diagnose(evidence).at(0).side == "unknown");
@@ -94,7 +94,7 @@ TEST_CASE("a rejected connection between two members may be the fault of either"
   CHECK(diagnose(evidence).at(0).side == "there");
 }
 
-TEST_CASE("each kind of evidence has its own cause, and its own side to repair") {
+TEST_CASE("each kind of evidence produces the expected cause and side to repair") {
   // clang-format off
   const std::pair<const char*, void (*)(process_evidence&)> rows[] = {
       {"", [](process_evidence&) {}},
@@ -102,17 +102,17 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
       {"wrong_version there", [](process_evidence& c) { c.inspected.tcp = errc::wrong_version; }},
       {"other_program there", [](process_evidence& c) { c.inspected.tcp = errc::not_a_member; }},
       {"wrong_key unknown", [](process_evidence& c) { c.inspected.tcp = errc::wrong_key, c.is_joined = false; }},
-      {"wrong_address there", [](process_evidence& c) { c.answers_as_advertised = false; }},
+      {"wrong_address there", [](process_evidence& c) { c.responds_as_advertised = false; }},
       {"name_in_use there", [](process_evidence& c) { c.inspected.epoch = 9, c.inspected.advertised.port = 9; }},
       {"", [](process_evidence& c) { c.inspected.epoch = 9; }},
-      {"host_gone there", [](process_evidence& c) { silent(c); }},
-      {"host_gone unknown", [](process_evidence& c) { silent(c).is_joined = false; }},
-      {"not_allowed here", [](process_evidence& c) { silent(c).inspected.tcp = errc::invalid_address; }},
-      {"path_blocked between", [](process_evidence& c) { silent(c).peers_to_target["d"].tcp = true; }},
-      {"process_hangs there", [](process_evidence& c) { silent(c).inspected.tcp_connected = true; }},
-      {"connection_closed there", [](process_evidence& c) { silent(c).inspected.tcp_connected = true, c.inspected.tcp = errc::unreachable; }},
-      {"left there", [](process_evidence& c) { silent(c).listed_member->state = member_state::left; }},
-      {"process_gone there", [](process_evidence& c) { silent(c).inspected.udp = errc::unreachable; }},
+      {"host_gone there", [](process_evidence& c) { unresponsive(c); }},
+      {"host_gone unknown", [](process_evidence& c) { unresponsive(c).is_joined = false; }},
+      {"not_allowed here", [](process_evidence& c) { unresponsive(c).inspected.tcp = errc::invalid_address; }},
+      {"path_blocked between", [](process_evidence& c) { unresponsive(c).peers_to_target["d"].tcp = true; }},
+      {"process_hangs there", [](process_evidence& c) { unresponsive(c).inspected.tcp_connected = true; }},
+      {"connection_closed there", [](process_evidence& c) { unresponsive(c).inspected.tcp_connected = true, c.inspected.tcp = errc::unreachable; }},
+      {"left there", [](process_evidence& c) { unresponsive(c).listed_member->state = member_state::left; }},
+      {"process_gone there", [](process_evidence& c) { unresponsive(c).inspected.udp = errc::unreachable; }},
       {"tcp_blocked between", [](process_evidence& c) { without_tcp(c); }},
       {"tcp_blocked there", [](process_evidence& c) { without_tcp(c).peers_to_target = {{"c", {true, false}}}; }},
       {"tcp_blocked here", [](process_evidence& c) { without_tcp(c).peers_to_us = {{"c", {true, false}}}; }},
@@ -131,14 +131,14 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
   // clang-format on
   for (const auto& row : rows) {
     INFO("row " << &row - rows);
-    CHECK(verdict_after(row.second) == row.first);
+    CHECK(findings_after(row.second) == row.first);
   }
 }
 
 TEST_CASE("each explanation names the process, what was observed, and the remedy") {
   using evidence = process_evidence;
   const std::string b = R"("b" at 10.0.0.2:2)";
-  const std::string no_answer =
+  const std::string no_response =
       b + R"( does not respond over UDP or TCP, and is also unreachable from "c")";
   const std::string anywhere =
       ". Allow UDP port 2, inbound and outbound, on both hosts and on any firewall between them.";
@@ -153,11 +153,11 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
       {[](evidence& c) { c.inspected.tcp = errc::not_a_member, c.is_joined = false; },
        b + " does not use the lifering protocol. This member has no peers, so check its own settings first."
            " If they are correct, verify the address, and check which program is listening on that port."},
-      {[](evidence& c) { silent(c).inspected.name = "", c.other_failures = 1; },
-       no_answer + ". Its host is down or partitioned from the cluster. Restore the host, or remove the member with lifering force-leave."},
-      {[](evidence& c) { silent(c).other_failures = 2; },
-       no_answer + ". Its host is down or partitioned from the cluster. Because 2 other members have also failed, check for a network partition first."},
-      {[](evidence& c) { silent(c).is_joined = false, c.peers_to_target = {}; },
+      {[](evidence& c) { unresponsive(c).inspected.name = "", c.other_failures = 1; },
+       no_response + ". Its host is down or partitioned from the cluster. Restore the host, or remove the member with lifering force-leave."},
+      {[](evidence& c) { unresponsive(c).other_failures = 2; },
+       no_response + ". Its host is down or partitioned from the cluster. Because 2 other members have also failed, check for a network partition first."},
+      {[](evidence& c) { unresponsive(c).is_joined = false, c.peers_to_target = {}; },
        b + " does not respond over UDP or TCP. This member cannot reach any peer either, so check the local network first, and then the remote host."},
       {[](evidence& c) { c.inspected.udp_arrived = c.target_to_us->udp = false; }, "UDP is blocked from this member to " + b + anywhere},
       {[](evidence& c) { c.inspected.udp = errc::timed_out; }, "UDP is blocked from " + b + " to this member" + anywhere},

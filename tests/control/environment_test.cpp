@@ -27,7 +27,8 @@ options read_with(const variables& given, options defaults = {.name = "a", .clus
   return lifering::options_from_environment(std::move(defaults));
 }
 
-TEST_CASE("variables replace the defaults, and leave the others alone", "[environment]") {
+TEST_CASE("environment variables override their options, and the other options keep their defaults",
+          "[environment]") {
   const options defaults{.name = "a",
                          .cluster = "c",
                          .seeds = {"old"},
@@ -59,7 +60,8 @@ TEST_CASE("variables replace the defaults, and leave the others alone", "[enviro
   CHECK(read_with({{"CONTROL", "127.0.0.1:7947"}}).control.text() == "127.0.0.1:7947");
 }
 
-TEST_CASE("a wrong variable is thrown with its name and its value", "[environment]") {
+TEST_CASE("a missing or invalid environment variable throws an error that identifies it",
+          "[environment]") {
   CHECK_THROWS_AS(read_with({}, {}), std::system_error);
   CHECK_THROWS_WITH(read_with({}, {}), ContainsSubstring("LIFERING_NAME is required"));
   CHECK_THROWS_WITH(read_with({{"NAME", "a"}}, {}), ContainsSubstring("LIFERING_CLUSTER is"));
@@ -67,12 +69,12 @@ TEST_CASE("a wrong variable is thrown with its name and its value", "[environmen
                     R"(invalid value "xml" for LIFERING_LOG_FORMAT: expected text or json)");
   CHECK_THROWS_WITH(read_with({{"BIND", "nowhere"}}),
                     ContainsSubstring(R"(bind address "nowhere")"));
-  // Going on without encryption would be worse than not starting.
+  // Continuing without encryption would be worse than not starting.
   CHECK_THROWS_WITH(read_with({{"KEY_FILE", "/no/such/file"}}),
                     ContainsSubstring(R"("/no/such/file" is missing or empty)"));
 }
 
-TEST_CASE("each variable sets its own option", "[environment]") {
+TEST_CASE("each environment variable sets the corresponding option", "[environment]") {
   using namespace std::chrono_literals;
   using result = const options&;
   const lifering_test::scratch_file key(std::string(64, 'a')), secret("the-secret-of-the-file\n");
@@ -101,7 +103,8 @@ TEST_CASE("each variable sets its own option", "[environment]") {
   CHECK(read_with({{"PIN", "k"}}, on_service_ring).pins.at(0).ring == "db");
 }
 
-TEST_CASE("each variable refuses a wrong value, and says what would be right", "[environment]") {
+TEST_CASE("each environment variable rejects an invalid value, and reports what was expected",
+          "[environment]") {
   const lifering_test::scratch_file empty(""), two_words("two words");
   const std::pair<variables, const char*> rows[] = {
       {{{"PROFILE", "x"}}, "expected lan, wan or local"},
@@ -115,7 +118,7 @@ TEST_CASE("each variable refuses a wrong value, and says what would be right", "
       {{{"PLACEMENT", "nginx"}}, "expected slots, mixed or classic"},
       {{{"PLACEMENT", "slots:1"}}, "slots does not accept options after a colon"},
       {{{"WARM_UP", "86401"}}, "from 0 to 86400"},
-      {{{"KEY_FILE", two_words.path()}}, two_words.folder.path.c_str()},
+      {{{"KEY_FILE", two_words.path()}}, two_words.directory.path.c_str()},
       {{{"CONTROL_TOKEN_FILE", empty.path()}}, "is missing or empty"},
       {{{"CONTROL_TOKEN_FILE", two_words.path()}}, "expected a single bearer token"}};
   for (const auto& row : rows)

@@ -1,25 +1,25 @@
-// The verdict on the health of a cluster, from surveys that are made up.
+// evaluate_health(), with synthetic results of health queries.
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
 #include "control/health_report.hpp"
 #include "support/catch.hpp"
 
-namespace judge_test {
+namespace evaluate_health_test {
 namespace {
 
 using namespace lifering_test;
-using lifering::control::survey;
+using lifering::control::health_query_result;
 
-/// The members "a", "b" and so on, which have all answered without a complaint.
+/// The members "a", "b" and so on, which have all responded and reported no fault.
 struct evidence {
   explicit evidence(std::size_t count) { resize(count); }
 
   void resize(std::size_t count) {
     members.resize(count);
     for (std::size_t i = 0; i < count; ++i)
-      answers.conditions[members[i].name = std::string(1, static_cast<char>('a' + i))];
-    answers.members = lifering::member_list(members);
+      results.conditions[members[i].name = std::string(1, static_cast<char>('a' + i))];
+    results.members = lifering::member_list(members);
   }
 
   /// `flags` has ! for rebalancing, ? for degraded, # for no descriptors, - for unhealthy, and ~
@@ -27,7 +27,7 @@ struct evidence {
   void report(const std::string& names, std::string_view flags, const char* text) {
     const auto has = [&](char flag) { return flags.find(flag) != flags.npos; };
     for (const char name : names)
-      answers.conditions[{name}] = {has('!'), has('?'), has('#'), has('-'), has('~'), text};
+      results.conditions[{name}] = {has('!'), has('?'), has('#'), has('-'), has('~'), text};
   }
 
   void share_shards(std::size_t count, std::uint8_t bits) {
@@ -38,10 +38,10 @@ struct evidence {
   }
 
   std::vector<lifering::member> members;
-  survey answers;
+  health_query_result results;
 };
 
-TEST_CASE("each kind of fault has its own headline and sentence, and marks its own members") {
+TEST_CASE("each kind of fault produces the expected headline, summary and unhealthy members") {
   struct row {
     void (*change)(evidence&);
     const char* headline;
@@ -66,35 +66,35 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
   const row rows[] = {
       {[](evidence&) {}, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.resize(2); }, "Both members agree.", healthy(2)},
-      {[](evidence& e) { e.answers = {}; }, "Waiting for the first health reports from members.", unhealthy + "waiting for the first health reports from members."},
-      {[](evidence& e) { e.answers.conditions.erase("b"); }, unheard, unheard + std::string(R"( No health report from: "b".)")},
+      {[](evidence& e) { e.results = {}; }, "Waiting for the first health reports from members.", unhealthy + "waiting for the first health reports from members."},
+      {[](evidence& e) { e.results.conditions.erase("b"); }, unheard, unheard + std::string(R"( No health report from: "b".)")},
       {[](evidence& e) { e.report("b", "-", ""), ++e.members[1].epoch; }, unheard, unheard + std::string(R"( No health report from: "b".)")},
       {[](evidence& e) { e.report("b", "-", "x"), e.report("cd", "~", "y"); },
        R"("b" is reported unhealthy by its application.)",
        unhealthy + R"("b" is reported unhealthy by its application; "c" and "d" are blocked in a listener or callback.)",
        "b unhealthy c stalled d stalled "},
-      {[](evidence& e) { e.answers.with_other_key = {*lifering::endpoint::parse("10.0.0.9:1")}; },
+      {[](evidence& e) { e.results.with_other_key = {*lifering::endpoint::parse("10.0.0.9:1")}; },
        "The cluster is split by an encryption key mismatch.",
        unhealthy + "the cluster is split by an encryption key mismatch (this member has no encryption key, but a different key is in use at 10.0.0.9:1; install the same key file on all members)."},
-      {[](evidence& e) { e.resize(1), e.answers.join_problem = "x\n"; },
+      {[](evidence& e) { e.resize(1), e.results.join_problem = "x\n"; },
        "This member is alone.", R"(Unhealthy (1 member present): this member is alone (x\x0a).)", "a alone "},
-      {[](evidence& e) { e.answers.silent = {"b", "gone"}; },
+      {[](evidence& e) { e.results.unresponsive = {"b", "gone"}; },
        R"("b" is not responding.)", unhealthy + R"("b" is not responding.)", "b unresponsive "},
-      {[](evidence& e) { e.answers.silent = {"b", "c", "d"}; },
+      {[](evidence& e) { e.results.unresponsive = {"b", "c", "d"}; },
        R"("b", "c" and "d" are not responding.)", unhealthy + R"("b", "c" and "d" are not responding.)", "b unresponsive c unresponsive d unresponsive "},
-      {[](evidence& e) { e.answers.silent = {"b", "c", "d", "e"}; },
+      {[](evidence& e) { e.results.unresponsive = {"b", "c", "d", "e"}; },
        "4 members are not responding.", unhealthy + R"("b", "c", "d" and "e" are not responding.)", "b unresponsive c unresponsive d unresponsive e unresponsive "},
-      {[](evidence& e) { e.answers.silent = {"b"}, e.answers.differing = {"b", "c", "d", "e", "gone"}; },
+      {[](evidence& e) { e.results.unresponsive = {"b"}, e.results.differing = {"b", "c", "d", "e", "gone"}; },
        R"("b" is not responding.)", unhealthy + R"("b" is not responding; "b", "c", "d" and "e" disagree with this member about the ring or member list.)",
        "b unresponsive c differing d differing e differing "},
-      {[](evidence& e) { e.answers.differing = {"b"}, e.answers.is_changing = true; },
+      {[](evidence& e) { e.results.differing = {"b"}, e.results.is_changing = true; },
        R"("b" disagrees with this member about the ring or member list.)",
        unhealthy + R"("b" disagrees with this member about the ring or member list (the cluster is still changing).)", "b differing "},
-      {[](evidence& e) { e.answers.blocked = {"b", "c", "UDP"}; },
+      {[](evidence& e) { e.results.blocked = {"b", "c", "UDP"}; },
        R"(UDP is blocked between "b" and "c".)", unhealthy + R"(UDP is blocked between "b" and "c".)", "b blocked c blocked "},
-      {[](evidence& e) { e.answers.blocked = {"b", "gone", "UDP"}; }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.results.blocked = {"b", "gone", "UDP"}; }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.report("a", "#?!", "outdated"); }, "All 5 members agree.", healthy(5)},
-      {[](evidence& e) { e.answers.conditions["b"] = {.component_reports = "x", .has_warning = true}; },
+      {[](evidence& e) { e.results.conditions["b"] = {.component_reports = "x", .has_warning = true}; },
        "A component reports a warning.", R"(Warning (5 members present): "b" reports x.)"},
       {[](evidence& e) { e.report("b", "#", ""); },
        R"("b" is out of file descriptors (increase the limit or restart it).)",
@@ -107,7 +107,7 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
        "4 members are migrating data or cannot serve requests.",
        unhealthy + R"("b", "c", "d" and "e" are migrating data or cannot serve requests ("b" reports 1; "c" reports 2; "d" reports 3).)",
        "b rebalancing c rebalancing d rebalancing e rebalancing "},
-      {[](evidence& e) { e.members[1].phase = lifering::member_phase::draining, e.answers.balancers = {"It is paused."}; },
+      {[](evidence& e) { e.members[1].phase = lifering::member_phase::draining, e.results.balancers = {"It is paused."}; },
        "All 5 members agree.", healthy(5) + R"( Not serving: "b" (draining). It is paused.)"},
       {[](evidence& e) { e.resize(11), e.members[10].weight = 0; }, "All 11 members agree.", healthy(11)},
       {[](evidence& e) { e.resize(11); }, "All 11 members agree.",
@@ -120,14 +120,14 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
   for (const row& each : rows) {
     evidence given(5);
     each.change(given);
-    const auto verdict = judge(local, given.answers, lifering::member_list(given.members));
+    const auto health = evaluate_health(local, given.results, lifering::member_list(given.members));
     std::string marked;
-    for (const auto& [name, cause] : verdict.unhealthy)
+    for (const auto& [name, cause] : health.unhealthy)
       marked += name + ' ' + cause + ' ';
-    CHECK(verdict.headline + '\n' + verdict.summary + '\n' + marked ==
+    CHECK(health.headline + '\n' + health.summary + '\n' + marked ==
           each.headline + ('\n' + each.summary) + '\n' + each.unhealthy);
   }
 }
 
 }  // namespace
-}  // namespace judge_test
+}  // namespace evaluate_health_test

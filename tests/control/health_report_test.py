@@ -1,4 +1,4 @@
-"""All displays give one verdict, and every route answers, on real agents: health_report_test.py AGENT [LIFERING] [CASE...]
+"""All views of the cluster's health agree, and every route responds, on real agents: health_report_test.py AGENT [LIFERING] [CASE...]
 
 The class Commands needs the program LIFERING. Agents end by a leave where they can, so that they write their coverage.
 """
@@ -28,8 +28,8 @@ LIFERING = sys.argv.pop(1) if sys.argv[1:] and "/" in sys.argv[1] else None
 
 class Agent:
     def __init__(self, case, name, *options, seed=None):
-        self.name, self.socket = name, f"{case.folder}/{name}.sock"
-        self.output = pathlib.Path(case.folder, name + ".out")
+        self.name, self.socket = name, f"{case.directory}/{name}.sock"
+        self.output = pathlib.Path(case.directory, name + ".out")
         with open(self.output, "w") as output:
             self.process = subprocess.Popen(
                 [AGENT, "--name", name, "--cluster", "c", "--bind", f"{HOST}:0", "--profile", "local", "--log", "off",
@@ -44,7 +44,7 @@ class Agent:
     def printed(self):
         return [json.loads(line) for line in self.output.read_text().split("\n")[:-1]]
 
-    def tell(self, command):
+    def send_command(self, command):
         print(command, file=self.process.stdin, flush=True)
 
     def request(self, method, path):
@@ -55,26 +55,26 @@ class Agent:
         connection.request(method, path, headers={"Connection": "close"})
         return connection.getresponse()
 
-    def ask(self, method, path):
-        with self.request(method, path) as answer:
-            return answer.status, answer.read().decode(errors="replace")
+    def fetch(self, method, path):
+        with self.request(method, path) as response:
+            return response.status, response.read().decode(errors="replace")
 
     def get(self, path):
-        return json.loads(self.ask("GET", path)[1])
+        return json.loads(self.fetch("GET", path)[1])
 
     def post(self, path):
-        """Asks until the answer is not "try again"."""
-        status, body = eventually(lambda: (answer := self.ask("POST", path))[0] != 503 and answer)
+        """Retries until the response is not "try again"."""
+        status, body = eventually(lambda: (response := self.fetch("POST", path))[0] != 503 and response)
         assert status == 200, body
         return json.loads(body)
 
     def metric(self, name):
-        return float(re.search(f"^lifering_{name} (.*)", self.ask("GET", "/metrics")[1], re.M)[1])
+        return float(re.search(f"^lifering_{name} (.*)", self.fetch("GET", "/metrics")[1], re.M)[1])
 
     def table_tag(self):
         def read_tag():
-            with self.request("GET", "/ring/table") as answer:
-                return answer.status == 200 and answer.read()[4:12].hex()
+            with self.request("GET", "/ring/table") as response:
+                return response.status == 200 and response.read()[4:12].hex()
         return eventually(read_tag)
 
     def why(self, target):
@@ -83,9 +83,9 @@ class Agent:
 
 class Case(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.folder = folder.name
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = directory.name
 
     def trio(self, *options, own=lambda name: ()):
         a = Agent(self, "a", *options, *own("a"))
@@ -94,13 +94,13 @@ class Case(unittest.TestCase):
         return a, *others
 
     def key_file(self, name, digit):
-        path = f"{self.folder}/{name}.key"
+        path = f"{self.directory}/{name}.key"
         with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w") as file:
             file.write(digit * 64)
         return "--key-file", path
 
-    def check_verdict(self, at, reason=None, unhealthy=()):
-        """Each display must find the fault by itself, so the one that asks least comes first."""
+    def check_health(self, at, reason=None, unhealthy=()):
+        """Each display must find the fault independently, so the one that sends the fewest queries comes first."""
         gauges = lambda: (at.metric("cluster_healthy"), at.metric("member_healthy"))
         eventually(lambda: gauges() == (reason is None, at.name not in unhealthy), gauges)
         shown = {}
@@ -116,16 +116,16 @@ class Case(unittest.TestCase):
             eventually(lambda: at.why(name)["well"] == (name not in unhealthy), lambda: at.why(name))
 
 
-class Verdicts(Case):
-    def test_fewer_members_than_expected(self):
+class Health(Case):
+    def test_the_cluster_is_unhealthy_with_fewer_members_than_bootstrap_expect(self):
         a, b, c = self.trio("--bootstrap-expect", "3")
-        self.check_verdict(a)
+        self.check_health(a)
         c.post("/leave")
-        self.check_verdict(a, "only 2 of the 3 members")
+        self.check_health(a, "only 2 of the 3 members")
         eventually(lambda: "However, the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
 
     @unittest.skipIf(b"__ubsan" in pathlib.Path(AGENT).read_bytes(), "that sanitizer needs descriptors to check a type")
-    def test_a_fault_that_only_a_peer_knows_of(self):
+    def test_a_peer_that_is_out_of_file_descriptors_makes_the_cluster_unhealthy(self):
         a, b, c = self.trio()
         usual = resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE)
         resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE, (3, usual[1]))
@@ -134,47 +134,47 @@ class Verdicts(Case):
             eventually(lambda: a.get("/overview")["headline"].startswith('"c" is out of file descriptors'))
         finally:
             resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE, usual)
-        self.check_verdict(a)
+        self.check_health(a)
 
-    def test_a_member_that_has_failed(self):
+    def test_a_failed_member_makes_the_cluster_unhealthy_until_force_leave(self):
         a, b, c = self.trio()
         c.process.kill()
-        self.check_verdict(a, '"c" has failed', ["c"])
+        self.check_health(a, '"c" has failed', ["c"])
         self.assertEqual(a.why("c")["findings"][0]["cause"], "process_gone")
         a.post("/force-leave?name=c")
         eventually(lambda: a.get("/status")["well"])
 
-    def test_an_observer_that_hangs_is_not_taken_for_a_fault_of_its_neighbour(self):
+    def test_a_hung_observer_is_reported_as_unresponsive_and_its_neighbor_is_not_blamed(self):
         a, b, c = self.trio(own=lambda name: ("--weight", "0") if name == "c" else ())
         freeze(c.process, True)
         self.addCleanup(freeze, c.process, False)
         eventually(lambda: b.get("/status")["problems"] == ['"c" is not responding'], lambda: b.get("/status"))
 
-    def test_no_member_owns_keys(self):
+    def test_the_cluster_is_unhealthy_if_no_member_owns_keys(self):
         agents = self.trio()
         for each in agents:
             agents[0].post(f"/phase?name={each.name}&phase=draining")
-        self.check_verdict(agents[0], "no member owns keys")
+        self.check_health(agents[0], "no member owns keys")
 
-    def test_the_ring_is_the_default_ring_and_why_says_who_owns_nothing(self):
+    def test_status_uses_the_default_ring_and_why_explains_why_a_member_owns_no_keys(self):
         own = {"a": ("--named-service", "db=a:1"), "b": ("--weight", "0"), "c": ()}
         a, b, c = self.trio("--named-service", "lifering.default-ring=db", own=own.get)
-        self.check_verdict(a)
+        self.check_health(a)
         self.assertEqual(a.get("/status")["fingerprint"], a.get("/ring?ring=db")["fingerprint"])
         for name, reason in {"a": None, "b": "its weight is 0", "c": 'it is not on the ring "db"'}.items():
-            said = eventually(lambda: (why := a.why(name))["well"] and why)["findings"][0]["explanation"]
-            self.assertEqual(re.findall(r"The member owns no keys, because (.*)\.", said), [reason] if reason else [])
+            explanation = eventually(lambda: (why := a.why(name))["well"] and why)["findings"][0]["explanation"]
+            self.assertEqual(re.findall(r"The member owns no keys, because (.*)\.", explanation), [reason] if reason else [])
 
-    def test_a_member_with_another_key_is_not_ready_and_its_seed_stays_ready(self):
+    def test_a_member_with_a_different_encryption_key_is_not_ready_and_its_seed_stays_ready(self):
         a = Agent(self, "a", *self.key_file("a", "a"))
         late = Agent(self, "late", *self.key_file("late", "b"), seed=a)
-        self.check_verdict(late, "rejected by its seeds: no encryption key in common with the peer", ["late"])
-        self.assertEqual(late.ask("GET", "/ready")[0], 503)
+        self.check_health(late, "rejected by its seeds: no encryption key in common with the peer", ["late"])
+        self.assertEqual(late.fetch("GET", "/ready")[0], 503)
         self.assertEqual(a.why(late.address)["findings"][0]["cause"], "wrong_key")
         self.assertEqual(a.why("nobody")["well"], False)
-        self.assertEqual(a.ask("GET", "/ready")[0], 200)
+        self.assertEqual(a.fetch("GET", "/ready")[0], 200)
         a.end()  # Now the newcomer may be the first member of a new cluster.
-        eventually(lambda: late.ask("GET", "/ready")[0] == 200)
+        eventually(lambda: late.fetch("GET", "/ready")[0] == 200)
 
 
 class Why(Case):
@@ -186,14 +186,14 @@ class Why(Case):
         return eventually(matching, lambda: at.why(target))[0]["explanation"]
 
     def on_other_host(self, address):
-        """The port stays the same. A rejection may not show the sender's port, and then the member that is asked assumes its own."""
+        """The port stays the same. A rejection may not show the sender's port, and then the queried member assumes its own."""
         return address.replace(HOST, socket.inet_ntoa((int.from_bytes(socket.inet_aton(HOST), "big") | 1 << 22).to_bytes(4, "big")))
 
-    def misplaced(self, name, asked, seed):
+    def misplaced(self, name, queried, seed):
         """An agent with another placement, on another host."""
-        return Agent(self, name, "--segments", "11", "--bind", self.on_other_host(asked.address), seed=seed)
+        return Agent(self, name, "--segments", "11", "--bind", self.on_other_host(queried.address), seed=seed)
 
-    def test_a_process_that_is_refused_is_found_by_its_name_and_by_its_address(self):
+    def test_a_rejected_process_is_found_by_its_name_and_by_its_address(self):
         a, b, c = self.trio()
         placed = self.misplaced("placed", a, seed=b)
         for target in ("placed", placed.address):
@@ -202,32 +202,32 @@ class Why(Case):
         foreign = Agent(self, "foreign", "--cluster", "other")
         self.check_causes(a, foreign.address, "wrong_cluster")
 
-    def test_a_newcomer_with_another_transport_is_unready_and_both_sides_say_why(self):
+    def test_a_newcomer_with_a_different_transport_is_unready_and_both_sides_report_the_cause(self):
         for ours, theirs in ("tcp", "udp"), ("udp", "tcp"):
             seed = Agent(self, f"{ours}-seed", "--transport", ours)
             member = Agent(self, f"{ours}-member", "--transport", ours, seed=seed)
             healthy = self.check_causes(seed, member.name, "none")
             self.assertEqual("UDP" in healthy, ours == "udp", healthy)
             newcomer = Agent(self, f"{theirs}-newcomer", "--transport", theirs, seed=seed)
-            eventually(lambda: "different transport" in newcomer.ask("GET", "/ready")[1], lambda: newcomer.ask("GET", "/ready"))
-            self.assertEqual(newcomer.ask("GET", "/ready")[0], 503)
+            eventually(lambda: "different transport" in newcomer.fetch("GET", "/ready")[1], lambda: newcomer.fetch("GET", "/ready"))
+            self.assertEqual(newcomer.fetch("GET", "/ready")[0], 503)
             eventually(lambda: "set the same --transport" in str(newcomer.get("/status")["problems"]), lambda: newcomer.get("/status"))
             self.check_causes(seed, newcomer.address, "wrong_transport")
-            self.assertEqual(seed.ask("GET", "/ready")[0], 200)
+            self.assertEqual(seed.fetch("GET", "/ready")[0], 200)
 
-    def test_newcomers_with_another_transport_that_form_their_own_cluster_report_the_split(self):
+    def test_newcomers_with_a_different_transport_that_form_their_own_cluster_report_the_split(self):
         serving = Agent(self, "serving")
         first = Agent(self, "first", "--transport", "tcp")
         second = Agent(self, "second", "--transport", "tcp", "--join", first.address, seed=serving)
         eventually(lambda: "split by a transport mismatch" in second.get("/status")["summary"], lambda: second.get("/status"))
 
-    def test_a_process_that_is_alone_says_why_its_join_has_failed(self):
+    def test_a_process_that_is_alone_reports_why_its_join_failed(self):
         a = Agent(self, "a")
         eventually(lambda: "lifering join with a member's address" in a.why("a")["findings"][0]["explanation"], lambda: a.why("a"))
         placed = Agent(self, "placed", "--segments", "11", seed=a)
         eventually(lambda: "placement" in placed.get("/status")["problems"][0], lambda: placed.get("/status"))
 
-    def test_a_member_that_is_gone_is_distinguished_from_the_process_that_has_its_address(self):
+    def test_a_member_that_left_is_distinguished_from_a_new_process_at_its_address(self):
         a, b, c = self.trio()
         c.post("/leave")
         c.end()
@@ -236,19 +236,19 @@ class Why(Case):
         self.assertIn('is not running, and "d" now uses that address', self.check_causes(a, "c", "process_gone"))
         self.assertIn('"d" at', self.check_causes(a, c.address, "none"))
 
-    def test_a_member_that_is_refused_after_a_restart_elsewhere_is_found_there(self):
+    def test_a_member_that_is_rejected_after_moving_to_another_host_is_found_at_its_new_address(self):
         a, b, c = self.trio()
         c.post("/leave")
         c.end()
         moved = self.misplaced("c", a, seed=b)
         eventually(lambda: moved.address in self.check_causes(a, "c", "wrong_placement", "left"))
 
-    def test_a_process_that_does_not_answer_at_its_advertised_address_has_the_wrong_address(self):
+    def test_a_process_that_is_unreachable_at_its_advertised_address_is_reported_as_wrong_address(self):
         a = Agent(self, "a")
         Agent(self, "hidden", "--bind", f"{HOST}:17950", "--advertise", f"{HOST}:1")
         self.assertIn(f"({HOST}:1)", self.check_causes(a, f"{HOST}:17950", "wrong_address"))
 
-    def test_a_process_whose_packets_cannot_be_read_may_have_any_name(self):
+    def test_a_sender_of_undecodable_packets_is_listed_as_a_candidate_for_any_absent_name(self):
         a, b, c = self.trio()
         Agent(self, "foreign", "--cluster", "other", "--bind", self.on_other_host(a.address), seed=b)
         self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('could not be decoded. The process is listed because it may be "foreign".'))
@@ -257,14 +257,14 @@ class Why(Case):
         self.check_causes(a, "c", "left", "wrong_cluster")
         self.check_causes(a, "b", "none")
 
-    def test_a_host_name_is_looked_up(self):
+    def test_a_target_that_is_a_host_name_is_resolved(self):
         a = Agent(self, "a")
         self.assertIn("at 127.0.0.1:1 ", a.why("localhost:1")["findings"][0]["explanation"])
-        self.check_causes(a, "nowhere.onion", "unknown")  # Resolvers refuse that name without asking a server.
+        self.check_causes(a, "nowhere.onion", "unknown")  # Resolvers reject that name without querying a server.
 
-    def test_a_slow_lookup_is_awaited(self):
+    def test_why_waits_for_a_slow_dns_lookup(self):
         """glibc reads the file that RESOLV_HOST_CONF names before its first lookup, and a pipe keeps it waiting there."""
-        path = f"{self.folder}/host.conf"
+        path = f"{self.directory}/host.conf"
         os.mkfifo(path)
         pipe = os.open(path, os.O_RDWR)
         with unittest.mock.patch.dict(os.environ, RESOLV_HOST_CONF=path):
@@ -274,35 +274,35 @@ class Why(Case):
 
 
 class Keys(Case):
-    def test_a_rotation_needs_all_expected_members_unless_it_is_forced_but_needs_no_owner_of_keys(self):
+    def test_a_key_rotation_requires_all_expected_members_unless_forced_even_if_all_are_drained(self):
         a, b, c = self.trio("--bootstrap-expect", "3", own=lambda name: self.key_file(name, "a"))
         for each in (a, b):
             each.post("/drain?wait")
         c.post("/leave")
-        eventually(lambda: "required by bootstrap_expect are present. Nothing was changed" in a.ask("POST", "/keys/rotate")[1])
+        eventually(lambda: "required by bootstrap_expect are present. Nothing was changed" in a.fetch("POST", "/keys/rotate")[1])
         self.assertEqual(a.post("/keys/rotate?force")["left"], ["c"])
 
 
 class Routes(Case):
-    def test_events_are_those_of_the_agent_and_say_what_has_changed(self):
+    def test_the_event_stream_matches_the_agent_output_and_lists_the_changed_fields(self):
         a, b, c = self.trio()
         with a.request("GET", "/events?last=0") as stream:
             events = (json.loads(line[6:]) for line in stream if line.startswith(b"data: "))
             for who, change, field in [(b, "set-weight 2", "weight"), (a, "set-meta m", "meta"), (c, "drain", "phase"),
                                        (b, "set-service b:1", "service"), (b, None, "claims")]:
-                who.tell(change) if change else a.post("/pin?key=k&member=b")
+                who.send_command(change) if change else a.post("/pin?key=k&member=b")
                 event = next(each for each in events if each["event"] == "updated")
                 self.assertEqual((event["member"]["name"], event.pop("changed")), (who.name, [field]))
                 eventually(lambda: event in a.printed())
 
-    def test_every_route_answers(self):
+    def test_every_route_returns_the_expected_response(self):
         a, b, c = self.trio("--named-service", "db=h:1", own=lambda name: self.key_file(name, "a"))
-        self.assertIn("<title>", a.ask("GET", "/")[1])
+        self.assertIn("<title>", a.fetch("GET", "/")[1])
         self.assertEqual([row["name"] for row in a.get("/members?all")["members"]], list("abc"))
         self.assertAlmostEqual(sum(now for now, _ in a.get("/ring")["shares"].values()), 1)
         self.assertEqual(a.get("/overview?find=c&ring=db")["matches"], 1)
         self.assertEqual(a.get("/held")["groups"], [])
-        self.assertEqual(a.ask("GET", "/ring/table")[0], 200)
+        self.assertEqual(a.fetch("GET", "/ring/table")[0], 200)
 
         self.assertEqual(a.post("/pin?key=k&member=c&ring=db")["owner"], "c")
         self.assertEqual(b.get("/owner?key=k&ring=db")["owner"], "c")
@@ -323,13 +323,13 @@ class Routes(Case):
         for method, path, status in [("GET", "/nothing", 404), ("GET", "/drain", 405), ("GET", "/owner?key=k&n=x", 400),
                                      ("POST", "/leave?name=b", 400), ("GET", "/ring?ring=none", 404),
                                      ("POST", "/force-leave?name=b", 404), ("POST", "/balancer/pause", 409)]:
-            eventually(lambda: a.ask(method, path)[0] == status, lambda: (path, a.ask(method, path)))
+            eventually(lambda: a.fetch(method, path)[0] == status, lambda: (path, a.fetch(method, path)))
 
-    def test_a_forged_datagram_makes_no_member_confirm_its_record(self):
+    def test_a_forged_confirmation_query_is_dropped_over_udp_but_accepted_over_tcp(self):
         a, b, c = self.trio()
         target = (HOST, int(c.address.split(":")[1]))
         with socket.create_connection((HOST, int(a.address.split(":")[1]))) as stream:
-            stream.sendall(packet({1: {1: b"x", 2: 1}, 23: {1: 1}}))  # A member tells anybody who it is.
+            stream.sendall(packet({1: {1: b"x", 2: 1}, 23: {1: 1}}))  # A member reports its identity to anyone.
             sender = fields_of(fields_of(stream.recv(4096)[HEADER_SIZE:])[1])
         query = lambda number, topic: packet(
             {1: {1: b"a", 2: sender[2], 4: sender[4]}, 21: {1: number, 2: hashed(b"c"), 3: topic, 4: b"5000"}})
@@ -339,7 +339,7 @@ class Routes(Case):
             stranger.sendto(query(2, b"lifering.confirmed"), target)
         # Only a query that was parsed, and found to be from a member and for this one, is counted so.
         self.assertEqual(eventually(dropped), 1)
-        # The control: on a stream, which can't be forged, the same bytes are answered.
+        # As a positive control: on a stream, which can't be forged, the same bytes get a response.
         with socket.create_connection(target, PATIENCE) as stream:
             stream.sendall(query(2, b"lifering.confirmed"))
             self.assertIn(22, fields_of(stream.recv(4096)[HEADER_SIZE:]))
@@ -355,25 +355,25 @@ class Server(Case):
             return time.monotonic() - began < seconds
         eventually(is_quick)
 
-    def test_an_event_and_the_end_of_a_wait_for_a_table_are_sent_at_once(self):
+    def test_events_and_long_poll_timeouts_are_sent_immediately(self):
         a = Agent(self, "a")
         with a.request("GET", "/events?last=0") as stream:
             def await_three_updates():
                 for _ in range(3):
-                    a.tell(f"set-meta {time.monotonic()}")
+                    a.send_command(f"set-meta {time.monotonic()}")
                     next(line for line in stream if b'"updated"' in line)
             self.check_once_quicker_than(1.5, await_three_updates)
         wait = f"/ring/table?after={a.table_tag()}&timeout_ms=10"
-        self.check_once_quicker_than(0.2, lambda: self.assertEqual(a.ask("GET", wait)[0], 204))
+        self.check_once_quicker_than(0.2, lambda: self.assertEqual(a.fetch("GET", wait)[0], 204))
 
-    def test_waiting_clients_cost_next_to_no_processor_time(self):
+    def test_waiting_clients_use_almost_no_cpu_time(self):
         def seconds_used():
             fields = pathlib.Path(f"/proc/{a.process.pid}/stat").read_text().split()
             return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
         def is_idle_while_it_waits():
             before = seconds_used()
-            return a.ask("GET", f"/ring/table?after={tag}&timeout_ms=1000")[0] == 204 and seconds_used() - before < 0.05
+            return a.fetch("GET", f"/ring/table?after={tag}&timeout_ms=1000")[0] == 204 and seconds_used() - before < 0.05
         a = Agent(self, "a")
         tag = a.table_tag()
         with a.request("GET", "/events"):
@@ -408,16 +408,16 @@ class Commands(Case):
                 self.assertEqual(self.run_lifering(*words)[0], 0)
                 continue
             self.assertEqual(self.run_lifering("help", command)[1], text)
-            words = [f"{self.folder}/none.sock" if word.endswith(":7947") else word for word in words]
-            self.assertEqual(self.run_lifering("--at", f"{self.folder}/none.sock", *words)[0], 75, words)
+            words = [f"{self.directory}/none.sock" if word.endswith(":7947") else word for word in words]
+            self.assertEqual(self.run_lifering("--at", f"{self.directory}/none.sock", *words)[0], 75, words)
 
-    def test_status_prints_the_verdict_about_a_member_that_hangs(self):
+    def test_status_reports_a_hung_member_as_not_responding(self):
         a, b, c = self.trio()
         self.assertEqual(eventually(lambda: (ended := self.run_lifering("--at", a.socket, "status"))[0] == 0 and ended)[1],
                          a.get("/status")["summary"] + "\n")
         freeze(c.process, True)
         self.addCleanup(freeze, c.process, False)
-        self.check_verdict(a, '"c" is not responding', ["c"])
+        self.check_health(a, '"c" is not responding', ["c"])
         eventually(lambda: self.run_lifering("--at", a.socket, "status") ==
                    (75, 'Unhealthy (3 members present): "c" is not responding. For details, run: lifering why c\n'))
 

@@ -1,4 +1,4 @@
-// The encoding of what members answer in a survey.
+// The encoding of the responses to a health query.
 #include "control/health_response.hpp"
 
 #include "support/catch.hpp"
@@ -6,10 +6,10 @@
 
 namespace {
 
-using lifering::control::decode_reachability, lifering::control::decode_survey_answer;
-using lifering::control::reachability, lifering::control::survey_answer;
+using lifering::control::decode_reachability, lifering::control::decode_health_response;
+using lifering::control::reachability, lifering::control::health_response;
 
-survey_answer sample_answer() {
+health_response sample_response() {
   return {.view_checksum = 0x04030201,
           .condition = {true, true, true, true, true, "jobs"},
           .absent_ids = {5, 6},
@@ -18,38 +18,38 @@ survey_answer sample_answer() {
           .balancer_status = "is paused"};
 }
 
-// Members of different versions read each other's answers, so these recordings are never changed.
-TEST_CASE("recorded answers keep their meaning, also with the fields of a later version") {
+// Members of different versions read each other's responses, so these recordings are never changed.
+TEST_CASE("recorded health responses still decode, even with fields from a later version") {
   const std::string later = GENERATE("", "\x7a\4more");
   const std::string condition =
       lifering_test::bytes_from_hex("0801 1001 1801 2001 2801 32046a6f6273");
-  const std::string answer =
+  const std::string recorded =
       lifering_test::bytes_from_hex("0d01020304 1210") + condition +
       lifering_test::bytes_from_hex(
           "1a080500000006000000 220a31302e302e302e393a31 2a0408011000 3209697320706175736564");
-  CHECK(sample_answer().condition.encode() == condition);
-  CHECK((lifering::member_condition::decode(condition + later) == sample_answer().condition));
-  CHECK(encode(sample_answer(), 1000) == answer);
-  CHECK((decode_survey_answer(answer + later) == sample_answer()));
+  CHECK(sample_response().condition.encode() == condition);
+  CHECK((lifering::member_condition::decode(condition + later) == sample_response().condition));
+  CHECK(encode(sample_response(), 1000) == recorded);
+  CHECK((decode_health_response(recorded + later) == sample_response()));
   CHECK(encode(reachability{.tcp = true}) == lifering_test::bytes_from_hex("0800 1001"));
   CHECK((decode_reachability(lifering_test::bytes_from_hex("0800 1001") + later) ==
          reachability{.tcp = true}));
 }
 
-TEST_CASE("a condition distinguishes elapsed flap damping from none") {
+TEST_CASE("an encoded condition distinguishes flap damping with 0 s left from no flap damping") {
   lifering::member_condition damped{.flap_damping_left = std::chrono::seconds(0)};
   CHECK(damped.encode() == lifering_test::bytes_from_hex("4000"));
   CHECK((lifering::member_condition::decode(damped.encode()) == damped));
 }
 
-TEST_CASE("an answer that is too long loses only the ends of its texts") {
-  survey_answer whole = sample_answer();
+TEST_CASE("a health response that exceeds the size limit has only its texts truncated") {
+  health_response whole = sample_response();
   whole.condition.component_reports.assign(300, 'r');
   whole.balancer_status.assign(200, 'b');
   for (std::size_t max_size = 50; max_size < 600; ++max_size) {
     const std::string bytes = encode(whole, max_size);
     REQUIRE(bytes.size() <= max_size);
-    survey_answer read = decode_survey_answer(bytes).value();
+    health_response read = decode_health_response(bytes).value();
     REQUIRE(read.condition.component_reports.size() + read.balancer_status.size() >=
             std::min<std::size_t>(500, max_size - std::min<std::size_t>(max_size, 60)));
     read.condition.component_reports = whole.condition.component_reports;
@@ -58,9 +58,9 @@ TEST_CASE("an answer that is too long loses only the ends of its texts") {
   }
 }
 
-TEST_CASE("malformed bytes are no answer") {
-  CHECK_FALSE(decode_survey_answer("\x12\5ab"));
-  CHECK_FALSE(decode_survey_answer("\x12\1\x32"));
+TEST_CASE("malformed health and reachability responses fail to decode") {
+  CHECK_FALSE(decode_health_response("\x12\5ab"));
+  CHECK_FALSE(decode_health_response("\x12\1\x32"));
   CHECK_FALSE(decode_reachability("\x08"));
   CHECK_FALSE(decode_reachability(""));
 }

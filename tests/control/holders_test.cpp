@@ -1,4 +1,4 @@
-// What `lifering` says about members that hold keys. They run in this process.
+// What `lifering` reports about members that hold keys. They run in this process.
 #include <fnmatch.h>
 
 #include <atomic>
@@ -19,46 +19,48 @@ constexpr std::chrono::milliseconds patience = 60s;
 struct two_members {
   lifering::options options_of(const std::string& name) {
     auto options = network.options(name);
-    options.control = folder / name;
+    options.control = directory / name;
     options.protocol.tolerated_outage = 30s;
     return options;
   }
 
   /// Runs `lifering` at the member "b".
-  finished_program ask(const agent::words& words) const { return ask_at(folder / "b", words); }
+  finished_program run_cli(const agent::words& words) const {
+    return run_cli_at(directory / "b", words);
+  }
 
-  /// Whether `lifering` comes to fail with words that match `pattern`. A busy machine can give it
-  /// other reasons at first.
-  bool fails_saying(const std::string& pattern, const agent::words& words,
-                    const std::string& at = "b") const {
-    std::string said;
+  /// Whether `lifering` eventually fails with output that matches `pattern`. A busy machine can
+  /// give it other reasons at first.
+  bool fails_with_output(const std::string& pattern, const agent::words& words,
+                         const std::string& at = "b") const {
+    std::string output;
     const auto matches = [&] {
-      const finished_program ended = ask_at(folder / at, words);
-      said = ended.out + ended.err;
-      return ended.code != 0 && ::fnmatch(('*' + pattern + '*').c_str(), said.c_str(), 0) == 0;
+      const finished_program ended = run_cli_at(directory / at, words);
+      output = ended.out + ended.err;
+      return ended.code != 0 && ::fnmatch(('*' + pattern + '*').c_str(), output.c_str(), 0) == 0;
     };
     if (lifering::testing::eventually(matches, patience)) return true;
-    UNSCOPED_INFO("It last said: " << said);
+    UNSCOPED_INFO("Last output: " << output);
     return false;
   }
 
-  bool becomes_well() const {
-    return lifering::testing::eventually([&] { return ask({"status"}).code == 0; }, patience);
+  bool becomes_healthy() const {
+    return lifering::testing::eventually([&] { return run_cli({"status"}).code == 0; }, patience);
   }
 
-  scratch_folder folder;
+  scratch_directory directory;
   lifering::testing::network network;
   lifering::cluster a{options_of("a")};
   lifering::cluster b{options_of("b")};
 };
 
-TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't be released") {
+TEST_CASE_METHOD(two_members, "status, drain and rolling report a key that can't be released") {
   std::atomic<bool> is_database_down = true;
   const auto release = [&](const lifering::tenure&) {
     if (is_database_down) throw std::runtime_error("the database is down");
   };
   const lifering::ownership_handlers handlers{.release = release};
-  // The lease outlasts any likely stall, after which the other member would take the key.
+  // The lease exceeds any likely stall, after which the other member would take the key.
   const lifering::ownership_options settings{.lease = 8s};
   const auto store = std::make_shared<lifering::testing::memory_lease_store>();
   a.start();
@@ -73,39 +75,40 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't b
   REQUIRE(on_a.enter(key, patience).or_throw().guard);
   const std::string named = "release handler failed for \"" + key + '"';
 
-  REQUIRE(becomes_well());
-  const std::string restarted = folder / "restarted";
+  REQUIRE(becomes_healthy());
+  const std::string restarted = directory / "restarted";
   const agent::words rolling{"rolling", "--timeout=1", "a", "--", "touch", restarted};
-  CHECK(fails_saying(named + "*. The member was uncordoned", rolling));
+  CHECK(fails_with_output(named + "*. The member was uncordoned", rolling));
 
-  CHECK(fails_saying(named, {"drain", "--wait", "--timeout=1"}, "a"));
-  CHECK(fails_saying(named, {"drain", "a", "--wait", "--timeout=1"}));
-  CHECK(fails_saying(named, {"status"}));
-  CHECK(fails_saying(named, rolling));  // This time it doesn't begin.
+  CHECK(fails_with_output(named, {"drain", "--wait", "--timeout=1"}, "a"));
+  CHECK(fails_with_output(named, {"drain", "a", "--wait", "--timeout=1"}));
+  CHECK(fails_with_output(named, {"status"}));
+  CHECK(fails_with_output(named, rolling));  // This time it doesn't begin.
   CHECK_FALSE(std::filesystem::exists(restarted));
 
   // That holds up no member that has no part in the move.
   lifering::cluster c(options_of("c"));
   c.start();
   REQUIRE(lifering::testing::eventually([&] { return b.members().size() == 3; }, patience));
-  CHECK(ask({"drain", "c", "--wait", "--timeout=50"}).code == 0);
+  CHECK(run_cli({"drain", "c", "--wait", "--timeout=50"}).code == 0);
 
   is_database_down = false;
-  CHECK(ask({"drain", "a", "--wait", "--timeout=50"}).code == 0);
+  CHECK(run_cli({"drain", "a", "--wait", "--timeout=50"}).code == 0);
   CHECK(on_a.status().released == 1);
   CHECK(on_a.status().lost == 0);
 }
 
-TEST_CASE_METHOD(two_members, "status names the error of a member whose every acquire fails") {
+TEST_CASE_METHOD(two_members,
+                 "status and why report the error of a member whose acquire handler always fails") {
   const auto acquire = [](const lifering::tenure&) { throw std::runtime_error("wrong password"); };
   a.start();
   b.start();
   lifering::ownership on_a(a, std::make_shared<lifering::testing::memory_lease_store>(),
                            {.acquire = acquire}, {.lease = 500ms});
-  REQUIRE(becomes_well());
+  REQUIRE(becomes_healthy());
   CHECK(on_a.keep_active("acme"));
-  CHECK(fails_saying("failed for key \"acme\": wrong password", {"status"}));
-  CHECK(fails_saying("is unhealthy*wrong password", {"why", "a"}));
+  CHECK(fails_with_output("failed for key \"acme\": wrong password", {"status"}));
+  CHECK(fails_with_output("is unhealthy*wrong password", {"why", "a"}));
 }
 
 TEST_CASE_METHOD(two_members,
@@ -113,9 +116,9 @@ TEST_CASE_METHOD(two_members,
   for (lifering::cluster* each : {&a, &b})
     each->start().update({.services = {{std::string(lifering::default_ring_service), "tenants"}}});
   REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));
-  CHECK(fails_saying(R"("problems":\["no member owns keys"])", {"status", "--json"}));
+  CHECK(fails_with_output(R"("problems":\["no member owns keys"])", {"status", "--json"}));
   a.update({.services = {{"tenants", "holder"}}});
-  CHECK(becomes_well());
+  CHECK(becomes_healthy());
 }
 
 }  // namespace

@@ -20,9 +20,9 @@ using Catch::Matchers::ContainsSubstring;
 
 namespace {
 
-/// An encrypted member with a key file of its own.
-struct operated_member {
-  explicit operated_member(lifering::options options, char key_digit = 'a')
+/// An encrypted member with its own key file.
+struct managed_member {
+  explicit managed_member(lifering::options options, char key_digit = 'a')
       : scratch(std::string(64, key_digit)), member((options.keys = keys, options)) {
     keys->add_file(file).or_throw();
     keys->set_mode(lifering::encryption_mode::require);
@@ -48,7 +48,7 @@ struct operated_member {
   std::optional<lifering::control::handler> routes{member};
 };
 
-lifering::options operated_options(std::string name) {
+lifering::options managed_options(std::string name) {
   auto options = never_failing_options(std::move(name));
   options.protocol.probe_interval = 1s;
   options.protocol.probe_timeout = 400ms;  // The routes' timeouts are multiples of it.
@@ -59,14 +59,14 @@ lifering::options operated_options(std::string name) {
 /// Options with which a stopped member fails well before a test gives up, even if another process
 /// takes its port.
 lifering::options failing_options(std::string name) {
-  auto options = operated_options(std::move(name));
+  auto options = managed_options(std::move(name));
   options.protocol.suspicion_multiplier = 2;
   options.protocol.tolerated_outage = 20s;
   return options;
 }
 
-struct operated_trio {
-  explicit operated_trio(lifering::options (*options_of)(std::string) = operated_options)
+struct managed_trio {
+  explicit managed_trio(lifering::options (*options_of)(std::string) = managed_options)
       : a(options_of("a")), b(options_of("b")), c(options_of("c")) {
     b.member.join(seeds_of(a.member)).or_throw();
     c.member.join(seeds_of(a.member)).or_throw();
@@ -80,7 +80,7 @@ struct operated_trio {
     }
   }
 
-  /// Runs `fault` when c is asked for a step of a rotation, and before it takes that step.
+  /// Runs `fault` when c receives a step of a rotation, and before it runs that step.
   void before_step(const std::string& step, const std::function<void()>& fault) {
     const lifering::extension host(c.member);
     c.routes.reset();  // Components get a query in the order in which they were attached.
@@ -92,17 +92,17 @@ struct operated_trio {
   }
 
   std::atomic<bool> has_caused_fault = false;
-  lifering::part store;  ///< A service that a case may attach to a member.
-  operated_member a, b, c;
+  lifering::component store;  ///< A service that a case may attach to a member.
+  managed_member a, b, c;
   const std::vector<std::string> first_key = a.keys->ids();
 };
 
-/// "a" and "b" are cut off from "c", "d" and "e", and go on running.
+/// "a" and "b" are partitioned from "c", "d" and "e", and keep running.
 struct partitioned_five {
   partitioned_five() {
     for (const char name : std::string("abcde"))
       start(name);
-    REQUIRE(comes_to_say('c', "all 5 members"));
+    REQUIRE(eventually_contains('c', "all 5 members"));
     network.partition({"a", "b"});
     await_sizes("ab", 2);
     await_sizes("cde", 3);
@@ -123,53 +123,55 @@ struct partitioned_five {
       REQUIRE(eventually([&] { return all.at(name).member.members().size() == size; }));
   }
 
-  bool comes_to_say(char name, const std::string& part,
-                    const lifering::control::request& asked = {"GET", "/status"}) {
+  bool eventually_contains(char name, const std::string& substring,
+                           const lifering::control::request& req = {"GET", "/status"}) {
     std::string body;
     const auto& routes = *all.at(name).routes;
-    if (eventually([&] { return (body = routes(asked).body).find(part) != body.npos; }))
+    if (eventually([&] { return (body = routes(req).body).find(substring) != body.npos; }))
       return true;
-    UNSCOPED_INFO(body << " lacks " << part);
+    UNSCOPED_INFO(body << " lacks " << substring);
     return false;
   }
 
-  void overrule_and_rotate() {
+  void force_leave_and_rotate() {
     for (const char* name : {"a", "b"})
       static_cast<void>(lifering::monitor(all.at('c').member).force_leave(name));
-    REQUIRE(comes_to_say('c', R"({"key":)", {"POST", "/keys/rotate", {{"force", ""}}}));
+    REQUIRE(eventually_contains('c', R"({"key":)", {"POST", "/keys/rotate", {{"force", ""}}}));
   }
 
   lifering::testing::network network;
-  std::map<char, operated_member> all;
+  std::map<char, managed_member> all;
 };
 
 }  // namespace
 
-TEST_CASE("a member that is alone is unhealthy, and rotates no key", "[operations]") {
-  operated_member alone(operated_options("alone"));
+TEST_CASE("a member that is alone is unhealthy, and rejects a key rotation", "[operations]") {
+  managed_member alone(managed_options("alone"));
   CHECK_THAT(alone.status(),
              ContainsSubstring(R"("well":false,"problems":["this member is alone"])"));
   CHECK(alone.rotate().status == 503);
 }
 
-TEST_CASE_METHOD(operated_trio, "status is healthy right after a change", "[operations]") {
+TEST_CASE_METHOD(managed_trio, "status is healthy immediately after a drain", "[operations]") {
   b.routes.reset();  // A member without the control library counts by its ring.
   c.member.drain();
   CHECK_THAT(a.status(),
              ContainsSubstring(R"("well":true)") && ContainsSubstring(R"("phase":"draining")"));
 }
 
-TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[operations][long]") {
+TEST_CASE_METHOD(managed_trio,
+                 "status reports members that are unresponsive or have a different view",
+                 "[operations][long]") {
   b.routes.reset();
-  SECTION("another view") {
+  SECTION("a different view") {
     lifering::messenger(b.member).on_query(
         "lifering.view", [](const lifering::incoming_query& query) {
-          query.respond(encode(lifering::control::survey_answer{.view_checksum = 1}, 100));
+          query.respond(encode(lifering::control::health_response{.view_checksum = 1}, 100));
         });
     CHECK_THAT(a.status(),
                ContainsSubstring(R"("well":false)") && ContainsSubstring(R"("differing":["b"])"));
   }
-  SECTION("no answer") {
+  SECTION("no response") {
     lifering::messenger(b.member).on_query(
         "lifering.view",
         [held = lifering::incoming_query()](const auto& query) mutable { held = query; });
@@ -178,14 +180,16 @@ TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[opera
   }
 }
 
-TEST_CASE_METHOD(operated_trio, "a rotation leaves one new key everywhere", "[operations]") {
+TEST_CASE_METHOD(managed_trio, "after a key rotation, every member has only the new key",
+                 "[operations]") {
   REQUIRE(b.rotate().status == 200);
   CHECK(a.keys->ids() != first_key);
   check_keys({a.keys->ids().front()});
   CHECK(std::filesystem::status(c.file).permissions() == std::filesystem::perms{0600});
 }
 
-TEST_CASE_METHOD(operated_trio, "a member takes a step of a rotation only if it fits its keys",
+TEST_CASE_METHOD(managed_trio,
+                 "a member performs a key rotation step only if it is valid for its keyring",
                  "[operations]") {
   REQUIRE(eventually([this] { return a.rotate().status == 200; }));
   const std::string id = c.keys->ids().front();
@@ -222,7 +226,7 @@ TEST_CASE_METHOD(operated_trio, "a member takes a step of a rotation only if it 
   }
 }
 
-TEST_CASE_METHOD(operated_trio, "the list of keys says why a member's keys are unknown",
+TEST_CASE_METHOD(managed_trio, "GET /keys reports why a member's keys are unknown",
                  "[operations]") {
   const auto lists = [this](const std::string& problem) {
     return eventually([&] {
@@ -241,10 +245,12 @@ TEST_CASE_METHOD(operated_trio, "the list of keys says why a member's keys are u
 }
 
 TEST_CASE("each member's mode and keys are listed, and a full keyring stops a rotation") {
-  operated_member a(operated_options("a")), b(operated_options("b"));
+  managed_member a(managed_options("a")), b(managed_options("b"));
   b.member.join(seeds_of(a.member)).or_throw();
-  const auto lists = [&](const std::string& part) {
-    return eventually([&] { return (*b.routes)({"GET", "/keys"}).body.find(part) != part.npos; });
+  const auto lists = [&](const std::string& substring) {
+    return eventually([&] {
+      return (*b.routes)({"GET", "/keys"}).body.find(substring) != substring.npos;
+    });
   };
   const std::string first_id = a.keys->ids().at(0);
   CHECK(
@@ -254,7 +260,7 @@ TEST_CASE("each member's mode and keys are listed, and a full keyring stops a ro
   CHECK(eventually([&] { return b.rotate().body.find("keyring is full") != std::string::npos; }));
 }
 
-TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes no key",
+TEST_CASE_METHOD(managed_trio, "a key rotation that fails on one member changes no key",
                  "[operations]") {
   const auto make_read_only = [this] { c.scratch.set_mode(0400); };
   SECTION("a read-only file") {
@@ -263,10 +269,10 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
   SECTION("a file that becomes read-only") {
     before_step("install", make_read_only);
   }
-  SECTION("plain packets are accepted") {
+  SECTION("the encryption mode is accept") {
     c.keys->set_mode(lifering::encryption_mode::accept);
   }
-  SECTION("the key is taken away again") {
+  SECTION("the new key is removed before it is verified") {
     before_step("verify", [this] {
       std::ofstream(c.file) << std::string(64, 'a');
       c.keys->reload().or_throw();
@@ -282,7 +288,8 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
   check_keys(first_key);
 }
 
-TEST_CASE_METHOD(operated_trio, "a degraded component stops a rotation, but moving data doesn't",
+TEST_CASE_METHOD(managed_trio,
+                 "a degraded component blocks a key rotation, but data migration doesn't",
                  "[operations]") {
   lifering::extension(c.member).attach(store, "store");
   lifering::extension(c.member).report(store, {{.available = true, .degraded = true}});
@@ -292,7 +299,8 @@ TEST_CASE_METHOD(operated_trio, "a degraded component stops a rotation, but movi
   CHECK(a.rotate().status == 200);
 }
 
-TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
+TEST_CASE_METHOD(managed_trio, "a key rotation that fails halfway is reverted and can be retried",
+                 "[operations]") {
   before_step("use", [this] { c.scratch.set_mode(0400); });
   CHECK_THAT(a.rotate().body, ContainsSubstring("reverting to the old encryption key"));
   CHECK(b.keys->ids().front() == first_key.front());
@@ -302,7 +310,9 @@ TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated",
   check_keys({a.keys->ids().front()});
 }
 
-TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "[operations]") {
+TEST_CASE_METHOD(managed_trio,
+                 "a member that has left blocks a key rotation unless the rotation is forced",
+                 "[operations]") {
   c.member.leave().or_throw();
   REQUIRE(eventually([this] { return !find_member(a.member, "c"); }));
   CHECK_THAT(a.rotate().body, ContainsSubstring("--force"));
@@ -310,17 +320,20 @@ TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200);
 }
 
-TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was replaced",
+TEST_CASE_METHOD(managed_trio,
+                 "a member that has left and been replaced doesn't block a key rotation",
                  "[operations]") {
   c.member.leave().or_throw();
   c.member.stop();
-  operated_member d(operated_options("d"));
+  managed_member d(managed_options("d"));
   d.member.join(seeds_of(a.member)).or_throw();
   CHECK_THAT(a.rotate().body, ContainsSubstring(R"("members":3,"left":["c"])"));
 }
 
-TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a member is gone",
-                 "[operations][long]") {
+TEST_CASE_METHOD(
+    partitioned_five,
+    "partitioned members still block a key rotation after joins or restarts on this side",
+    "[operations][long]") {
   std::string reason = R"(absent: \"a\" (failed), \"b\" (failed).)";
   SECTION("newcomers") {
     start('f');
@@ -330,49 +343,52 @@ TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a m
   SECTION("one restart after the other") {
     for (const char name : std::string("cde")) {
       start(name);
-      REQUIRE(comes_to_say(name, "all 3 members"));
+      REQUIRE(eventually_contains(name, "all 3 members"));
     }
   }
-  SECTION("all restart at once, and so remember nobody") {
+  SECTION("all restart at the same time, and so lose their tombstones") {
     for (const char name : std::string("cde"))
       all.erase(name);
     for (const char name : std::string("cde"))
       start(name);
     reason = "absent: seed 10.0.0.1:7946 (not responding), seed 10.0.0.2:7946 (not responding).";
   }
-  REQUIRE(comes_to_say('c', R"("well":true)"));
+  REQUIRE(eventually_contains('c', R"("well":true)"));
   const auto first_key = all.at('c').keys->ids();
-  CHECK(comes_to_say('c', reason, {"POST", "/keys/rotate"}));
+  CHECK(eventually_contains('c', reason, {"POST", "/keys/rotate"}));
   CHECK(all.at('c').keys->ids() == first_key);
 
-  overrule_and_rotate();
+  force_leave_and_rotate();
   network.heal();
   for (const char name : std::string("abcde")) {
     const std::string own_key = all.at(name).keys->ids().front();
-    CHECK(
-        comes_to_say(name, "split by an encryption key mismatch (this member uses key " + own_key));
+    CHECK(eventually_contains(
+        name, "split by an encryption key mismatch (this member uses key " + own_key));
   }
 }
 
-TEST_CASE_METHOD(partitioned_five, "a split is a fault only while the other side runs",
+TEST_CASE_METHOD(partitioned_five,
+                 "a split by encryption key is a fault only while the other side is running",
                  "[operations][long]") {
   for (const char name : std::string("cde")) {  // The seeds don't reveal this split.
     start(name, {name == 'c' ? "10.0.0.4" : "10.0.0.3"});
-    REQUIRE(comes_to_say(name, "all 3 members"));
+    REQUIRE(eventually_contains(name, "all 3 members"));
   }
-  overrule_and_rotate();
+  force_leave_and_rotate();
   network.heal();
-  CHECK(comes_to_say('c', R"(at 10.0.0.1:7946 for \"a\")"));
-  CHECK(comes_to_say('c', "\nlifering_cluster_healthy 0", {"GET", "/metrics"}));
-  CHECK(comes_to_say('a', "split by an encryption key mismatch"));
-  overrule_and_rotate();  // The holder of a leaked key can't hold up the next rotation.
+  CHECK(eventually_contains('c', R"(at 10.0.0.1:7946 for \"a\")"));
+  CHECK(eventually_contains('c', "\nlifering_cluster_healthy 0", {"GET", "/metrics"}));
+  CHECK(eventually_contains('a', "split by an encryption key mismatch"));
+  force_leave_and_rotate();  // The holder of a leaked key can't hold up the next rotation.
   all.erase('a');
   all.erase('b');
-  CHECK(comes_to_say('c', R"("well":true)"));
+  CHECK(eventually_contains('c', R"("well":true)"));
 }
 
-TEST_CASE_METHOD(operated_trio, "a silent seed of any join stops a rotation until it is overruled",
-                 "[operations][long]") {
+TEST_CASE_METHOD(
+    managed_trio,
+    "an unresponsive seed from an earlier join blocks a key rotation unless it is forced",
+    "[operations][long]") {
   static_cast<void>(a.member.join({own_host() + ":1"}, 1s));
   REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().empty(); }));
   CHECK_THAT(a.rotate().body, ContainsSubstring("absent: seed " + own_host()));
@@ -380,38 +396,40 @@ TEST_CASE_METHOD(operated_trio, "a silent seed of any join stops a rotation unti
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200);
 }
 
-TEST_CASE_METHOD(operated_trio, "a stranger with another key is no fault of the cluster",
+TEST_CASE_METHOD(managed_trio,
+                 "a non-member with a different encryption key doesn't make the cluster unhealthy",
                  "[operations]") {
-  operated_member stranger(operated_options("stranger"), 'b');
+  managed_member stranger(managed_options("stranger"), 'b');
   CHECK(stranger.member.join(seeds_of(a.member)).error == lifering::errc::wrong_key);
   CHECK_THAT(a.why(seeds_of(stranger.member)[0]), ContainsSubstring("wrong_key"));
   CHECK(eventually([this] { return a.status().find(R"("well":true)") != std::string::npos; }));
 }
 
-TEST_CASE_METHOD(operated_trio, "a rotation stops for a member that only a peer misses",
+TEST_CASE_METHOD(managed_trio, "an absent member that only a peer knows of blocks a key rotation",
                  "[operations]") {
   c.routes.reset();
   lifering::messenger(c.member).on_query("lifering.view", [this](const auto& query) {
     auto replies = messenger(c.member).query({"lifering.view", "", {"b"}}, patience);
-    auto answer = lifering::control::decode_survey_answer(replies.value.responses["b"]).value();
-    answer.absent_ids = {12345};
-    query.respond(encode(answer, query.max_response_size));
+    auto response = lifering::control::decode_health_response(replies.value.responses["b"]).value();
+    response.absent_ids = {12345};
+    query.respond(encode(response, query.max_response_size));
   });
   CHECK(eventually(
       [this] { return a.rotate().body.find("1 member known only to") != std::string::npos; }));
   c.member.stop();
 }
 
-TEST_CASE_METHOD(operated_trio, "a member whose disk hangs in a rotation can still be drained",
+TEST_CASE_METHOD(managed_trio, "a member whose disk hangs in a rotation can still be drained",
                  "[operations][long]") {
-  std::promise<void> mended;
-  before_step("check", [disk = mended.get_future().share()] { disk.wait(); });
+  std::promise<void> unblocked;
+  before_step("check", [disk = unblocked.get_future().share()] { disk.wait(); });
   CHECK(eventually([this] { return a.rotate().status != 200 && has_caused_fault; }));
   (*a.routes)({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}});
   CHECK(eventually([this] { return c.member.self().phase == lifering::member_phase::draining; }));
 }
 
-TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster", "[operations]") {
+TEST_CASE_METHOD(managed_trio, "two concurrent key rotations don't split the cluster",
+                 "[operations]") {
   for (int round = 0; round < 5; ++round) {
     auto other = std::async(std::launch::async, [this] { b.rotate(); });
     a.rotate();
@@ -421,17 +439,18 @@ TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster",
   }
 }
 
-TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins nobody",
+TEST_CASE_METHOD(managed_trio,
+                 "why reports the setting that differs, without joining the inspected process",
                  "[operations]") {
   const auto check = [this](const lifering::options& options, char key_digit, const char* cause) {
-    operated_member other(options, key_digit);
+    managed_member other(options, key_digit);
     CHECK_THAT(a.why(seeds_of(other.member)[0]),
                ContainsSubstring(std::string(R"([{"cause":")") + cause));
     other.member.stop();  // Brings its counters up to date.
     CHECK(stat(other.member, "updates_received") == 0);
   };
   CHECK_THAT(a.why("nobody"), ContainsSubstring(R"("well":false,"findings":[{"cause":"unknown")"));
-  auto options = operated_options(std::string(200, 'n'));
+  auto options = managed_options(std::string(200, 'n'));
   check(options, 'a', "not_joined");
   check(options, 'b', "wrong_key");
   options.placement.vnodes = 7;
@@ -442,22 +461,24 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
              ContainsSubstring("in both directions") && ContainsSubstring(R"("well":true)"));
 }
 
-TEST_CASE("one flag overrides all absences, which the refusal lists", "[operations][long]") {
-  operated_trio trio(failing_options);
-  operated_member& a = trio.a;
+TEST_CASE("a rejected key rotation lists all absent members, and forcing it overrides them all",
+          "[operations][long]") {
+  managed_trio trio(failing_options);
+  managed_member& a = trio.a;
   std::vector<std::string> names;
   for (int i = 0; i < 11; ++i) {  // Lists of names are usually cut after ten.
-    operated_member replaced(failing_options(names.emplace_back("gone" + std::to_string(i))));
+    managed_member replaced(failing_options(names.emplace_back("gone" + std::to_string(i))));
     replaced.member.join(seeds_of(a.member)).or_throw();
     REQUIRE(eventually([&] { return find_member(trio.b.member, names.back()).has_value(); }));
     replaced.member.stop();
   }
   REQUIRE(
       eventually([&] { return lifering::monitor(a.member).tombstones().size() == names.size(); }));
-  std::string refusal;
-  REQUIRE(eventually([&] { return (refusal = a.rotate().body).find("--force") != refusal.npos; }));
+  std::string rejection;
+  REQUIRE(
+      eventually([&] { return (rejection = a.rotate().body).find("--force") != rejection.npos; }));
   for (const std::string& name : names)
-    CHECK_THAT(refusal, ContainsSubstring(name + R"(\" (failed))"));
+    CHECK_THAT(rejection, ContainsSubstring(name + R"(\" (failed))"));
   trio.check_keys(trio.first_key);
   CHECK(eventually([&] {
     return (*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200;
@@ -468,14 +489,14 @@ TEST_CASE("one flag overrides all absences, which the refusal lists", "[operatio
 TEST_CASE("an isolated member advises a force-leave, and can't be forced to rotate",
           "[operations][long]") {
   lifering::testing::network network;
-  std::map<char, operated_member> all;
+  std::map<char, managed_member> all;
   for (const char name : std::string("abc")) {
     auto options = member_options({name});
     options.bind = "10.0.0." + std::to_string(name - 'a' + 1) + ":7946";
     options.seeds = {"10.0.0.1"};
     all.try_emplace(name, network.attach(options));
   }
-  operated_member& a = all.at('a');
+  managed_member& a = all.at('a');
   REQUIRE(eventually([&] { return a.status().find("all 3 members") != std::string::npos; }));
   network.partition({"a"});
   const lifering::monitor monitor(a.member);

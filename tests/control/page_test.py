@@ -49,9 +49,9 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     # A web page can't drain the member, although its request arrives.
     browser.open(cluster.url + "ready")
     browser.await_text("body", '"ready"')
-    assert browser.evaluate("fetch('drain', {method: 'POST', mode: 'no-cors'}).then(answer => answer.status)") == 403
+    assert browser.evaluate("fetch('drain', {method: 'POST', mode: 'no-cors'}).then(response => response.status)") == 403
 
-    # A page that is opened later tells the same story, and fits a phone.
+    # A page that is opened later shows the same events, and fits a phone.
     browser.open(cluster.url, width=360)
     browser.await_text("#events", "victim failed")
     assert browser.evaluate("document.documentElement.scrollWidth") == 360
@@ -74,7 +74,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.await_text("#events", "victim failed")
     eventually(lambda: browser.evaluate("!document.querySelector('#ring .alarm, #members .alarm')"))
 
-    # The metrics of services become tables. The agent has no such service, so the page's request is answered here.
+    # The metrics of services become tables. The agent has no such service, so the page's request is stubbed here.
     metrics = [{"name": f"cache_{name}", "help": "", "labels": labels, "value": value} for name, labels, value in [
         ("fill", {}, 0.256), ("hits", {"cache": "users"}, 1234567), ("hits", {"cache": HOSTILE}, 1),
         ("misses", {"cache": "users"}, 2)]]

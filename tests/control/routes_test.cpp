@@ -1,4 +1,4 @@
-// What each route answers and changes, on members in memory. The fields are those of the guide's
+// What each route returns and changes, on members in memory. The fields are those of the guide's
 // page on HTTP, on which `lifering` and the status page rely.
 #include <deque>
 #include <future>
@@ -9,11 +9,11 @@
 #include "cluster/facade_support.hpp"
 #include "cluster/flapping_cluster.hpp"
 #include "control/event_history.hpp"
-#include "control/json.hpp"
 #include "control/health_query.hpp"
 #include "control/health_response.hpp"
+#include "control/json.hpp"
 #include "support.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace routes_test {
 namespace {
@@ -50,8 +50,9 @@ struct trio {
     return given;
   }
 
-  /// Asks "a" until it doesn't say 503, as it may if the machine stalls.
-  json ask(const std::string& method, const std::string& path, const parameters& query = {}) {
+  /// Sends the request to "a", and retries on status 503, which may occur if the machine stalls.
+  json call_route(const std::string& method, const std::string& path,
+                  const parameters& query = {}) {
     lifering::control::response got;
     eventually([&] { return (got = of_a({method, path, query})).status != 503; });
     INFO(path << ": " << got.body);
@@ -59,46 +60,49 @@ struct trio {
     return json::parse(got.body);
   }
 
-  /// Whether the answer of "a" comes to contain that text.
-  bool comes_to_say(const lifering::control::request& asked, const std::string& part) {
+  /// Whether the response of "a" eventually contains that text.
+  bool eventually_contains(const lifering::control::request& req, const std::string& substring) {
     std::string body;
-    if (eventually([&] { return (body = of_a(asked).body).find(part) != body.npos; })) return true;
-    UNSCOPED_INFO(body << " lacks " << part);
+    if (eventually([&] { return (body = of_a(req).body).find(substring) != body.npos; }))
+      return true;
+    UNSCOPED_INFO(body << " lacks " << substring);
     return false;
   }
 
-  /// Whether /why comes to list these causes.
-  bool comes_to_find(const std::string& target, const texts& causes) {
+  /// Whether /why eventually lists these causes.
+  bool eventually_finds(const std::string& target, const texts& causes) {
     texts found;
-    const auto ask_why = [&] {
-      return column(ask("GET", "/why", {{"target", target}})["findings"], "cause");
+    const auto get_causes = [&] {
+      return column(call_route("GET", "/why", {{"target", target}})["findings"], "cause");
     };
-    if (eventually([&] { return (found = ask_why()) == causes; })) return true;
+    if (eventually([&] { return (found = get_causes()) == causes; })) return true;
     UNSCOPED_INFO(target << ": " << Catch::Detail::stringify(found));
     return false;
   }
 
-  log_memory log;
+  log_recorder log;
   lifering::testing::network network;
   cluster a{options("a")}, b{options("b")}, c{options("c")};
   lifering::control::handler of_a{a}, of_b{b};
 };
 
-TEST_CASE("the views of a ring have its members and their shares, and those that have just gone") {
+TEST_CASE("the ring routes list members and their shares, including members that have just left") {
   trio all;
-  const auto overview = [&](const parameters& query) { return all.ask("GET", "/overview", query); };
+  const auto overview = [&](const parameters& query) {
+    return all.call_route("GET", "/overview", query);
+  };
   CHECK(column(overview({{"ring", "db"}})["members"], "name") == texts{"b", "c"});
-  CHECK(all.ask("GET", "/ring", {{"ring", "db"}})["shares"].size() == 2);
-  const json owner = all.ask("GET", "/owner", {{"key", "k"}, {"ring", "db"}, {"n", "1"}});
+  CHECK(all.call_route("GET", "/ring", {{"ring", "db"}})["shares"].size() == 2);
+  const json owner = all.call_route("GET", "/owner", {{"key", "k"}, {"ring", "db"}, {"n", "1"}});
   CHECK(owner["service"].text() == all.a.ring("db").owner("k")->name + ":5432");
   CHECK(owner["owners"].size() == 1);
-  const json sought = overview({{"find", "c"}});
-  CHECK(sought["matches"].number() == 1);
-  CHECK(column(sought["members"], "name") == texts{"a", "c", "b"});
-  CHECK(sought["rings"][0].text() == "db");
+  const json search_result = overview({{"find", "c"}});
+  CHECK(search_result["matches"].number() == 1);
+  CHECK(column(search_result["members"], "name") == texts{"a", "c", "b"});
+  CHECK(search_result["rings"][0].text() == "db");
   CHECK(overview({{"find", "10.0.0.2:"}})["matches"].number() == 1);
   CHECK(eventually([&] {
-    const json row = all.ask("GET", "/members")["members"][1];
+    const json row = all.call_route("GET", "/members")["members"][1];
     const auto is_unknown = [&](const std::string& field) { return row[field].is_null(); };
     return std::ranges::none_of(texts{"since", "heard", "rtt", "ring"}, is_unknown) &&
            row["ring"].text() == "same" && !row["missing"].boolean();
@@ -106,7 +110,8 @@ TEST_CASE("the views of a ring have its members and their shares, and those that
 
   REQUIRE(all.c.leave(patience));
   REQUIRE(eventually([&] { return monitor(all.a).tombstones().size() == 1; }));
-  CHECK(column(all.ask("GET", "/members")["members"], "state") == texts{"alive", "alive", "left"});
+  CHECK(column(all.call_route("GET", "/members")["members"], "state") ==
+        texts{"alive", "alive", "left"});
   const json rows = overview({{"find", "c"}})["members"];
   CHECK(rows[1]["share"].number() == 0);
   CHECK(rows[1]["missing"].boolean());
@@ -115,21 +120,21 @@ TEST_CASE("the views of a ring have its members and their shares, and those that
 }
 
 TEST_CASE("the overview lists this member, then unhealthy members, then those that don't serve") {
-  lifering::part store;
+  lifering::component store;
   trio all;
-  const auto comes_to_list = [&](const texts& names, const texts& faults) {
+  const auto eventually_lists = [&](const texts& names, const texts& faults) {
     return eventually([&] {
-      const json rows = all.ask("GET", "/overview")["members"];
+      const json rows = all.call_route("GET", "/overview")["members"];
       return column(rows, "name") == names && column(rows, "fault") == faults;
     });
   };
   all.c.drain();
-  CHECK(comes_to_list({"a", "c", "b"}, {"", "", ""}));
+  CHECK(eventually_lists({"a", "c", "b"}, {"", "", ""}));
   const lifering::extension host(all.b);
   host.attach(store, "store");
   host.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
-  CHECK(comes_to_list({"a", "b", "c"}, {"", "degraded", ""}));
-  CHECK(all.ask("GET", "/overview")["suspect"].text() == "b");
+  CHECK(eventually_lists({"a", "b", "c"}, {"", "degraded", ""}));
+  CHECK(all.call_route("GET", "/overview")["suspect"].text() == "b");
 }
 
 /// For a cluster whose first member is the seed of all others, which join one at a time.
@@ -156,7 +161,7 @@ struct seed_of_many {
 TEST_CASE_METHOD(seed_of_many, "the overview has 200 rows, and counts the other members",
                  "[long]") {
   cluster a(options("a"));
-  set_ring_gather(a, 0ms);
+  set_ring_coalescing_time(a, 0ms);
   const lifering::control::handler routes(a);
   a.start();
   for (int number = 100; number < 305; ++number)
@@ -164,41 +169,42 @@ TEST_CASE_METHOD(seed_of_many, "the overview has 200 rows, and counts the other 
   const auto overview = [&](const char* search) {
     return json::parse(routes({"GET", "/overview", {{"find", search}, {"wait", "0"}}}).body);
   };
-  json sought;
+  json search_result;
   const auto total = [&](const char* list, const char* field) {
     double sum = 0;
-    for (const json& each : sought[list].items())
+    for (const json& each : search_result[list].items())
       sum += each[field].number();
     return sum;
   };
   REQUIRE(eventually([&] {  // Members keep failing meanwhile.
-    sought = overview("m3");
+    search_result = overview("m3");
     return total("others", "count") == 6 &&
            total("members", "share") + total("others", "share") == 1 &&
            total("members", "full_share") + total("others", "full_share") == 1;
   }));
-  const texts names = column(sought["members"], "name");
+  const texts names = column(search_result["members"], "name");
   REQUIRE(names.size() == 200);
   CHECK(texts(names.begin(), names.begin() + 6) ==
         texts{"a", "m300", "m301", "m302", "m303", "m304"});
-  CHECK(sought["others"][0]["zone"].text() == "z");
+  CHECK(search_result["others"][0]["zone"].text() == "z");
   CHECK(eventually([&] { return overview("m")["matches"].number() == 205; }));
   a.stop();
 }
 
-TEST_CASE_METHOD(seed_of_many,
-                 "the history has the time of a change of state for a limited number of members") {
+TEST_CASE_METHOD(
+    seed_of_many,
+    "the event history keeps the time of the last state change for a limited number of members") {
   auto given = options("a");
   given.limits.members = 3;
   given.limits.tombstones = 16;
   cluster a(given);
-  set_ring_gather(a, 0ms);
+  set_ring_coalescing_time(a, 0ms);
   const lifering::control::event_history history(a);
   a.start();
-  const auto await_event = [&](const std::string& part) {
+  const auto await_event = [&](const std::string& substring) {
     REQUIRE(eventually([&] {
       std::uint64_t position = 0;
-      return history.read(position, 0ms).find(part) != std::string::npos;
+      return history.read(position, 0ms).find(substring) != std::string::npos;
     }));
   };
   const auto first = add(a, "first");
@@ -222,16 +228,17 @@ TEST_CASE_METHOD(seed_of_many,
   CHECK(!history.changed_at("first"));
 }
 
-TEST_CASE("the default ring is the one that half of the members with keys ask for") {
+TEST_CASE(
+    "a service ring becomes the default ring once half of the key-owning members request it") {
   trio all;
   all.a.update({.services = {{std::string(lifering::default_ring_service), "db"}}});
-  CHECK(all.ask("GET", "/ring")["shares"].size() == 3);
-  CHECK(all.ask("GET", "/overview")["rings"].size() == 1);
+  CHECK(all.call_route("GET", "/ring")["shares"].size() == 3);
+  CHECK(all.call_route("GET", "/overview")["rings"].size() == 1);
   all.c.drain();
-  CHECK(eventually([&] { return all.ask("GET", "/ring")["shares"].size() == 2; }));
+  CHECK(eventually([&] { return all.call_route("GET", "/ring")["shares"].size() == 2; }));
 }
 
-TEST_CASE("a member and each kind of event have their fields in JSON") {
+TEST_CASE("members and each kind of event are serialized with the expected JSON fields") {
   using namespace lifering;
   // clang-format off
   const member subject{"a", 2, 3, member_state::suspect, member_phase::draining,
@@ -256,20 +263,22 @@ TEST_CASE("a member and each kind of event have their fields in JSON") {
     CHECK(control::serialize(row.first) == R"({"event":)" + row.second + R"(,"number":7})");
 }
 
-TEST_CASE("the routes that change this member say what they have achieved") {
+TEST_CASE("the join, drain and leave routes report their results") {
   trio all;
-  all.ask("POST", "/log", {{"level", "warning"}});
-  const json joined = all.ask("POST", "/join", {{"seed", "10.0.0.9," + seeds_of(all.b).at(0)}});
+  all.call_route("POST", "/log", {{"level", "warning"}});
+  const json joined =
+      all.call_route("POST", "/join", {{"seed", "10.0.0.9," + seeds_of(all.b).at(0)}});
   CHECK(joined["responded"].number() == 1);
   CHECK(joined["members"].number() == 3);
-  CHECK(eventually([&] { return all.log.says("from the application: POST /join?seed="); }));
+  CHECK(eventually([&] { return all.log.contains("from the application: POST /join?seed="); }));
   CHECK(all.of_a({"POST", "/drain", {{"wait", "false"}}, "{}"}).body ==
         "{\"name\":\"a\",\"phase\":\"draining\"}\n");
   all.a.serve();
   REQUIRE(all.a.await_agreement(patience));
 
   const freezer frozen(all.c);
-  CHECK(all.ask("POST", "/leave", {{"timeout_ms", "50"}})["lagging"].items().back().text() == "c");
+  CHECK(all.call_route("POST", "/leave", {{"timeout_ms", "50"}})["lagging"].items().back().text() ==
+        "c");
   all.a.stop();
   CHECK(all.of_a({"POST", "/drain"}).status == 409);
   const auto stream = all.of_a({"GET", "/events", {{"last", "1"}}});
@@ -284,12 +293,12 @@ TEST_CASE("status and why explain a damped member until the operator uncordons i
   const lifering::control::handler damped(all.flapper());
   const std::string reason =
       R"(\"i\" is drained by flap damping because it failed repeatedly (for another )";
-  for (const auto* asked : {&handle, &damped}) {
+  for (const auto* routes : {&handle, &damped}) {
     CHECK(eventually([&] {
-      return (*asked)({"GET", "/status"}).body.find(reason) != reason.npos;
+      return (*routes)({"GET", "/status"}).body.find(reason) != reason.npos;
     }));
     CHECK(eventually([&] {
-      return (*asked)({"GET", "/why", {{"target", "i"}}}).body.find(reason) != reason.npos;
+      return (*routes)({"GET", "/why", {{"target", "i"}}}).body.find(reason) != reason.npos;
     }));
   }
   CHECK(eventually([&] {  // If the machine stalls, the query times out.
@@ -299,14 +308,15 @@ TEST_CASE("status and why explain a damped member until the operator uncordons i
   CHECK(eventually([&] { return handle({"GET", "/status"}).body.find(reason) == reason.npos; }));
 }
 
-TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second", "[long]") {
+TEST_CASE("scrapes detect a fault on any member, and query at most 32 members per second",
+          "[long]") {
   struct watched {
     explicit watched(const lifering::options& given) : member(given) {}
     cluster member;
     lifering::control::handler routes{member};
   };
-  std::atomic<int> questions = 0;
-  lifering::part store, counter;
+  std::atomic<int> query_count = 0;
+  lifering::component store, counter;
   lifering::testing::network network;
   std::deque<watched> all;
   for (int i = 10; i < 50; ++i) {
@@ -314,52 +324,53 @@ TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second"
     options.placement.segments = 12;
     cluster& added = all.emplace_back(options).member;
     lifering::extension(added).attach(counter);
-    lifering::extension(added).on_operator_query(
-        counter, "lifering.view",
-        [&](const lifering::incoming_query& asked) { questions += asked.payload == "routine"; });
+    lifering::extension(added).on_operator_query(counter, "lifering.view",
+                                                 [&](const lifering::incoming_query& incoming) {
+                                                   query_count += incoming.payload == "routine";
+                                                 });
     added.start();
   }
   for (watched& each : all)
     REQUIRE(monitor(each.member).wait_for(all.size(), patience));
   const auto began = std::chrono::steady_clock::now();
-  const auto scrape_comes_to_say = [&](const std::string& line) {
+  const auto scrape_eventually_contains = [&](const std::string& line) {
     return eventually([&] {
       return all[0].routes({"GET", "/metrics"}).body.find('\n' + line) != std::string::npos;
     });
   };
-  // The gauge is also 0 until the first sample has answered, which must not pass for the fault.
-  REQUIRE(scrape_comes_to_say("lifering_cluster_healthy 1"));
+  // The gauge is also 0 until the first sample has responded, which must not pass for the fault.
+  REQUIRE(scrape_eventually_contains("lifering_cluster_healthy 1"));
   const lifering::extension last(all.back().member);  // It is not in the first sample.
   last.attach(store, "store");
   last.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
   CHECK_THAT(all.back().routes({"GET", "/metrics"}).body,
              ContainsSubstring("\nlifering_member_healthy 0"));
-  CHECK(scrape_comes_to_say("lifering_cluster_healthy 0"));
+  CHECK(scrape_eventually_contains("lifering_cluster_healthy 0"));
   last.detach(store);
-  CHECK(scrape_comes_to_say("lifering_cluster_healthy 1"));
-  const int asked = questions;
-  CHECK(asked > 32);
-  CHECK(asked <= 32 * (2 + (std::chrono::steady_clock::now() - began) / 1s));
+  CHECK(scrape_eventually_contains("lifering_cluster_healthy 1"));
+  const int queries_seen = query_count;
+  CHECK(queries_seen > 32);
+  CHECK(queries_seen <= 32 * (2 + (std::chrono::steady_clock::now() - began) / 1s));
 }
 
-TEST_CASE("pins and dedications are made, listed and undone on the ring that is named") {
+TEST_CASE("pins and dedications are created, listed and removed on the specified ring") {
   trio all;
-  CHECK(all.ask("POST", "/pin", {{"key", "\xff"}, {"member", "a"}})["owner"].text() == "a");
-  all.ask("POST", "/pin", {{"key", "ø"}, {"member", "c"}, {"ring", "db"}});
-  all.ask("POST", "/dedicate", {{"member", "b"}});
-  const json listed = all.ask("GET", "/pins");
+  CHECK(all.call_route("POST", "/pin", {{"key", "\xff"}, {"member", "a"}})["owner"].text() == "a");
+  all.call_route("POST", "/pin", {{"key", "ø"}, {"member", "c"}, {"ring", "db"}});
+  all.call_route("POST", "/dedicate", {{"member", "b"}});
+  const json listed = all.call_route("GET", "/pins");
   CHECK(column(listed["pins"], "key") == texts{"\\xff", "ø"});
   CHECK(column(listed["pins"], "ring") == texts{"", "db"});
   CHECK(column(listed["pins"], "owner") == texts{"a", "c"});
   CHECK(listed["dedicated"][0].text() == "b");
   CHECK(stat(all.a, "routing_dedicated") == 1);
-  CHECK(column(all.ask("GET", "/pins", {{"ring", "db"}})["pins"], "member") == texts{"c"});
+  CHECK(column(all.call_route("GET", "/pins", {{"ring", "db"}})["pins"], "member") == texts{"c"});
 
-  CHECK(!all.ask("POST", "/unpin", {{"key", "ø"}})["was_pinned"].boolean());
-  CHECK(all.ask("POST", "/unpin", {{"key", "ø"}, {"ring", "db"}})["was_pinned"].boolean());
-  all.ask("POST", "/dedicate", {{"member", "b"}, {"off", "true"}});
-  CHECK(all.ask("GET", "/pins")["pins"].size() == 1);
-  CHECK(all.ask("GET", "/pins")["dedicated"].size() == 0);
+  CHECK(!all.call_route("POST", "/unpin", {{"key", "ø"}})["was_pinned"].boolean());
+  CHECK(all.call_route("POST", "/unpin", {{"key", "ø"}, {"ring", "db"}})["was_pinned"].boolean());
+  all.call_route("POST", "/dedicate", {{"member", "b"}, {"off", "true"}});
+  CHECK(all.call_route("GET", "/pins")["pins"].size() == 1);
+  CHECK(all.call_route("GET", "/pins")["dedicated"].size() == 0);
 
   const freezer frozen(all.c);
   const auto unconfirmed = [&] {
@@ -367,19 +378,20 @@ TEST_CASE("pins and dedications are made, listed and undone on the ring that is 
   };
   CHECK(unconfirmed().status == 503);
   CHECK(eventually([&] { return unconfirmed().body.find(R"(\"c\")") != std::string::npos; }));
-  const auto unanswered = all.of_a({"POST", "/dedicate", {{"member", "c"}, {"timeout_ms", "20"}}});
-  CHECK_THAT(unanswered.body, ContainsSubstring("timed out waiting for a response from member"));
+  const auto timed_out = all.of_a({"POST", "/dedicate", {{"member", "c"}, {"timeout_ms", "20"}}});
+  CHECK_THAT(timed_out.body, ContainsSubstring("timed out waiting for a response from member"));
 }
 
-TEST_CASE("a member changes the phase of another, but not in a later epoch") {
+TEST_CASE("POST /phase changes a peer's phase, and the peer rejects a command for an older epoch") {
   trio all;
   monitor(all.b).set_log_level(lifering::log_level::warning);
   for (const member_phase phase : {member_phase::draining, member_phase::serving}) {
-    all.ask("POST", "/phase", {{"name", "b"}, {"phase", std::string(to_string(phase))}});
+    all.call_route("POST", "/phase", {{"name", "b"}, {"phase", std::string(to_string(phase))}});
     CHECK(all.b.self().phase == phase);
     const std::string logged = phase == member_phase::serving ? ": uncordon" : ": drain";
-    CHECK(eventually([&] { return all.log.says(R"(the member "a" at 10.0.0.1:7946)" + logged); }));
-    CHECK(all.ask("GET", "/confirmed", {{"name", "b"}})["phase"].text() == to_string(phase));
+    CHECK(eventually(
+        [&] { return all.log.contains(R"(the member "a" at 10.0.0.1:7946)" + logged); }));
+    CHECK(all.call_route("GET", "/confirmed", {{"name", "b"}})["phase"].text() == to_string(phase));
     CHECK(all.c.ring().size() == (phase == member_phase::serving ? 3 : 2));
   }
   const std::string late = "draining " + std::to_string(all.b.self().epoch - 1);
@@ -403,8 +415,8 @@ TEST_CASE("a member changes the phase of another, but not in a later epoch") {
   CHECK(all.of_a({"POST", "/balancer/pause"}).status == 503);
 }
 
-TEST_CASE("what the components and the balancers of any member report reaches the operator") {
-  struct holder : lifering::part {
+TEST_CASE("reports from any member's components and balancer appear in the control routes") {
+  struct holder : lifering::component {
     std::optional<lifering::held_keys> list_keys(std::size_t limit) override {
       return {{"jobs", limit + 1, {{"\xff", "releasing", 1500ms, 2, true}}}};
     }
@@ -418,78 +430,86 @@ TEST_CASE("what the components and the balancers of any member report reaches th
                 R"([{"key":"\\xff","stage":"releasing","age":1.5,"guards":2,"stuck":true}]}]})"));
 
   for (cluster* each : {&all.b, &all.c}) {
-    const auto balancer = [paused = false](const lifering::incoming_query& asked) mutable {
-      if (asked.payload != "status") paused = asked.payload == "pause";
-      asked.respond(paused ? "is paused" : "");
+    const auto balancer = [paused = false](const lifering::incoming_query& incoming) mutable {
+      if (incoming.payload != "status") paused = incoming.payload == "pause";
+      incoming.respond(paused ? "is paused" : "");
     };
     messenger(*each).on_query("lifering.balancer.operator", balancer);
   }
-  CHECK(all.ask("POST", "/balancer/pause")["members"].number() == 2);
+  CHECK(all.call_route("POST", "/balancer/pause")["members"].number() == 2);
   const lifering::extension host(all.b);
   host.report(jobs, {{.available = false, .waiting_for = {"c"}, .summary = "2 keys"}});
   host.set_segment_bits("db", 2).or_throw();
-  for (const char* part : {R"("report":"jobs: 2 keys, not serving, waiting for \"c\"")",
-                           R"(The balancer of \"b\" and \"c\" is paused.)",
-                           R"(\"db\" has 4 shards)", "shard_bits = 7"})
-    CHECK(all.comes_to_say({"GET", "/status"}, part));
-  all.ask("POST", "/balancer/resume");
-  CHECK(all.ask("GET", "/status")["balancer"].size() == 0);
+  for (const char* substring : {R"("report":"jobs: 2 keys, not serving, waiting for \"c\"")",
+                                R"(The balancer of \"b\" and \"c\" is paused.)",
+                                R"(\"db\" has 4 shards)", "shard_bits = 7"})
+    CHECK(all.eventually_contains({"GET", "/status"}, substring));
+  all.call_route("POST", "/balancer/resume");
+  CHECK(all.call_route("GET", "/status")["balancer"].size() == 0);
 }
 
-using lifering::control::reachability, lifering::control::survey_answer;
+using lifering::control::reachability, lifering::control::health_response;
 
-/// One member's answer to a query.
-std::string answer_of(cluster& asker, const std::string& name, const char* topic,
-                      const std::string& payload) {
-  return messenger(asker).query({topic, payload, {name}}, patience).or_throw().responses.at(name);
+/// One member's response to a query.
+std::string response_of(cluster& requester, const std::string& name, const char* topic,
+                        const std::string& payload) {
+  return messenger(requester)
+      .query({topic, payload, {name}}, patience)
+      .or_throw()
+      .responses.at(name);
 }
 
-survey_answer survey_of_b(trio& all, const std::string& depth) {
-  return lifering::control::decode_survey_answer(answer_of(all.a, "b", "lifering.view", depth))
+health_response health_of_b(trio& all, const std::string& depth) {
+  return lifering::control::decode_health_response(response_of(all.a, "b", "lifering.view", depth))
       .value();
 }
 
-/// Lets a member without routes answer the queries of one topic with a fixed text.
-lifering::listener answer_always(cluster& member, const char* topic, const std::string& text) {
+/// Makes a member without routes respond to the queries of one topic with a fixed text.
+lifering::listener always_respond(cluster& member, const char* topic, const std::string& text) {
   return messenger(member).on_query(
-      topic, [text](const lifering::incoming_query& asked) { asked.respond(text); });
+      topic, [text](const lifering::incoming_query& incoming) { incoming.respond(text); });
 }
 
-TEST_CASE("a member answers a survey with its condition, and tries a path only if it is asked to") {
-  lifering::part jobs, store;
+TEST_CASE(
+    "a health response has the member's condition, and a path test only if the query requests "
+    "one") {
+  lifering::component jobs, store;
   trio all;
   const lifering::extension host(all.b);
   host.attach(jobs, "jobs");
   host.attach(store, "store");
   host.report(jobs, {{.summary = "1"}});
   host.report(store, {{.settled_in = member_phase::serving, .summary = "2", .degraded = true}});
-  answer_always(all.b, "lifering.balancer.operator", "is paused");
-  const auto comes_to_answer = [&](const char* depth, survey_answer expected) {
+  always_respond(all.b, "lifering.balancer.operator", "is paused");
+  const auto eventually_responds_with = [&](const char* depth, health_response expected) {
     expected.condition = {
         .is_rebalancing = true, .is_degraded = true, .component_reports = "jobs: 1; store: 2"};
     return eventually([&] {
-      const survey_answer answer = survey_of_b(all, depth);
-      expected.view_checksum = answer.view_checksum;
-      return answer == expected;
+      const health_response response = health_of_b(all, depth);
+      expected.view_checksum = response.view_checksum;
+      return response == expected;
     });
   };
-  CHECK(comes_to_answer("any", {}));
-  CHECK(comes_to_answer("full", {.next_member = {true, true}, .balancer_status = "is paused"}));
-  CHECK(comes_to_answer("routine", {.next_member = {true, true}, .balancer_status = "is paused"}));
+  CHECK(eventually_responds_with("any", {}));
+  CHECK(eventually_responds_with("full",
+                                 {.next_member = {true, true}, .balancer_status = "is paused"}));
+  CHECK(eventually_responds_with("routine",
+                                 {.next_member = {true, true}, .balancer_status = "is paused"}));
   REQUIRE(all.c.leave(patience));
-  CHECK(comes_to_answer("any", {.absent_ids = {lifering::crc32("c")}}));
+  CHECK(eventually_responds_with("any", {.absent_ids = {lifering::crc32("c")}}));
 }
 
-TEST_CASE("a member whose answers can't be read is judged like one without routes") {
+TEST_CASE(
+    "a member with a malformed health response is treated like one without a control handler") {
   trio all;
-  answer_always(all.c, "lifering.view", "\xff");
-  CHECK(all.comes_to_say({"GET", "/status"}, "Healthy: all 3 members"));
+  always_respond(all.c, "lifering.view", "\xff");
+  CHECK(all.eventually_contains({"GET", "/status"}, "Healthy: all 3 members"));
 }
 
-TEST_CASE("status names a path that fails twice, and the protocol that is blocked on it") {
+TEST_CASE("status reports a path that fails twice, and the protocol that is blocked on it") {
   trio all;
-  const survey_answer without_path = survey_of_b(all, "");
-  answer_always(all.c, "lifering.view", encode(without_path, 100));
+  const health_response without_path = health_of_b(all, "");
+  always_respond(all.c, "lifering.view", encode(without_path, 100));
   const std::pair<reachability, texts> rows[] = {
       {{.tcp = true}, {R"(UDP is blocked between "c" and "a")"}},
       {{.udp = true}, {R"(TCP is blocked between "c" and "a")"}},
@@ -497,10 +517,10 @@ TEST_CASE("status names a path that fails twice, and the protocol that is blocke
       {{true, true}, {}}};
   for (const auto& row : rows) {
     CAPTURE(row.first.udp, row.first.tcp);
-    const auto second_try = answer_always(all.c, "lifering.reach", encode(row.first));
+    const auto second_try = always_respond(all.c, "lifering.reach", encode(row.first));
     CHECK(eventually([&] {
       texts problems;
-      for (const json& each : all.ask("GET", "/status")["problems"].items())
+      for (const json& each : all.call_route("GET", "/status")["problems"].items())
         problems.push_back(each.text());
       return problems == row.second;
     }));
@@ -523,7 +543,7 @@ TEST_CASE("a blocked path of a member with the TCP transport is always reported 
   REQUIRE(monitor(a).wait_for(2, patience));
   for (const reachability reach : {reachability{.tcp = true}, {.udp = true}, {}}) {
     CAPTURE(reach.udp, reach.tcp);
-    const auto second_try = answer_always(b, "lifering.reach", encode(reach));
+    const auto second_try = always_respond(b, "lifering.reach", encode(reach));
     std::optional<lifering::control::blocked_path> blocked;
     // If the machine stalls, the query times out, and no path is reported.
     REQUIRE(eventually([&] {
@@ -535,62 +555,68 @@ TEST_CASE("a blocked path of a member with the TCP transport is always reported 
   }
 }
 
-TEST_CASE("a survey asks again while a view differs, and keeps what only the first answer has") {
+TEST_CASE(
+    "a health query is repeated while views differ, and keeps the first path and balancer "
+    "results") {
   trio all;
-  const std::string view = encode(survey_of_b(all, ""), 100);
+  const std::string view = encode(health_of_b(all, ""), 100);
   static const std::string outdated = encode(
-      survey_answer{
+      health_response{
           .view_checksum = 1, .next_member = {true, true}, .balancer_status = "is paused"},
       100);
-  const auto late = messenger(all.c).on_query("lifering.view", [view](const auto& asked) {
-    asked.respond(asked.payload.empty() ? view : outdated);
+  const auto late = messenger(all.c).on_query("lifering.view", [view](const auto& incoming) {
+    incoming.respond(incoming.payload.empty() ? view : outdated);
   });
-  // The path counts as blocked only if the survey has forgotten that it works.
-  answer_always(all.c, "lifering.reach", encode(reachability{}));
+  // The path counts as blocked only if the health query has forgotten that it works.
+  always_respond(all.c, "lifering.reach", encode(reachability{}));
   CHECK(eventually([&] {
-    const json status = all.ask("GET", "/status");
+    const json status = all.call_route("GET", "/status");
     return status["well"].boolean() && !status["changing"].boolean() &&
            status["balancer"].size() == 1;
   }));
   late.remove();
-  messenger(all.c).on_query("lifering.view", [&all, weight = 1](const auto& asked) mutable {
-    if (asked.payload == "full") all.c.update({.weight = ++weight});
-    asked.respond(outdated);
+  messenger(all.c).on_query("lifering.view", [&all, weight = 1](const auto& incoming) mutable {
+    if (incoming.payload == "full") all.c.update({.weight = ++weight});
+    incoming.respond(outdated);
   });
-  CHECK(all.comes_to_say({"GET", "/status"}, "(the cluster is still changing)"));
+  CHECK(all.eventually_contains({"GET", "/status"}, "(the cluster is still changing)"));
   all.c.stop();
 }
 
-TEST_CASE("an application's fault is the cluster's, with or without routes, but a drain is not") {
+TEST_CASE(
+    "an unhealthy application on any member makes the cluster unhealthy, but a drain doesn't") {
   trio all;
   all.c.drain();
-  CHECK(all.comes_to_say({"GET", "/status"}, "Healthy: all 3 members"));
-  for (cluster* sick : {&all.a, &all.b, &all.c}) {
-    INFO(sick->name());
-    monitor(*sick).set_health(false);
-    CHECK(all.comes_to_say({"GET", "/status"}, R"("unhealthy":[")" + sick->name() + "\"]"));
-    CHECK(all.comes_to_say({"GET", "/overview"}, "is reported unhealthy by its application"));
-    CHECK(all.comes_to_say({"GET", "/metrics"}, "\nlifering_cluster_healthy 0"));
-    CHECK(all.comes_to_say({"GET", "/metrics"}, std::string("\nlifering_member_healthy ") +
-                                                    (sick == &all.a ? '0' : '1')));
-    CHECK(all.comes_to_find(sick->name(), {"unhealthy"}));
-    monitor(*sick).set_health(true);
-    CHECK(all.comes_to_say({"GET", "/status"}, R"("well":true)"));
+  CHECK(all.eventually_contains({"GET", "/status"}, "Healthy: all 3 members"));
+  for (cluster* unhealthy : {&all.a, &all.b, &all.c}) {
+    INFO(unhealthy->name());
+    monitor(*unhealthy).set_health(false);
+    CHECK(all.eventually_contains({"GET", "/status"},
+                                  R"("unhealthy":[")" + unhealthy->name() + "\"]"));
+    CHECK(
+        all.eventually_contains({"GET", "/overview"}, "is reported unhealthy by its application"));
+    CHECK(all.eventually_contains({"GET", "/metrics"}, "\nlifering_cluster_healthy 0"));
+    CHECK(all.eventually_contains({"GET", "/metrics"}, std::string("\nlifering_member_healthy ") +
+                                                           (unhealthy == &all.a ? '0' : '1')));
+    CHECK(all.eventually_finds(unhealthy->name(), {"unhealthy"}));
+    monitor(*unhealthy).set_health(true);
+    CHECK(all.eventually_contains({"GET", "/status"}, R"("well":true)"));
   }
 }
 
-TEST_CASE("the cluster is not healthy before a member has answered") {
+TEST_CASE("the cluster is reported as unhealthy until the first health responses arrive") {
   trio all;
-  std::optional<freezer> frozen(all.b);  // Otherwise the survey could end before the scrape does.
+  std::optional<freezer> frozen(
+      all.b);  // Otherwise the health query could end before the scrape does.
   CHECK_THAT(all.of_a({"GET", "/metrics"}).body, ContainsSubstring("\nlifering_cluster_healthy 0"));
   frozen.reset();
-  CHECK(all.comes_to_say({"GET", "/metrics"}, "\nlifering_cluster_healthy 1"));
+  CHECK(all.eventually_contains({"GET", "/metrics"}, "\nlifering_cluster_healthy 1"));
 }
 
 TEST_CASE("the operator's commands work on members whose listeners and callbacks hang", "[long]") {
   trio all;
-  std::promise<void> mended;  // Its destructor lets the members go on.
-  const auto hang = [disk = mended.get_future().share()](const auto&) { disk.wait(); };
+  std::promise<void> unblocked;  // Its destructor lets the members continue.
+  const auto hang = [disk = unblocked.get_future().share()](const auto&) { disk.wait(); };
   const bool is_listener = GENERATE(true, false);
   CAPTURE(is_listener);
   for (cluster* each : {&all.a, &all.b}) {
@@ -602,24 +628,24 @@ TEST_CASE("the operator's commands work on members whose listeners and callbacks
     each->update({.metadata = "x"}, hang);
   }
   // These are more than a member lets wait for its application.
-  for (cluster* asker : {&all.b, &all.c}) {
+  for (cluster* requester : {&all.b, &all.c}) {
     for (int i = 0; i < 100 && is_listener; ++i)
-      lifering::extension(*asker).notify({"work", "", {"a", "b"}}, 1s);
+      lifering::extension(*requester).notify({"work", "", {"a", "b"}}, 1s);
   }
-  CHECK(all.comes_to_say({"GET", "/status"}, R"("stalled":["a","b"])"));
-  CHECK(all.comes_to_find("b", {"stalled"}));
+  CHECK(all.eventually_contains({"GET", "/status"}, R"("stalled":["a","b"])"));
+  CHECK(all.eventually_finds("b", {"stalled"}));
   for (const std::string phase : {"draining", "serving"}) {
-    all.ask("POST", "/phase", {{"name", "b"}, {"phase", phase}});
-    CHECK(all.ask("GET", "/confirmed", {{"name", "b"}})["phase"].text() == phase);
+    all.call_route("POST", "/phase", {{"name", "b"}, {"phase", phase}});
+    CHECK(all.call_route("GET", "/confirmed", {{"name", "b"}})["phase"].text() == phase);
     CHECK(all.c.ring().size() == (phase == "serving" ? 3 : 2));
   }
-  CHECK(all.ask("POST", "/pin", {{"key", "k"}, {"member", "b"}})["owner"].text() == "b");
-  CHECK(all.comes_to_say({"GET", "/keys"}, R"({"name":"b","encryption":"off")"));
-  CHECK(all.ask("POST", "/drain", {{"wait", ""}})["phase"].text() == "draining");
+  CHECK(all.call_route("POST", "/pin", {{"key", "k"}, {"member", "b"}})["owner"].text() == "b");
+  CHECK(all.eventually_contains({"GET", "/keys"}, R"({"name":"b","encryption":"off")"));
+  CHECK(all.call_route("POST", "/drain", {{"wait", ""}})["phase"].text() == "draining");
   CHECK(all.of_b({"POST", "/leave"}).status == 200);
-  CHECK(all.comes_to_say({"GET", "/status"}, R"("stalled":["a"])"));
-  mended.set_value();
-  CHECK(all.comes_to_say({"GET", "/status"}, R"("well":true)"));
+  CHECK(all.eventually_contains({"GET", "/status"}, R"("stalled":["a"])"));
+  unblocked.set_value();
+  CHECK(all.eventually_contains({"GET", "/status"}, R"("well":true)"));
 }
 
 TEST_CASE("a member declines a query that it can't carry out") {
@@ -630,30 +656,32 @@ TEST_CASE("a member declines a query that it can't carry out") {
       {"lifering.confirmed", "soon", false},
       {"lifering.reach", "c", true},
       {"lifering.reach", "nobody", false}};
-  for (const auto& [topic, payload, is_answered] : rows) {
+  for (const auto& [topic, payload, expects_response] : rows) {
     INFO(topic << ' ' << payload);
     const auto replies = messenger(all.a).query({topic, payload, {"b"}}, patience).or_throw();
-    CHECK((is_answered ? replies.responses.size() : replies.declined.size()) == 1);
+    CHECK((expects_response ? replies.responses.size() : replies.declined.size()) == 1);
   }
 }
 
-TEST_CASE("the operator learns which member has restarted, lacks a key or does not answer") {
+TEST_CASE(
+    "the routes report a member that has restarted, lacks an encryption key or is unresponsive") {
   trio all;
-  answer_always(all.c, "lifering.phase", "restarted");
-  CHECK(all.comes_to_say({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}},
-                         R"(\"c\" restarted before it received the command)"));
+  always_respond(all.c, "lifering.phase", "restarted");
+  CHECK(all.eventually_contains({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}},
+                                R"(\"c\" restarted before it received the command)"));
   for (const std::string mode : {"off", "accept"}) {
-    const auto keys = answer_always(all.c, "lifering.keys",
-                                    R"({"ids":["k","l"],"problem":"","mode":")" + mode + "\"}");
-    CHECK(all.comes_to_say({"GET", "/keys"},
-                           R"({"name":"b","encryption":"off","keys":[],"problem":")" +
-                               std::string(mode == "off" ? "" : "missing encryption key k") +
-                               "\"}"));
+    const auto keys = always_respond(all.c, "lifering.keys",
+                                     R"({"ids":["k","l"],"problem":"","mode":")" + mode + "\"}");
+    CHECK(all.eventually_contains({"GET", "/keys"},
+                                  R"({"name":"b","encryption":"off","keys":[],"problem":")" +
+                                      std::string(mode == "off" ? "" : "missing encryption key k") +
+                                      "\"}"));
     keys.remove();
   }
   const freezer frozen(all.c);
-  CHECK(all.comes_to_say({"GET", "/confirmed", {{"name", "c"}, {"timeout_ms", "1"}}},
-                         R"(have applied the latest update from \"c\": \"c\" is not responding)"));
+  CHECK(all.eventually_contains(
+      {"GET", "/confirmed", {{"name", "c"}, {"timeout_ms", "1"}}},
+      R"(have applied the latest update from \"c\": \"c\" is not responding)"));
 }
 
 TEST_CASE("a member logs the steps of a rotation that change its keys, and no others") {
@@ -661,8 +689,8 @@ TEST_CASE("a member logs the steps of a rotation that change its keys, and no ot
   monitor(all.b).set_log_level(lifering::log_level::warning);
   for (const char* step : {"list", "check", "verify k", "confirm k", "install k", "discard k",
                            "use k", "revert k", "retire k"})
-    answer_of(all.a, "b", "lifering.keys", step);
-  REQUIRE(eventually([&] { return all.log.says(": keys retire"); }));
+    response_of(all.a, "b", "lifering.keys", step);
+  REQUIRE(eventually([&] { return all.log.contains(": keys retire"); }));
   texts steps;
   for (const std::string& line : all.log.lines())
     if (line.find(": keys ") != line.npos) steps.push_back(line.substr(line.rfind(' ') + 1));
@@ -670,7 +698,8 @@ TEST_CASE("a member logs the steps of a rotation that change its keys, and no ot
 }
 
 TEST_CASE(
-    "why asks the target and the first two other members, and status keeps its blocked path") {
+    "why queries the target and two peers, and status then reports the blocked path that it "
+    "found") {
   trio all;
   cluster d(all.options("d")), e(all.options("e"));
   for (cluster* each : {&d, &e})
@@ -691,14 +720,15 @@ TEST_CASE(
   for (const row& each : rows) {
     std::vector<lifering::listener> listeners;
     for (cluster* peer : {&all.c, &d, &e}) {
-      const auto answer = [paths = each.blocked_paths, name = peer->name()](const auto& asked) {
-        const std::string path = name + (asked.payload == name ? asked.from : asked.payload);
-        asked.respond(encode(reachability{.udp = true, .tcp = paths.find(path) == paths.npos}));
+      const auto respond = [paths = each.blocked_paths, name = peer->name()](const auto& incoming) {
+        const std::string path =
+            name + (incoming.payload == name ? incoming.from : incoming.payload);
+        incoming.respond(encode(reachability{.udp = true, .tcp = paths.find(path) == paths.npos}));
       };
-      listeners.push_back(messenger(*peer).on_query("lifering.reach", answer));
+      listeners.push_back(messenger(*peer).on_query("lifering.reach", respond));
     }
-    CHECK(all.comes_to_say({"GET", "/why", {{"target", each.target}}}, each.finding));
-    CHECK(all.comes_to_find(each.target, {"tcp_blocked", "blocked"}));
+    CHECK(all.eventually_contains({"GET", "/why", {{"target", each.target}}}, each.finding));
+    CHECK(all.eventually_finds(each.target, {"tcp_blocked", "blocked"}));
     CHECK(eventually([&] {
       all.of_a({"GET", "/why", {{"target", each.target}}});
       return all.of_a({"GET", "/status"}).body.find(each.fault) != std::string::npos;
@@ -708,7 +738,8 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("a member reports its rejections of the target, then the newest, as many as fit") {
+TEST_CASE(
+    "a member lists its rejections of the target first, then the newest, up to the size limit") {
   trio all;
   const auto name_of = [](char digit) { return std::string(200, digit); };
   std::string digits;
@@ -720,7 +751,7 @@ TEST_CASE("a member reports its rejections of the target, then the newest, as ma
       if (cluster(options).start().join(seeds_of(all.b), patience)) return false;
     }
     digits.clear();
-    const json rows = json::parse(answer_of(all.a, "b", "lifering.rejections", name_of('2')));
+    const json rows = json::parse(response_of(all.a, "b", "lifering.rejections", name_of('2')));
     for (const json& each : rows.items())
       digits += each[2].text().front();
     return digits.starts_with("2987");
@@ -730,7 +761,7 @@ TEST_CASE("a member reports its rejections of the target, then the newest, as ma
   CHECK(digits.size() < 9);
 }
 
-TEST_CASE("why adds the rejection of an address at which nothing answers any more") {
+TEST_CASE("why includes an earlier rejection of an address that no longer responds") {
   trio all;
   using enum lifering::errc;
   const auto row = [](lifering::errc reason, const char* address, const char* name) {
@@ -739,14 +770,14 @@ TEST_CASE("why adds the rejection of an address at which nothing answers any mor
   const auto rows = lifering::control::json::array({row(name_in_use, "10.0.0.8:7946", "x"),
                                                     row(wrong_placement, "10.0.0.9:0", "y"),
                                                     row(wrong_key, "10.0.0.2:7946", "")});
-  answer_always(all.c, "lifering.rejections", rows.dump());
-  CHECK(all.comes_to_find("10.0.0.8", {"name_in_use", "process_gone"}));
-  CHECK(all.comes_to_find("10.0.0.8:1", {"process_gone"}));
-  CHECK(all.comes_to_find("10.0.0.9:1", {"process_gone", "wrong_placement"}));
-  CHECK(all.comes_to_find("10.0.0.2", {"none"}));
+  always_respond(all.c, "lifering.rejections", rows.dump());
+  CHECK(all.eventually_finds("10.0.0.8", {"name_in_use", "process_gone"}));
+  CHECK(all.eventually_finds("10.0.0.8:1", {"process_gone"}));
+  CHECK(all.eventually_finds("10.0.0.9:1", {"process_gone", "wrong_placement"}));
+  CHECK(all.eventually_finds("10.0.0.2", {"none"}));
 }
 
-TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[long]") {
+TEST_CASE("members that failed long ago stay listed, and block a key rotation", "[long]") {
   lifering::testing::network network;
   std::map<char, cluster> all;
   for (const char name : std::string("abcdefg")) {
@@ -779,8 +810,8 @@ TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[lon
 }
 
 TEST_CASE(
-    "why reports the rejections that any member has seen, those with a port and then the newest "
-    "first") {
+    "why reports rejections from all members, ordered by whether the port is known and then by "
+    "age") {
   trio all;
   // Multicast addresses are not inspected, so the findings come from the rejections alone.
   const auto rejection = [](lifering::errc reason, const char* address, const char* name, int age) {
@@ -797,9 +828,9 @@ TEST_CASE(
        rejection(name_in_use, "224.0.0.8:1", "b", 2),
        rejection(name_in_use, "10.0.0.3:7946", "a", 1)});
   rows.push_back("malformed");
-  answer_always(all.c, "lifering.rejections", rows.dump());
+  always_respond(all.c, "lifering.rejections", rows.dump());
   const auto why = [&](const char* target) {
-    return all.ask("GET", "/why", {{"target", target}})["findings"];
+    return all.call_route("GET", "/why", {{"target", target}})["findings"];
   };
   const std::pair<const char*, texts> expected[] = {
       {"nobody", {"unknown", "wrong_version", "wrong_cluster", "refused", "wrong_key"}},
@@ -808,14 +839,14 @@ TEST_CASE(
       {"a", {"none"}},
       {"10.0.0.2", {"none"}}};
   for (const auto& each : expected)
-    CHECK(all.comes_to_find(each.first, each.second));
-  const auto says = [&](const char* target, const std::string& start) {
+    CHECK(all.eventually_finds(each.first, each.second));
+  const auto explanation_starts_with = [&](const char* target, const std::string& start) {
     return eventually([&] { return column(why(target), "explanation").back().starts_with(start); });
   };
-  CHECK(says(
+  CHECK(explanation_starts_with(
       "x",
       R"("x" at 224.0.0.6 cannot join because the cluster has reached its member limit ("c" rejected it 7 s ago). )"));
-  CHECK(says(
+  CHECK(explanation_starts_with(
       "b:no-port",
       R"(The process at 224.0.0.1 uses a different encryption key or mode ("c" rejected it 1 s )"
       R"(ago). Restart the process with the key file and encryption mode of an existing member. )"
@@ -826,40 +857,40 @@ TEST_CASE(
 TEST_CASE("status and overview have the fields that `lifering` and the status page read") {
   trio all;
   const auto whole = [&](const char* path) {
-    lifering::control::json answer;
+    lifering::control::json response;
     eventually([&] {
-      return (answer = lifering::control::parse_answer(all.of_a({"GET", path}).body))
+      return (response = lifering::control::parse_response(all.of_a({"GET", path}).body))
                  .value("headline", "") == "All 3 members agree.";
     });
     for (const char* varying : {"summary", "now", "changing"})
-      answer.erase(varying);
-    answer["members"] = answer["members"].size();
-    answer["fingerprint"] =
-        answer["fingerprint"] == lifering::fingerprint_text(all.a.ring().fingerprint());
-    return answer.dump();
+      response.erase(varying);
+    response["members"] = response["members"].size();
+    response["fingerprint"] =
+        response["fingerprint"] == lifering::fingerprint_text(all.a.ring().fingerprint());
+    return response.dump();
   };
   REQUIRE(
       eventually([&] { return monitor(all.a).connectivity() == lifering::connectivity::joined; }));
   const std::string cluster_id = monitor(all.a).settings().cluster;
-  const std::string verdict =
+  const std::string health_fields =
       R"("well":true,"problems":[],"headline":"All 3 members agree.","suspect":null,)";
   const std::string self =
       R"("cluster":")" + cluster_id + R"(","self":"a","connectivity":"joined",)";
   CHECK(
       whole("/status") ==
-      '{' + verdict + self +
+      '{' + health_fields + self +
           R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"flap_damped":[],)"
           R"("unresponsive":[],"differing":[],"rebalancing":[],"degraded":[],"exhausted":[],"blocked":[],)"
           R"("unhealthy":[],"stalled":[],"split":[],"unheard":[],"members":3})");
   CHECK(whole("/overview") ==
-        '{' + self + R"("running":true,"members":3,)" + verdict +
+        '{' + self + R"("running":true,"members":3,)" + health_fields +
             R"("ring":"","fingerprint":true,"rings":["db"],"matches":0,"others":[]})");
   CHECK_THAT(all.of_a({"GET", "/metrics"}).body,
              ContainsSubstring("\nlifering_ring_info{fingerprint=\"" +
                                lifering::fingerprint_text(all.a.ring().fingerprint()) + "\"} 1\n"));
 }
 
-TEST_CASE("a parameter may have its largest value, and a flag any of its spellings") {
+TEST_CASE("routes accept the maximum value of each parameter, and 0 or 1 for a boolean") {
   trio all;
   const lifering::control::request rows[] = {
       {"GET", "/owner", {{"key", "k"}, {"n", "1024"}}},
@@ -875,7 +906,7 @@ TEST_CASE("a parameter may have its largest value, and a flag any of its spellin
   }
 }
 
-TEST_CASE("every route that changes something or asks other members refuses unknown parameters") {
+TEST_CASE("every route that changes state or queries other members rejects unknown parameters") {
   trio all;
   for (const std::string route :
        {"POST /uncordon", "POST /leave", "POST /join", "POST /force-leave", "POST /log",
@@ -892,7 +923,7 @@ TEST_CASE("the history has the latest 1024 events, in their order") {
   auto options = network.options("a");
   options.placement.segments = 10;
   cluster member(options);
-  set_ring_gather(member, 0ms);
+  set_ring_coalescing_time(member, 0ms);
   const lifering::control::event_history history(member);
   member.start();
   for (int i = 0; history.newest() < 1100; ++i) {
@@ -910,7 +941,7 @@ TEST_CASE("the history has the latest 1024 events, in their order") {
 }
 
 TEST_CASE("a drain with `wait` ends when the components have moved their data") {
-  lifering::part jobs;
+  lifering::component jobs;
   trio all;
   const lifering::extension host(all.a);
   host.attach(jobs, "jobs");
@@ -918,18 +949,18 @@ TEST_CASE("a drain with `wait` ends when the components have moved their data") 
   const auto drain = [](const char* timeout) {
     return lifering::control::request{"POST", "/drain", {{"wait", ""}, {"timeout_ms", timeout}}};
   };
-  std::future<lifering::control::response> patient;
-  all.of_a(drain("600000"), into(patient));
-  CHECK(all.comes_to_say(drain("300"),
-                         "this member's data migration has not finished (jobs: 2 keys)"));
-  CHECK(patient.wait_for(0s) == std::future_status::timeout);
+  std::future<lifering::control::response> pending_drain;
+  all.of_a(drain("600000"), into(pending_drain));
+  CHECK(all.eventually_contains(drain("300"),
+                                "this member's data migration has not finished (jobs: 2 keys)"));
+  CHECK(pending_drain.wait_for(0s) == std::future_status::timeout);
   const bool stops = GENERATE(false, true);
   stops ? all.a.stop() : host.report(jobs, {{.settled_in = member_phase::draining}});
-  CHECK((patient.get().status == 200) == !stops);
+  CHECK((pending_drain.get().status == 200) == !stops);
 }
 
-TEST_CASE("a route answers with status 500 if a component throws") {
-  struct broken : lifering::part {
+TEST_CASE("a route responds with status 500 if a component throws") {
+  struct broken : lifering::component {
     std::optional<lifering::held_keys> list_keys(std::size_t limit) override {
       if (limit == 1) throw std::runtime_error("no keys");
       throw std::system_error(std::make_error_code(std::errc::io_error), "no keys");
@@ -944,19 +975,19 @@ TEST_CASE("a route answers with status 500 if a component throws") {
   }
 }
 
-TEST_CASE("a leave that has lost keys is no success") {
-  lifering::part jobs;
+TEST_CASE("POST /leave fails with status 409 if keys were lost") {
+  lifering::component jobs;
   trio all;
   const lifering::extension host(all.a);
   host.attach(jobs, "jobs");
   host.report(jobs, {{.settled_in = member_phase::draining,
-                      .handed_over = {lifering::errc::keys_lost, "2 keys are lost"}}});
+                      .handoff_result = {lifering::errc::keys_lost, "2 keys are lost"}}});
   const auto got = all.of_a({"POST", "/leave"});
   CHECK(got.status == 409);
   CHECK_THAT(got.body, ContainsSubstring("2 keys are lost"));
 }
 
-TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing") {
+TEST_CASE("an invalid request gets a specific status and error message, and changes nothing") {
   trio all;
   const std::tuple<lifering::control::request, int, const char*> rows[] = {
       {{"GET", "/nothing"}, 404, "available routes: GET /, GET /members"},
@@ -998,33 +1029,33 @@ TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing
 }
 
 TEST_CASE(
-    "a handler refuses requests while 64 are waiting, and has their places again afterwards") {
-  std::atomic<int> served = 0, refused = 0;
-  const auto count = [&](const auto& got) { ++(got.status == 200 ? served : refused); };
+    "a handler rejects requests while 64 are pending, and accepts requests again afterwards") {
+  std::atomic<int> served = 0, rejected = 0;
+  const auto count = [&](const auto& got) { ++(got.status == 200 ? served : rejected); };
   trio all;
   {
     const freezer frozen(all.a);
     for (int i = 0; i < 200; ++i)
       all.of_a({"POST", "/drain"}, count);
-    CHECK(eventually([&] { return refused == 200 - 64; }));
+    CHECK(eventually([&] { return rejected == 200 - 64; }));
   }
   REQUIRE(eventually([&] { return served == 64; }));
   CHECK(eventually([&] { return all.of_a({"GET", "/ring"}, count), served > 64; }));
 }
 
-TEST_CASE("a handler that is being destroyed waits for its callbacks, and refuses their requests") {
-  std::atomic<bool> is_refused = false;
+TEST_CASE("a handler that is being destroyed waits for its callbacks, and rejects their requests") {
+  std::atomic<bool> is_rejected = false;
   const auto note = [&](const auto& got) {
-    if (got.body.find("this member is stopping") != got.body.npos) is_refused = true;
+    if (got.body.find("this member is stopping") != got.body.npos) is_rejected = true;
   };
   trio all;
   {
     const lifering::control::handler routes(all.c);
     routes({"GET", "/ring"}, [&](const auto&) {
-      eventually([&] { return routes({"GET", "/ring"}, note), is_refused.load(); });
+      eventually([&] { return routes({"GET", "/ring"}, note), is_rejected.load(); });
     });
   }
-  CHECK(is_refused);
+  CHECK(is_rejected);
 }
 
 }  // namespace

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Fails if the library logs a warning or an error that the runbook doesn't explain.
 #
-#   runbook.sh RUNBOOK FOLDER
+#   runbook.sh RUNBOOK DIRECTORY
 #
-# Each statement in FOLDER that names one of the two levels must contain a text that the first column of the runbook's
+# Each statement in DIRECTORY that names one of the two levels must contain a text that the first column of the runbook's
 # last table quotes. A statement whose text is made elsewhere has it in a comment above: // Runbook: TEXT
 set -euo pipefail
 

@@ -14,7 +14,7 @@
 #include "control/server/listening_socket.hpp"
 #include "support.hpp"
 #include "support/freezer.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
@@ -56,9 +56,9 @@ class http_client {
     ::send(socket_.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
   }
 
-  /// Reads until that text has come. False if the connection ends or is silent first.
-  bool receives(const std::string& part) {
-    for (char buffer[4096]; received.find(part) == received.npos;) {
+  /// Reads until that text has arrived. False if the connection closes or times out first.
+  bool receives(const std::string& substring) {
+    for (char buffer[4096]; received.find(substring) == received.npos;) {
       const auto size = ::recv(socket_.get(), buffer, sizeof buffer, 0);
       if (size < 0 && errno == EINTR) continue;  // The process was stopped for a moment.
       if (size <= 0) return false;
@@ -96,7 +96,7 @@ int status_for(const std::string& bytes) {
 
 }  // namespace
 
-TEST_CASE("a hundred clients at once each get their own answer") {
+TEST_CASE("100 concurrent clients each get their own response") {
   lifering::cluster member(controlled());
   member.start();
   std::list<http_client> clients;
@@ -118,16 +118,16 @@ TEST_CASE("one connection serves every kind of request, one after the other") {
       {"GET /ready", R"({"ready":true})"},
       {"GET /owner?key=k", R"("owner":"a")"},
       {"GET /events?last=0", "retry: 1000\n\n"}};
-  for (const auto& [line, part] : rows) {
+  for (const auto& [line, substring] : rows) {
     INFO(line);
     client.send(http(line));
-    REQUIRE(client.receives(part));
+    REQUIRE(client.receives(substring));
   }
   client.received.clear();
   CHECK(client.receives(":\n\n"));  // The heartbeat of an idle stream.
 }
 
-TEST_CASE("the server refuses requests while 160 are under way") {
+TEST_CASE("the server rejects requests while 160 are in progress") {
   lifering::cluster member(controlled());
   const freezer frozen(member.start());
   std::list<http_client> waiting;
@@ -139,7 +139,7 @@ TEST_CASE("the server refuses requests while 160 are under way") {
   CHECK(http_client(http("GET /members")).receives("requests (limit 160)"));
 }
 
-TEST_CASE("requests that only read don't keep a change from being made") {
+TEST_CASE("a POST is accepted even when the limit for read requests is reached") {
   lifering::cluster member(controlled());
   const freezer frozen(member.start());
   std::list<http_client> waiting;
@@ -151,7 +151,7 @@ TEST_CASE("requests that only read don't keep a change from being made") {
   CHECK(status_for(http("POST /log?level=off")) == 200);
 }
 
-TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer") {
+TEST_CASE("idle, slow and streaming clients don't block a readiness probe") {
   lifering::cluster member(controlled());
   start_with_usual_limits(member);
   std::list<http_client> streams;
@@ -172,7 +172,8 @@ TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer")
   CHECK(eventually([] { return status_for(http("GET /events")) == 200; }));
 }
 
-TEST_CASE("followers of the table are limited in number, and outlast a flood of connections") {
+TEST_CASE(
+    "long polls of the ring table are limited in number, and survive a flood of connections") {
   std::optional<lifering::cluster> member(controlled());
   start_with_usual_limits(*member);
   const auto table = control::handler(*member)({"GET", "/ring/table"}).body;
@@ -184,8 +185,8 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
   std::list<http_client> followers;
   for (int i = 0; i < 128; ++i)
     followers.emplace_back(http(route + "&timeout_ms=30000"));
-  // The server has read those requests when it has answered a later one and finished that iteration
-  // of its loop.
+  // The server has read those requests when it has responded to a later one and finished that
+  // iteration of its loop.
   CHECK(status_for(http("GET /members")) == 200);
   CHECK(http_client(http(route)).receives("watching the ring table (limit 128)"));
   // The place of a follower that has hung up is free long before its 30 seconds have passed, when
@@ -202,7 +203,7 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
     REQUIRE(follower.receives(stops ? "HTTP/1.1 503" : "new-address"));
 }
 
-TEST_CASE("followers that don't read their tables are cut off", "[long]") {
+TEST_CASE("clients that don't read their ring tables are disconnected", "[long]") {
   // The server must be full before it cuts off the first follower. With a sanitizer, a table of
   // this size can take longer than that to make and send.
   if (is_sanitized) return;
@@ -210,11 +211,11 @@ TEST_CASE("followers that don't read their tables are cut off", "[long]") {
   options.placement.segments = 22;  // More than the buffers of a connection hold.
   lifering::cluster member(options);
   start_with_usual_limits(member, 256);  // Leaves room for 32 followers.
-  std::list<http_client> deaf;
+  std::list<http_client> non_readers;
   REQUIRE(eventually([&] {
     // Several requests on a connection, so that the buffers fill up whatever their size is.
     const auto request = http("GET /ring/table");
-    auto& client = deaf.emplace_back(request + request + request + request);
+    auto& client = non_readers.emplace_back(request + request + request + request);
     REQUIRE(client.receives("\r\n"));
     return client.received.starts_with("HTTP/1.1 503");
   }));
@@ -253,7 +254,7 @@ TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
 
 TEST_CASE(
     "with a bearer token, loopback needs it too, and every change is logged with its caller") {
-  log_memory log;
+  log_recorder log;
   auto options = controlled();
   options.control_token = "token-for-changes";
   options.control_read_token = "token-for-reading";
@@ -280,13 +281,13 @@ TEST_CASE(
                              "X-Content-Type-Options: nosniff", "X-Frame-Options: DENY"})
     CHECK(http_client(http("GET /")).receives(header));
   member.stop();
-  CHECK(log.says("Control request from 127."));
-  CHECK(log.says(R"(, forwarded for "192.0.2.1": POST /log?level=off)"));
-  CHECK_FALSE(log.says("/leave"));
-  CHECK_FALSE(log.says("token-for"));
+  CHECK(log.contains("Control request from 127."));
+  CHECK(log.contains(R"(, forwarded for "192.0.2.1": POST /log?level=off)"));
+  CHECK_FALSE(log.contains("/leave"));
+  CHECK_FALSE(log.contains("token-for"));
 }
 
-TEST_CASE("more guessers than there are connections lock out neither operators nor the probes",
+TEST_CASE("a flood of wrong bearer tokens locks out neither operators nor readiness probes",
           "[long]") {
   auto options = controlled();
   options.control_token = "token-for-changes";
@@ -307,7 +308,7 @@ TEST_CASE("more guessers than there are connections lock out neither operators n
   CHECK(delayed.receives("HTTP/1.1 200"));
   CHECK(status_for(http("GET /ready")) == 200);
   CHECK(status_for(http("POST /drain", with + "token-for-changes")) == 200);
-  member.reset();  // With refusals that are not yet due.
+  member.reset();  // With rejections that are not yet due.
 }
 
 TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
@@ -316,7 +317,7 @@ TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
   const auto is_ready = [&] { return status_for(http("GET /ready")) == 200; };
   REQUIRE(eventually(is_ready));
   std::optional<freezer> frozen(member);
-  // Asking after the promised time can't be spoilt by a busy machine.
+  // A check after the promised time can't be disturbed by a busy machine.
   std::this_thread::sleep_for(4200ms);
   CHECK(status_for(http("GET /ready")) == 503);
   CHECK(http_client(http("GET /ready")).receives("stuck"));
@@ -324,10 +325,10 @@ TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
   CHECK(eventually(is_ready));
 }
 
-TEST_CASE("a mounted handler says when the member is ready") {
+TEST_CASE("a handler's readiness follows the member's phase and its components") {
   auto options = controlled("");
   options.serve_alone = false;
-  lifering::part store;
+  lifering::component store;
   lifering::cluster member(options);
   lifering::extension(member).attach(store, "store");
   const control::handler handle(member);
@@ -381,8 +382,8 @@ TEST_CASE("why explains that a member waits for bootstrap_expect") {
   }));
 }
 
-struct measured_part : lifering::part {
-  explicit measured_part(std::function<void(std::vector<lifering::metric>&)> given)
+struct measured_component : lifering::component {
+  explicit measured_component(std::function<void(std::vector<lifering::metric>&)> given)
       : add(std::move(given)) {}
   void add_metrics(std::vector<lifering::metric>& all) override { add(all); }
   std::function<void(std::vector<lifering::metric>&)> add;
@@ -390,13 +391,13 @@ struct measured_part : lifering::part {
 
 TEST_CASE("the metrics of a component are served until it is detached") {
   const auto cache_called = [](const std::string& cache) {
-    return measured_part([cache](auto& metrics) {
+    return measured_component([cache](auto& metrics) {
       metrics.push_back({"cache_hits", "Hits.", {{"cache", cache}}, true, 1234567});
       metrics.push_back({"cache_fill", "Used share.", {}, false, 0.25});
     });
   };
-  measured_part first = cache_called("users");
-  measured_part second = cache_called("a\"\xff");
+  measured_component first = cache_called("users");
+  measured_component second = cache_called("a\"\xff");
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
   lifering::extension(member).attach(first);
@@ -412,12 +413,12 @@ TEST_CASE("the metrics of a component are served until it is detached") {
   CHECK_THAT(handle({"GET", "/metrics"}).body, !ContainsSubstring("users"));
 }
 
-TEST_CASE("a component that hangs holds up /metrics, and nothing else") {
+TEST_CASE("a component that hangs blocks /metrics, but no other route") {
   lifering::cluster member(controlled());
   std::promise<void> entered, released;
   const auto may_return = released.get_future().share();
   std::atomic<int> calls = 0;
-  measured_part slow([&](auto& metrics) {
+  measured_component slow([&](auto& metrics) {
     if (++calls == 1) entered.set_value();
     may_return.wait();
     metrics.push_back({"slow", "Slow.", {}, false, 7});
@@ -435,20 +436,22 @@ TEST_CASE("a component that hangs holds up /metrics, and nothing else") {
   lifering::extension(member).detach(slow);
 }
 
-TEST_CASE("a mounted handler answers by callback, and blocks for no route") {
+TEST_CASE("a handler's callback overload never blocks, and can be canceled") {
   std::promise<int> drained, canceled;
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
   member.start();
-  std::atomic<int> answers = 0;
+  std::atomic<int> responses = 0;
   for (const char* path : {"/metrics", "/ready"})
-    handle({"GET", path}, [&](const control::response&) { ++answers; });
-  CHECK(answers == 2);
+    handle({"GET", path}, [&](const control::response&) { ++responses; });
+  CHECK(responses == 2);
   {
     const freezer frozen(member);
     handle({"POST", "/drain"},
-           [&](const control::response& answer) { drained.set_value(answer.status); });
-    const auto note = [&](const control::response& answer) { canceled.set_value(answer.status); };
+           [&](const control::response& response) { drained.set_value(response.status); });
+    const auto note = [&](const control::response& response) {
+      canceled.set_value(response.status);
+    };
     handle({"POST", "/drain"}, note).cancel();
     CHECK(canceled.get_future().get() == 503);
   }
@@ -456,50 +459,51 @@ TEST_CASE("a mounted handler answers by callback, and blocks for no route") {
   CHECK(member.self().phase == lifering::member_phase::draining);
 }
 
-TEST_CASE("destroying a member answers the requests that wait, and ends its streams") {
+TEST_CASE("destroying a member responds to pending requests with 503, and ends its event streams") {
   std::optional<lifering::cluster> member(controlled());
   member->start();
   http_client stream(http("GET /events"));
   REQUIRE(stream.receives("alone"));
-  const control::listening_socket silent(control_host + ":17948");
+  const control::listening_socket unresponsive(control_host + ":17948");
   http_client join(http("POST /join?timeout_ms=600000&seed=" + control_host + ":17948"));
   int accepted = -1;
-  REQUIRE(
-      eventually([&] { return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0; }));
+  REQUIRE(eventually(
+      [&] { return (accepted = ::accept(unresponsive.socket(), nullptr, nullptr)) >= 0; }));
   const lifering::base::descriptor held(accepted);
   member.reset();
   CHECK(join.receives("HTTP/1.1 503"));
   CHECK(stream.receives("\r\n0\r\n\r\n"));
 }
 
-TEST_CASE("a control address never takes what belongs to another") {
-  const scratch_folder folder;
+TEST_CASE("a member fails to start if its control address is in use, invalid or a regular file") {
+  const scratch_directory directory;
   const auto error_for = [](const std::string& address) {
     return thrown_by([&] { lifering::cluster(controlled(address)).start(); });
   };
-  for (const auto& address : {folder / "a.sock", tcp_address}) {
+  for (const auto& address : {directory / "a.sock", tcp_address}) {
     lifering::cluster holder(controlled(address));
     holder.start();
     CHECK(error_for(address) == lifering::errc::address_in_use);
-    CHECK(ask_at(address, {"owner", "key"}).out == "a\n");
+    CHECK(run_cli_at(address, {"owner", "key"}).out == "a\n");
     if (address == tcp_address) continue;
     const auto mode = std::filesystem::status(address).permissions();
     CHECK((mode & std::filesystem::perms::others_all) == std::filesystem::perms::none);
   }
-  CHECK(std::filesystem::is_empty(folder.path));
-  std::ofstream(folder / "file") << "data";
-  for (const auto& address : {folder / "file", folder / std::string(108, 'x'), control_host})
+  CHECK(std::filesystem::is_empty(directory.path));
+  std::ofstream(directory / "file") << "data";
+  for (const auto& address : {directory / "file", directory / std::string(108, 'x'), control_host})
     CHECK(error_for(address) == lifering::errc::invalid_option);
-  CHECK(std::filesystem::file_size(folder / "file") == 4);
-  CHECK(error_for(folder / "file/a.sock") == lifering::errc::invalid_address);
+  CHECK(std::filesystem::file_size(directory / "file") == 4);
+  CHECK(error_for(directory / "file/a.sock") == lifering::errc::invalid_address);
 }
 
-TEST_CASE("a Unix socket may have the longest path, and a file that has replaced it is kept") {
-  const scratch_folder folder;
-  const std::string path = (folder / "new/").append(107, 's').substr(0, 107);
+TEST_CASE(
+    "a Unix socket path may have 107 bytes, and closing the socket keeps a file that replaced it") {
+  const scratch_directory directory;
+  const std::string path = (directory / "new/").append(107, 's').substr(0, 107);
   std::optional<control::listening_socket> first(path);
 
-  std::filesystem::rename(path, folder / "moved");
+  std::filesystem::rename(path, directory / "moved");
   const control::listening_socket second(path);
   first.reset();
   CHECK(std::filesystem::is_socket(path));

@@ -19,16 +19,16 @@ using namespace lifering_test;
 
 namespace {
 
-/// The socket on which systemd hears the states of a service.
+/// The socket on which systemd receives the states of a service.
 class service_manager {
  public:
   service_manager() {
     sockaddr_un address{AF_UNIX, {}};
-    (folder_ / "notify").copy(address.sun_path, sizeof address.sun_path - 1);
+    (directory_ / "notify").copy(address.sun_path, sizeof address.sun_path - 1);
     REQUIRE(::bind(socket_.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
   }
 
-  std::string variable() const { return "NOTIFY_SOCKET=" + folder_ / "notify"; }
+  std::string variable() const { return "NOTIFY_SOCKET=" + directory_ / "notify"; }
 
   /// The oldest state that has not been read yet, or an empty string.
   std::string take_state() const {
@@ -44,7 +44,7 @@ class service_manager {
   }
 
  private:
-  const scratch_folder folder_;
+  const scratch_directory directory_;
   const lifering::base::descriptor socket_{::socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0)};
 };
 
@@ -61,30 +61,30 @@ pid_t thread_of(pid_t process, const std::string& name) {
 
 }  // namespace
 
-TEST_CASE("SIGHUP replaces the keys by those of the file, unless that is broken") {
+TEST_CASE("SIGHUP reloads the encryption keys from the key file, unless the file is invalid") {
   const key_file file;
   agent member("a", {}, file.required());
-  const auto primary_key = [&] { return member.ask("keys")["keys"][0].text(); };
+  const auto primary_key = [&] { return member.run_command("keys")["keys"][0].text(); };
   const auto before = primary_key();
   std::ofstream(file.path()) << "half a k";
-  member.own().signal(SIGHUP);
+  member.child().signal(SIGHUP);
   CHECK(eventually_logs(member, "Failed to reload the encryption keys"));
   CHECK(primary_key() == before);
   std::ofstream(file.path()) << new_key();
-  member.own().signal(SIGHUP);
+  member.child().signal(SIGHUP);
   CHECK(eventually([&] { return primary_key() != before; }));
-  CHECK(member.ask("keys")["keys"].size() == 1);
+  CHECK(member.run_command("keys")["keys"].size() == 1);
 
   // A key that was removed doesn't come back from a file that nobody has updated.
   const auto revoked = primary_key();
-  member.ask("key add " + key_file().path());
-  member.ask("key use " + member.ask("keys")["keys"][1].text());
-  member.ask("key remove " + revoked);
-  member.own().signal(SIGHUP);
+  member.run_command("key add " + key_file().path());
+  member.run_command("key use " + member.run_command("keys")["keys"][1].text());
+  member.run_command("key remove " + revoked);
+  member.child().signal(SIGHUP);
   CHECK(eventually_logs(member, revoked + " was removed"));
 }
 
-TEST_CASE("a key file that isn't there yet is worth another try, a wrong option is not") {
+TEST_CASE("the agent exits with 75 for a missing key file, and with 2 for an invalid option") {
   agent::words words{LIFERING_AGENT,         "--name=a",
                      "--cluster=c",          "--bind=127.0.0.1:0",
                      "--encryption=require", "--key-file=/nonexistent/key"};
@@ -93,24 +93,24 @@ TEST_CASE("a key file that isn't there yet is worth another try, a wrong option 
   CHECK(run_to_end(words).code == 2);
 }
 
-TEST_CASE("an answer carries the id of its command") {
+TEST_CASE("a response carries the id of its command") {
   agent member("a");
-  CHECK(member.ask("@7 owner key")["id"].text() == "7");
-  CHECK(member.ask("@\" nonsense")["id"].text() == "\"");
-  CHECK_FALSE(member.ask("owner @key").has("id"));
-  CHECK(member.ask("@last leave")["id"].text() == "last");
+  CHECK(member.run_command("@7 owner key")["id"].text() == "7");
+  CHECK(member.run_command("@\" nonsense")["id"].text() == "\"");
+  CHECK_FALSE(member.run_command("owner @key").has("id"));
+  CHECK(member.run_command("@last leave")["id"].text() == "last");
 }
 
 TEST_CASE("SIGTERM doesn't wait for a command that waits for the network", "[long]") {
   auto all = form_cluster(2, {"--profile", "lan", "--tolerated-outage", "600000"});
-  all[1]->own().signal(SIGSTOP);
-  all[0]->own().write("drain\nsend-reliably n1 hello\n");
+  all[1]->child().signal(SIGSTOP);
+  all[0]->child().write("drain\nsend-reliably n1 hello\n");
   all[0]->wait_for_event("updated", "n0");
-  all[0]->own().signal(SIGTERM);
-  CHECK(all[0]->own().wait(std::chrono::seconds(8)) == 0);  // The message alone would take 10 s.
+  all[0]->child().signal(SIGTERM);
+  CHECK(all[0]->child().wait(std::chrono::seconds(8)) == 0);  // The message alone would take 10 s.
 }
 
-TEST_CASE("the service manager hears READY when the agent has joined, and not before") {
+TEST_CASE("the service manager receives READY when the agent has joined, and not before") {
   const service_manager manager;
   agent first("a", {"127.0.0.1:1"}, {"--no-serve-alone"}, any_port(),
               {"/usr/bin/env", manager.variable()});
@@ -124,26 +124,27 @@ TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the lo
   agent second("b", {first.address()});
   second.wait_for_event("joined", "a");
   first.wait_for_event("joined", "b");
-  second.ask("drain");
+  second.run_command("drain");
   CHECK(eventually_logs(first, second.address() + ": draining."));
-  second.own().signal(SIGSTOP);
+  second.child().signal(SIGSTOP);
   agent successor("b", {first.address()});
   CHECK(eventually_logs(first, "restarted, replacing the process at " + second.address()));
   successor.kill();
   CHECK(eventually_logs(first, successor.address() + ": failed."));
-  const auto& log = first.own().errors();
+  const auto& log = first.child().errors();
   CHECK(json::parse(log.substr(0, log.find('\n')))["time"].text().ends_with('Z'));
 }
 
-TEST_CASE("the watchdog hears nothing from an agent whose protocol is stuck, and SIGTERM ends it",
-          "[long]") {
+TEST_CASE(
+    "an agent whose protocol thread is stuck stops notifying the watchdog, and exits on SIGTERM",
+    "[long]") {
   const service_manager manager;
   agent member("a", {}, {}, any_port(),
                {"/usr/bin/env", manager.variable(), "WATCHDOG_USEC=400000"});
-  const auto hears_watchdog = [&] { return manager.take_state() == "WATCHDOG=1"; };
+  const auto receives_watchdog = [&] { return manager.take_state() == "WATCHDOG=1"; };
   for (int i = 0; i < 3; ++i)
-    REQUIRE(eventually(hears_watchdog));
-  const pid_t protocol = thread_of(member.own().pid(), "lifering");
+    REQUIRE(eventually(receives_watchdog));
+  const pid_t protocol = thread_of(member.child().pid(), "lifering");
   REQUIRE(protocol != 0);
   if (::ptrace(PTRACE_SEIZE, protocol, nullptr, nullptr) != 0) {
     note_skipped("this process may not use ptrace");
@@ -158,30 +159,31 @@ TEST_CASE("the watchdog hears nothing from an agent whose protocol is stuck, and
     std::this_thread::sleep_for(std::chrono::seconds(1));
     return manager.take_state().empty();
   }));
-  member.own().signal(SIGTERM);
+  member.child().signal(SIGTERM);
   REQUIRE(eventually([&] { return ::waitpid(protocol, &status, __WALL | WNOHANG) == protocol; }));
-  CHECK(member.own().wait(agent_patience) == 1);
+  CHECK(member.child().wait(agent_patience) == 1);
 }
 
 TEST_CASE("an agent whose stderr is full stays a member, and leaves on SIGTERM", "[long]") {
-  const scratch_folder folder;
-  const auto path = folder / "log";
+  const scratch_directory directory;
+  const auto path = directory / "log";
   REQUIRE(::mkfifo(path.c_str(), 0600) == 0);
   const lifering::base::descriptor pipe(::open(path.c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC));
   while (::write(pipe.get(), "x", 1) == 1) {
   }
   agent stalled("a", {}, {"--log", "debug", "--log-format", GENERATE("text", "json")}, any_port(),
                 {"/bin/sh", "-c", R"(exec "$@" 2>"$0")", path});
-  stalled.own().signal(SIGHUP);  // The main thread logs too.
+  stalled.child().signal(SIGHUP);  // The main thread logs too.
   agent other("b", {stalled.address()});
   stalled.wait_for_event("joined", "b");
   other.wait_for_event("joined", "a");
-  stalled.own().signal(SIGTERM);
+  stalled.child().signal(SIGTERM);
   other.wait_for_event("left", "a");
   CHECK(stalled.exit_code() == 0);
 }
 
-TEST_CASE("a bearer token that is short, or that others can read, is refused") {
+TEST_CASE(
+    "a token file is rejected if it is world-readable, or its token is too short or has spaces") {
   const std::string flag = GENERATE("--control-token-file=", "--control-read-token-file=");
   const auto start_with = [&](const std::string& token, mode_t mode) {
     const key_file file(token);

@@ -16,7 +16,7 @@ struct finished_program {
   std::string out;
   std::string err;
 
-  json answer() const { return json::parse(out.substr(0, out.find('\n'))); }
+  json json_output() const { return json::parse(out.substr(0, out.find('\n'))); }
 };
 
 inline finished_program run_to_end(const agent::words& words) {
@@ -28,13 +28,13 @@ inline finished_program run_to_end(const agent::words& words) {
 }
 
 /// Runs `lifering --at ADDRESS WORD...`.
-inline finished_program ask_at(const std::string& address, agent::words words) {
+inline finished_program run_cli_at(const std::string& address, agent::words words) {
   words.insert(words.begin(), {LIFERING_CLI, "--at", address});
   return run_to_end(words);
 }
 
-inline bool eventually_logs(agent& who, const std::string& part) {
-  return eventually([&] { return who.own().errors().find(part) != std::string::npos; });
+inline bool eventually_logs(agent& who, const std::string& substring) {
+  return eventually([&] { return who.child().errors().find(substring) != std::string::npos; });
 }
 
 }  // namespace lifering_test

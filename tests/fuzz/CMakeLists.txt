@@ -1,4 +1,4 @@
-# Fuzz targets on libFuzzer, which comes with Clang. Without sanitizers they are only built; tests/README.md says how
+# Fuzz targets on libFuzzer, which comes with Clang. Without sanitizers they are only built; tests/README.md explains how
 # to run them for long.
 
 if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang" OR NOT TARGET lifering_wire)
@@ -18,10 +18,10 @@ if(LIFERING_SANITIZE MATCHES "^address")
   endforeach()
 endif()
 
-# lifering_fuzz(<target> <layer>... [CORPUS <folder>])
+# lifering_fuzz(<target> <layer>... [CORPUS <directory>])
 #
 # The program fuzz_<target>, and where sanitizers are on its ctest entry: a few seconds from the recorded inputs, which
-# are in corpus/<target> and in the folder that is named beside it. What it finds is written to the build tree, never to
+# are in corpus/<target> and in the directory that is named beside it. What it finds is written to the build tree, never to
 # the sources. The seed is fixed, so that a run fails for the change under test and not by luck.
 function(lifering_fuzz target)
   set(program fuzz_${target})

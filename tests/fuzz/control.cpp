@@ -1,5 +1,5 @@
 // Any bytes to the control address of a running member, through a socket to the real server, its
-// access rules and its routes. The first byte of the input says who sends the rest.
+// access rules and its routes. The first byte of the input selects the client that sends the rest.
 #include <arpa/inet.h>
 #include <poll.h>
 #include <unistd.h>
@@ -19,16 +19,16 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Each kind of client has a loopback address of its own, by which the log names it.
+// Each kind of client has a separate loopback address, which identifies it in the log.
 constexpr char operator_host[] = "127.0.0.2";
 constexpr char reader_host[] = "127.0.0.3";
 constexpr char intruder_host[] = "127.0.0.4";
 
-/// Differs between processes, so that several can fuzz at once.
+/// Differs between processes, so that several can fuzz concurrently.
 const in_addr server_host{htonl(0x7f800000U | static_cast<std::uint32_t>(::getpid()))};
 constexpr std::uint16_t server_port = 17949;
 
-/// Left out are the routes that would end the member, or make it contact any host of the input.
+/// Excludes the routes that would stop the member, or make it contact a host from the input.
 constexpr std::array routes{"GET /",       "GET /members",    "GET /ring",         "GET /owner",
                             "GET /events", "GET /status",     "GET /keys",         "HEAD /events",
                             "POST /drain", "POST /uncordon",  "POST /force-leave", "POST /log",
@@ -44,25 +44,25 @@ std::string random_token() {
 
 cluster& running_member() {
   static cluster* const member = [] {
-    options given{.name = "a", .cluster = "fuzz", .bind = "127.0.0.1:0"};
-    given.placement.segments = 10;
-    given.control = ::inet_ntoa(server_host) + (':' + std::to_string(server_port));
-    given.control_token = random_token();
-    given.control_read_token = random_token();
-    given.log = [](log_level, std::string_view line) {
+    options settings{.name = "a", .cluster = "fuzz", .bind = "127.0.0.1:0"};
+    settings.placement.segments = 10;
+    settings.control = ::inet_ntoa(server_host) + (':' + std::to_string(server_port));
+    settings.control_token = random_token();
+    settings.control_read_token = random_token();
+    settings.log = [](log_level, std::string_view line) {
       // Every change is logged, and only the operator may make one.
       const std::string change = "Control request from ";
       LIFERING_CHECK(!line.starts_with(change + "127.") ||
                      line.starts_with(change + operator_host));
     };
-    auto* made = new cluster(given);
-    made->start();
-    return made;
+    auto* result = new cluster(settings);
+    result->start();
+    return result;
   }();
   return *member;
 }
 
-/// Sends the bytes, and returns what the server answers until it hangs up or pauses.
+/// Sends the bytes, and returns the server's response, up to a disconnect or a pause.
 std::string exchange(const char* from, std::string_view bytes) {
   const base::descriptor client(::socket(AF_INET, SOCK_STREAM, 0));
   const linger reset{1, 0};  // Otherwise the ports would run out.
@@ -74,15 +74,15 @@ std::string exchange(const char* from, std::string_view bytes) {
   LIFERING_CHECK(
       ::connect(client.get(), reinterpret_cast<const sockaddr*>(&server), sizeof server) == 0);
   ::send(client.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
-  std::string answer;
+  std::string response;
   pollfd readable{client.get(), POLLIN, 0};
   for (int wait_ms = 10; ::poll(&readable, 1, wait_ms) > 0; wait_ms = 0) {
-    char part[16384];
-    const auto size = ::recv(client.get(), part, sizeof part, 0);
+    char chunk[16384];
+    const auto size = ::recv(client.get(), chunk, sizeof chunk, 0);
     if (size <= 0) break;
-    answer.append(part, static_cast<std::size_t>(size));
+    response.append(chunk, static_cast<std::size_t>(size));
   }
-  return answer;
+  return response;
 }
 
 /// The first line of `text` is the query. The rest is further headers, and the body.
@@ -102,9 +102,9 @@ void run(bytes_view input) {
   const char* const route = routes[choice % routes.size()];
   const std::string text(as_text(input.subspan(1)));
   switch (input[0] % 4) {
-    case 0: {  // Somebody without a token learns nothing about the members.
-      const auto answer = exchange(intruder_host, text + "\r\n\r\n");
-      LIFERING_CHECK(answer.find(R"("name":"a")") == answer.npos);
+    case 0: {  // A client without a token learns nothing about the members.
+      const auto response = exchange(intruder_host, text + "\r\n\r\n");
+      LIFERING_CHECK(response.find(R"("name":"a")") == response.npos);
       break;
     }
     case 1:

@@ -4,15 +4,15 @@
 namespace lifering::fuzz {
 
 void run(bytes_view input) {
-  static wire::codec with("golden");
+  static wire::codec packet_codec("golden");
   static swim::packet packet;
-  const auto error = with.decode(input, packet);
-  with.explain(error, input);  // Reads the same untrusted bytes.
+  const auto error = packet_codec.decode(input, packet);
+  packet_codec.explain(error, input);  // Reads the same untrusted bytes.
   if (error == wire::decode_error::none) {
-    wire::envelope parts;
-    wire::read_envelope(input, parts);
-    LIFERING_CHECK(parts.cluster_id == "golden");
-    check_accepted(with, packet);
+    wire::envelope fields;
+    wire::read_envelope(input, fields);
+    LIFERING_CHECK(fields.cluster_id == "golden");
+    check_accepted(packet_codec, packet);
   }
 }
 

@@ -12,8 +12,8 @@ namespace lifering::fuzz {
 namespace {
 
 /// Returns its bytes in pieces, and then stays open.
-struct played_stream final : transport_stream {
-  played_stream(bytes_view bytes, std::size_t piece_size) : unread(bytes), piece(piece_size) {}
+struct fake_stream final : transport_stream {
+  fake_stream(bytes_view bytes, std::size_t piece_size) : unread(bytes), piece(piece_size) {}
 
   void async_read_some(std::span<std::uint8_t> into, completion done) override {
     const auto size = std::min({into.size(), piece, unread.size()});
@@ -30,14 +30,14 @@ struct played_stream final : transport_stream {
   bool is_closed = false;
 };
 
-struct played_transport final : transport {
+struct fake_transport final : transport {
   transport_traits traits() const override { return {.carries_datagrams = false}; }
-  result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> given) override {
-    receiver = std::move(given);
+  result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> new_listener) override {
+    receiver = std::move(new_listener);
     return {{}, bind};
   }
   void async_connect(const endpoint&, connected done) override {
-    done({}, std::make_shared<played_stream>(bytes_view(), 1));
+    done({}, std::make_shared<fake_stream>(bytes_view(), 1));
   }
   void close() override { is_closed = true; }
 
@@ -50,7 +50,7 @@ struct played_transport final : transport {
 void run(bytes_view input) {
   if (input.empty()) return;
   asio::io_context context;
-  const auto network = std::make_shared<played_transport>();
+  const auto network = std::make_shared<fake_transport>();
   net::driver_options options;
   options.cluster = "golden";
   options.self.name = "fuzzed";
@@ -64,9 +64,9 @@ void run(bytes_view input) {
   const auto peer = endpoint::v4({10, 0, 0, 2}, 7946);
   std::vector<std::uint8_t> greeting;
   wire::codec("golden", nullptr, /*streams_only=*/true).encode_greeting(peer, greeting);
-  const auto bystander = std::make_shared<played_stream>(greeting, greeting.size());
+  const auto bystander = std::make_shared<fake_stream>(greeting, greeting.size());
   // The first byte is the size of the pieces.
-  const auto fuzzed = std::make_shared<played_stream>(input.subspan(1), std::size_t{1} + input[0]);
+  const auto fuzzed = std::make_shared<fake_stream>(input.subspan(1), std::size_t{1} + input[0]);
   network->receiver->stream_accepted(peer, bystander);
   network->receiver->stream_accepted(peer, fuzzed);
   context.poll();

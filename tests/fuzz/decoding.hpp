@@ -9,14 +9,15 @@
 
 namespace lifering::fuzz {
 
-/// An accepted packet can be sent on: it encodes within its bound, and means the same again.
-inline void check_accepted(wire::codec& with, const swim::packet& accepted) {
+/// An accepted packet can be relayed: it encodes within its size bound, and decodes to the same
+/// packet.
+inline void check_accepted(wire::codec& packet_codec, const swim::packet& accepted) {
   static swim::packet again;
   static std::vector<std::uint8_t> bytes;
   bytes.clear();
-  with.encode(accepted, bytes);
-  LIFERING_CHECK(bytes.size() <= with.overhead() + swim::size_bound(accepted));
-  LIFERING_CHECK(with.decode(bytes, again) == wire::decode_error::none);
+  packet_codec.encode(accepted, bytes);
+  LIFERING_CHECK(bytes.size() <= packet_codec.overhead() + swim::size_bound(accepted));
+  LIFERING_CHECK(packet_codec.decode(bytes, again) == wire::decode_error::none);
   LIFERING_CHECK(again == accepted);
 }
 

@@ -22,7 +22,7 @@ void put(bytes_view payload, std::vector<std::uint8_t>& out) {
   out.insert(out.end(), payload.begin(), payload.end());
 }
 
-/// Encrypts the body where it stands: room for the nonce before it, for the tag behind it.
+/// Encrypts the body in place, with space for the nonce before it and the tag after it.
 void encrypt(bytes_view body, std::vector<std::uint8_t>& out) {
   std::vector<std::uint8_t> payload(body.size() + wire::encryption_size);
   std::copy(body.begin(), body.end(), payload.begin() + wire::nonce_size);
@@ -37,29 +37,29 @@ void encrypt(bytes_view body, std::vector<std::uint8_t>& out) {
 
 void run(bytes_view input) {
   static const auto keys = [] {
-    auto made = std::make_shared<keyring>();
-    made->add(known_key()->to_text().view());
-    made->set_mode(encryption_mode::require);
-    return made;
+    auto result = std::make_shared<keyring>();
+    result->add(known_key()->to_text().view());
+    result->set_mode(encryption_mode::require);
+    return result;
   }();
-  static wire::codec with("golden", keys);
+  static wire::codec packet_codec("golden", keys);
   static wire::codec plain("golden");
   static swim::packet packet;
   static std::vector<std::uint8_t> bytes;
   if (input.size() > 65'536) return;
 
-  // Nothing can be guessed: whatever isn't the one packet in the corpus doesn't open.
+  // The ciphertext can't be guessed: only the one valid packet in the corpus decrypts.
   put(input, bytes);
-  const auto guessed = with.decode(bytes, packet);
+  const auto guessed = packet_codec.decode(bytes, packet);
   if (guessed == wire::decode_error::none) check_accepted(plain, packet);
 
   encrypt(input, bytes);
-  const auto error = with.decode(bytes, packet);
+  const auto error = packet_codec.decode(bytes, packet);
   LIFERING_CHECK(error != wire::decode_error::cannot_decrypt);
   LIFERING_CHECK(error != wire::decode_error::not_encrypted);
   if (error == wire::decode_error::none) {
-    LIFERING_CHECK(with.last_receipt().encrypted);
-    LIFERING_CHECK(with.decode(bytes, packet) == wire::decode_error::repeated);
+    LIFERING_CHECK(packet_codec.last_receipt().encrypted);
+    LIFERING_CHECK(packet_codec.decode(bytes, packet) == wire::decode_error::repeated);
     check_accepted(plain, packet);
   }
 }

@@ -1,4 +1,4 @@
-// Any text as an address: what is read prints as what is read back.
+// Any text as an address. A parsed address must survive being printed and parsed again.
 #include <lifering/cluster/endpoint.hpp>
 
 #include "fuzz/fuzz_target.hpp"

@@ -1,4 +1,4 @@
-// Any text as a key file: read or refused in words, and never quoted.
+// Any text as a key file. It is either parsed, or rejected with a message that never quotes it.
 #include "wire/encryption/key_file.hpp"
 
 #include <string>

@@ -25,12 +25,12 @@ endpoint host(std::size_t number) {
 }
 
 record_fields usual_record(std::size_t number) {
-  record_fields made;
-  made.name = "m" + std::to_string(number);
-  made.address = host(number);
-  made.epoch = usual_epoch;
-  made.incarnation = 1;
-  return made;
+  record_fields result;
+  result.name = "m" + std::to_string(number);
+  result.address = host(number);
+  result.epoch = usual_epoch;
+  result.incarnation = 1;
+  return result;
 }
 
 config small_limits() {
@@ -81,44 +81,44 @@ class generator {
   }
 
   record_ptr some_record() {
-    record_fields made;
-    made.name = name();
-    made.address = address();
-    made.epoch = epoch();
-    made.incarnation = number();
-    made.phase = static_cast<member_phase>(below(3));
-    if (below(8) == 1) made.metadata.assign(max_metadata, 'm');
-    if (below(8) == 1) made.broadcasts = number();
-    return make_record(made);
+    record_fields result;
+    result.name = name();
+    result.address = address();
+    result.epoch = epoch();
+    result.incarnation = number();
+    result.phase = static_cast<member_phase>(below(3));
+    if (below(8) == 1) result.metadata.assign(max_metadata, 'm');
+    if (below(8) == 1) result.broadcasts = number();
+    return make_record(result);
   }
 
-  std::vector<view_row> rows() {
-    std::vector<view_row> made(below(4));
-    for (auto& row : made)
-      row = {some_record(), number(), static_cast<member_state>(below(4)), number32()};
-    return made;
+  std::vector<view_entry> entries() {
+    std::vector<view_entry> result(below(4));
+    for (auto& entry : result)
+      entry = {some_record(), number(), static_cast<member_state>(below(4)), number32()};
+    return result;
   }
 
   update some_update() {
-    update made;
-    made.kind = static_cast<update_kind>(below(4));
-    if (made.kind == update_kind::alive) {
-      made.subject = some_record();
-      made.incarnation = made.subject->incarnation;
-      return made;
+    update result;
+    result.kind = static_cast<update_kind>(below(4));
+    if (result.kind == update_kind::alive) {
+      result.record = some_record();
+      result.incarnation = result.record->incarnation;
+      return result;
     }
-    made.name = name();
-    made.epoch = epoch();
-    made.incarnation = number();
-    made.accuser = name();
-    made.accuser_epoch = epoch();
-    made.refused = flag();
-    made.unreachable = flag();
-    made.accuser_count = number32();
-    return made;
+    result.name = name();
+    result.epoch = epoch();
+    result.incarnation = number();
+    result.accuser = name();
+    result.accuser_epoch = epoch();
+    result.port_closed = flag();
+    result.unreachable = flag();
+    result.accuser_count = number32();
+    return result;
   }
 
-  /// `sequence` is one that the member has used lately, so that answers can match its questions.
+  /// `sequence` is one that the member has used lately, so that responses can match its requests.
   swim::body some_body(std::uint64_t sequence) {
     const auto receiver = hash_bytes("m0");
     // clang-format off
@@ -129,12 +129,12 @@ class generator {
       case 4: return nack{sequence};
       case 5: return sync_request{flag(), flag()};
       case 6: return sync_reply{epoch()};
-      case 7: return view_rows{rows(), flag()};
-      case 8: return refusal{static_cast<refusal_reason>(below(9)), "x"};
+      case 7: return view_entries{entries(), flag()};
+      case 8: return swim::rejection{static_cast<rejection_reason>(below(9)), "x"};
       case 9: return user_message{receiver, "x"};
       case 10: return view_compare{std::vector<std::uint64_t>(std::size_t{1} << below(8), 1)};
       case 11: return view_summary{1U << below(8), {0}, {hash_bytes(name())}, {number()}};
-      case 12: return view_delta{rows(), {hash_bytes(name())}};
+      case 12: return view_delta{entries(), {hash_bytes(name())}};
       case 13: return broadcast_pull{name(), epoch(), number()};
       case 14: return query_request{number(), receiver, "topic", "x"};
       case 15: return query_reply{sequence, flag(), "x"};
@@ -149,7 +149,7 @@ class generator {
   FuzzedDataProvider bytes_;
 };
 
-/// Plays the driver of the member "m0", and checks what it is asked to do.
+/// Acts as the driver of the member "m0", and checks its effects.
 class harness {
  public:
   explicit harness(bytes_view input) : choose_(input) {
@@ -168,7 +168,7 @@ class harness {
       } else if (kind < 10) {
         use_stream();
       } else if (kind < 13) {
-        give_command();
+        issue_command();
       } else {
         pass_time();
       }
@@ -176,25 +176,25 @@ class harness {
   }
 
  private:
-  /// Makes `packet_` by way of the codec, and returns false if the codec would have refused it.
+  /// Makes `packet_` by way of the codec, and returns false if the codec would have rejected it.
   bool make_packet() {
-    packet made;
-    made.from.name = choose_.name();
-    made.from.epoch = choose_.epoch();
-    made.from.ring_incarnation = choose_.number();
-    made.from.view_digest = choose_.flag() ? member_.view_digest() : 1;
-    made.from.ring_fingerprint = choose_.below(2);
-    made.from.is_starting = choose_.flag();
-    made.from.known_members = choose_.number32();
-    made.body = choose_.some_body(choose_.recent(sequences_));
+    packet generated;
+    generated.from.name = choose_.name();
+    generated.from.epoch = choose_.epoch();
+    generated.from.ring_incarnation = choose_.number();
+    generated.from.view_digest = choose_.flag() ? member_.view_digest() : 1;
+    generated.from.ring_fingerprint = choose_.below(2);
+    generated.from.is_starting = choose_.flag();
+    generated.from.known_members = choose_.number32();
+    generated.body = choose_.some_body(choose_.recent(sequences_));
     for (auto count = choose_.below(4); count > 0; --count)
-      made.updates.push_back(choose_.some_update());
+      generated.updates.push_back(choose_.some_update());
     if (choose_.below(8) == 1) {
-      made.broadcasts.push_back({choose_.name(), choose_.epoch(), choose_.number(),
-                                 std::string(choose_.flag() ? 3000 : 1, 'b')});
+      generated.broadcasts.push_back({choose_.name(), choose_.epoch(), choose_.number(),
+                                      std::string(choose_.flag() ? 3000 : 1, 'b')});
     }
     std::vector<std::uint8_t> bytes;
-    codec_.encode(made, bytes);
+    codec_.encode(generated, bytes);
     return codec_.decode(bytes, packet_) == wire::decode_error::none;
   }
 
@@ -216,20 +216,20 @@ class harness {
     }
   }
 
-  void give_command() {
+  void issue_command() {
     const command_id id{++last_id_};
     const auto phase = static_cast<member_phase>(choose_.below(3));
     // clang-format off
     switch (choose_.below(13)) {
-      case 0: return handle(peer_refused{choose_.address()});
+      case 0: return handle(port_closed{choose_.address()});
       case 1: return handle(packet_undecryptable{choose_.address()});
       case 2: return handle(query_command{id, {"topic", "x"}, 2s});
-      case 3: return handle(answer_command{choose_.recent(tickets_), "x"});
+      case 3: return handle(respond_command{choose_.recent(tickets_), "x"});
       case 4: return handle(inspect_command{id, host(choose_.below(8))});
       case 5: return handle(join_command{id, {"seed"}, 5s});
       case 6: return handle(seed_resolved{"seed", {host(choose_.below(8))}, {}});
       case 7: return handle(leave_command{id, 1s});
-      case 8: return handle(forget_command{id, choose_.name()});
+      case 8: return handle(force_leave_command{id, choose_.name()});
       case 9: return handle(agree_command{id, 1s});
       case 10: return handle(send_command{id, choose_.name(), choose_.flag(), "x"});
       case 11: return handle(send_command{id, "", false, "x"});
@@ -243,28 +243,28 @@ class harness {
       if (member_.next_deadline() == base::never) return;
       now_ = std::max(now_, member_.next_deadline());
       member_.advance(now_, effects_);
-      carry_out_effects();
+      execute_effects();
     }
   }
 
   void handle(const any_input& input) {
     member_.handle(now_, input, effects_);
-    carry_out_effects();
+    execute_effects();
   }
 
-  void carry_out_effects() {
+  void execute_effects() {
     for (const effect& each : effects_.list())
-      std::visit([this](const auto& one) { carry_out(one); }, each);
+      std::visit([this](const auto& one) { execute(one); }, each);
     effects_.clear();
     const auto& limits = member_.settings().limits;
-    // Our own member is not counted: it returns from a hold-down even to a full table.
-    view_row own;
+    // Our own member is not counted: it rejoins even to a full table.
+    view_entry own;
     LIFERING_CHECK(member_.find_member("m0", own));
     LIFERING_CHECK(member_.present_members() - (own.present() ? 1 : 0) <= limits.members);
     LIFERING_CHECK(member_.tombstones() <= limits.tombstones);
   }
 
-  /// Whatever the member was told, its peers must be able to read what it sends.
+  /// Whatever the member has received, its peers must be able to decode what it sends.
   void check_sent(const packet& sent) {
     std::vector<std::uint8_t> bytes;
     codec_.encode(sent, bytes);
@@ -276,23 +276,23 @@ class harness {
     std::visit(note_sequence, sent.body);
   }
 
-  void carry_out(const send_datagram& send) {
+  void execute(const send_datagram& send) {
     const packet& sent = effects_.packet_at(send.packet);
     LIFERING_CHECK(size_bound(sent) <= member_.settings().limits.datagram);
     check_sent(sent);
   }
-  void carry_out(const send_frame& send) { check_sent(effects_.packet_at(send.packet)); }
-  void carry_out(const open_stream& open) {
+  void execute(const send_frame& send) { check_sent(effects_.packet_at(send.packet)); }
+  void execute(const open_stream& open) {
     streams_.push_back(open.stream);
     connecting_.insert(open.stream);
   }
-  void carry_out(const close_stream& close) { std::erase(streams_, close.stream); }
-  void carry_out(const query_received& query) { tickets_.push_back(query.ticket); }
-  void carry_out(const completed& done) { LIFERING_CHECK(completed_.insert(done.command).second); }
-  void carry_out(const member_changed& change) {
+  void execute(const close_stream& close) { std::erase(streams_, close.stream); }
+  void execute(const query_received& query) { tickets_.push_back(query.query_id); }
+  void execute(const completed& done) { LIFERING_CHECK(completed_.insert(done.command).second); }
+  void execute(const member_changed& change) {
     if (change.kind == event_kind::superseded) superseded_ = true;
   }
-  void carry_out(const auto&) {}
+  void execute(const auto&) {}
 
   generator choose_;
   base::time_point now_{1000s};

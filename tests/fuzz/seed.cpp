@@ -22,8 +22,8 @@ void run(bytes_view input) {
     const bool is_mapped = address && address->is_v4() && text.find(':') != text.npos;
     LIFERING_CHECK(base::allow_list(texts).allows(address.value()) || is_mapped);
   }
-  if (const auto given = net::advertise_option::parse(text)) {
-    LIFERING_CHECK(given->host.empty() == given->address.has_value());
+  if (const auto option = net::advertise_option::parse(text)) {
+    LIFERING_CHECK(option->host.empty() == option->address.has_value());
   }
 }
 

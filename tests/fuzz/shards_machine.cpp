@@ -78,7 +78,7 @@ void run(bytes_view input) {
             {.addresses = number < 2 ? std::set<std::string>{"b", "c"} : std::set<std::string>{},
              .own_address = "a",
              .weight = 1000});
-        if (number % 2 == 0) members.refused("b", now);
+        if (number % 2 == 0) members.port_closed("b", now);
         break;
       case 4:
         out.pending.insert(rest.size());

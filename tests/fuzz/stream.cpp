@@ -1,4 +1,4 @@
-// Any bytes as a stream, in pieces: however it is cut, the same frames come out.
+// Any bytes as a stream, in pieces: however it is split, the frames are the same.
 #include <algorithm>
 #include <vector>
 
@@ -39,14 +39,15 @@ outcome read(bytes_view stream, std::size_t piece) {
 
 void run(bytes_view input) {
   if (input.empty()) return;
-  static wire::codec with("golden");
+  static wire::codec packet_codec("golden");
   static swim::packet packet;
-  const std::size_t piece = std::size_t{1} + input[0];  // The first byte says how it is cut.
+  const std::size_t piece = std::size_t{1} + input[0];  // The first byte is the size of the pieces.
   const auto stream = input.subspan(1);
   const auto result = read(stream, piece);
   LIFERING_CHECK(result == read(stream, stream.size()));
   for (const auto& frame : result.frames) {
-    if (with.decode(frame, packet) == wire::decode_error::none) check_accepted(with, packet);
+    if (packet_codec.decode(frame, packet) == wire::decode_error::none)
+      check_accepted(packet_codec, packet);
   }
 }
 

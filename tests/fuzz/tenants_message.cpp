@@ -1,5 +1,5 @@
 // Any bytes as a message between the members of a group of tenants, and as a stored response. What
-// is accepted must survive being encoded and decoded again, and a holder must bear it.
+// is accepted must survive being encoded and decoded again, and must not crash a holder.
 #include "fuzz/fuzz_target.hpp"
 #include "tenants/holder.hpp"
 
@@ -33,15 +33,15 @@ void run(bytes_view input) {
   const response kept = decode_response(bytes);
   LIFERING_CHECK(is_final(kept.type) && decode_response(encode(kept)) == kept);
 
-  const auto asked = round_trip<request>(bytes);
-  if (!asked) return;
+  const auto incoming = round_trip<request>(bytes);
+  if (!incoming) return;
   const tenants_options options;
   const tenant_factory make = make_tenant<echo>;
-  holder machine(asked->key, options, make, base::rng(1));
-  const member_snapshot now{{asked->holder}, true};
-  machine.begin({*asked, *asked}, now);
+  holder machine(incoming->key, options, make, base::rng(1));
+  const member_snapshot now{{incoming->holder}, true};
+  machine.begin({*incoming, *incoming}, now);
   state_record found{1, "state"};
-  if (asked->is_repeat) found.responses.push_back({response_name(*asked), asked->body});
+  if (incoming->is_retry) found.responses.push_back({response_name(*incoming), incoming->body});
   if (machine.loaded({{}, found}, now) == holder::need::save)
     LIFERING_CHECK(machine.write().responses.size() == 1);
 }

@@ -29,15 +29,15 @@ if(TARGET greeter)
   lifering_add_test(guide.tutorial COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/tutorial_test.py $<TARGET_FILE:greeter>
     LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
-  # The reader's folder, with the tutorial's CMakeLists.txt, and with the services if they can be built here. Configuring it shows that
+  # The reader's directory, with the tutorial's CMakeLists.txt, and with the services if they can be built here. Configuring it shows that
   # its packages and targets exist.
   lifering_add_test(guide.tutorial_project LABELS long
     COMMAND sh -ec [[
-      folder=$(mktemp -d) && trap 'rm -r "$folder"' EXIT
-      cp "$1"/examples/services/greeter/* "$folder" && ln -s "$1/examples/services" "$folder" && ln -s "$1" "$folder/lifering"
-      [ "$2" = 0 ] || echo 'add_subdirectory(services)' >> "$folder/CMakeLists.txt"
-      "$0" -S "$folder" -B "$folder/build" -G Ninja
-      grep -q -e ' -O[23] ' "$folder/build/build.ninja"]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR} $<TARGET_EXISTS:shop>)
+      directory=$(mktemp -d) && trap 'rm -r "$directory"' EXIT
+      cp "$1"/examples/services/greeter/* "$directory" && ln -s "$1/examples/services" "$directory" && ln -s "$1" "$directory/lifering"
+      [ "$2" = 0 ] || echo 'add_subdirectory(services)' >> "$directory/CMakeLists.txt"
+      "$0" -S "$directory" -B "$directory/build" -G Ninja
+      grep -q -e ' -O[23] ' "$directory/build/build.ninja"]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR} $<TARGET_EXISTS:shop>)
 endif()
 
 # follow_page(<page> <program>...): runs the page's commands with real processes, if its first program can be built.

@@ -9,15 +9,15 @@ import pages
 
 class PageChecks(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.root = pathlib.Path(folder.name)
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.root = pathlib.Path(directory.name)
         (self.root / "x.cpp").write_text("int a;\n  int b;\nint c;\n")
 
     def show(self, comment, text, language="cpp"):
         (self.root / "README.md").write_text(f"{comment}\n\n```{language}\n{text}```\n")
 
-    def test_true_blocks_pass(self):
+    def test_blocks_that_match_their_source_pass(self):
         for comment, text in [("<!-- file: x.cpp -->", "int a;\n  int b;\nint c;\n"),
                               ("<!-- excerpt: x.cpp -->", "int b;\nint c;\n"),
                               ("<!-- excerpt: x.cpp -->", "int a;\n// ...\nint c;\n")]:
@@ -49,7 +49,7 @@ class PageChecks(unittest.TestCase):
         self.assertEqual((self.root / "README.md").read_text(),
                          "<!-- file: x.cpp -->\n\n```cpp\nint a;\n  int b;\nint c;\n```\n")
 
-    def test_output_is_compared(self):
+    def test_output_block_must_match_the_programs_output(self):
         echo = pathlib.Path("/bin/echo")
         self.show("<!-- output: echo hello -->", "hello\n", "text")
         self.assertEqual(pages.run(self.root, echo), [])

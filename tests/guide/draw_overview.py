@@ -48,7 +48,7 @@ def members(x):
 
 def ring(x, highlighted=None):
     for i, owner in enumerate(SEGMENTS):
-        (x1, y1), (x2, y2) = (on_circle(x, (i + part) / len(SEGMENTS)) for part in (0.04, 0.96))
+        (x1, y1), (x2, y2) = (on_circle(x, (i + offset) / len(SEGMENTS)) for offset in (0.04, 0.96))
         color = COLORS[owner] if highlighted in (None, i) else "#e1e5ea"
         path(f"M{x1} {y1} A{RADIUS} {RADIUS} 0 0 1 {x2} {y2}", color, 20)
         if highlighted is None:

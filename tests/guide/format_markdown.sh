@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Formats every Markdown file of the project with Prettier, as configured in .prettierrc.yaml.
 #
-#   format_markdown.sh [--check] [FOLDER]
+#   format_markdown.sh [--check] [DIRECTORY]
 #
 # With --check, the script changes nothing, and fails if a file is not formatted. If the required
-# version of Prettier is not on the PATH, the script installs it from conda-forge into FOLDER
+# version of Prettier is not on the PATH, the script installs it from conda-forge into DIRECTORY
 # (default: build/prettier). The exit code is 77 if Prettier cannot be obtained.
 set -euo pipefail
 

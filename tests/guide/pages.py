@@ -4,7 +4,7 @@
     pages.py run PROGRAM         runs a program, and compares what it prints with the page
     pages.py update [PROGRAM...] copies whole files, and the output of these programs, into the pages
 
-A comment directly above a fenced block says where the block comes from. Paths are relative to the page.
+A comment directly above a fenced block states where the block comes from. Paths are relative to the page.
 
     <!-- file: code/x.cpp -->      the whole file
     <!-- excerpt: code/x.cpp -->   consecutive lines of the file, however indented; a line `// ...` or `# ...` skips some
@@ -36,8 +36,8 @@ class Block:
     page: pathlib.Path
     match: re.Match
 
-    def __getitem__(self, part):
-        return self.match[part]
+    def __getitem__(self, group):
+        return self.match[group]
 
     def __str__(self):
         line = self.match.string.count("\n", 0, self.match.start()) + 1
@@ -77,7 +77,7 @@ def difference(shown, real):
 
 
 def problem_of(block):
-    """Says what is wrong with a block, or returns None."""
+    """Returns a description of what is wrong with a block, or None."""
     if block["kind"] is None:
         needs_source = block["language"] in LANGUAGES_THAT_NEED_A_SOURCE
         return "this code doesn't say which file it comes from" if needs_source else None
@@ -96,9 +96,9 @@ def problem_of(block):
 
 
 def output_of(program, block):
-    """Runs the program in an empty folder. Ends this script if the program fails."""
-    with tempfile.TemporaryDirectory() as folder:
-        done = subprocess.run([program.resolve(), *block.command()[1:]], cwd=folder, stdout=subprocess.PIPE, text=True)
+    """Runs the program in an empty directory. Exits this script if the program fails."""
+    with tempfile.TemporaryDirectory() as directory:
+        done = subprocess.run([program.resolve(), *block.command()[1:]], cwd=directory, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
         sys.exit(f"{block}: {program.name} ended with status {done.returncode}, after printing:\n{done.stdout}")
     return done.stdout

@@ -1,6 +1,6 @@
-"""Types a newcomer's questions into the site's search, in Chromium. One of the first three results must have the answer.
+"""Types a newcomer's questions into the site's search, in Chromium. One of the first three results must be the expected section.
 
-    search_test.py SITE_FOLDER
+    search_test.py SITE_DIRECTORY
 """
 
 import pathlib
@@ -51,11 +51,11 @@ with Browser() as browser:
     eventually(lambda: browser.evaluate("document.querySelector('#site-search') !== null"))
     eventually(lambda: browser.evaluate("document.querySelectorAll('#nav-tree a').length > 10"), lambda: "the side bar is empty")
     missed = []
-    for question, answer in QUESTIONS:
+    for question, expected in QUESTIONS:
         titles = browser.evaluate(f"""
             field.value = {question!r};
             field.dispatchEvent(new Event("input"));
             [...document.querySelectorAll("#site-results a")].slice(0, 3).map((link) => link.firstChild.textContent)""")
-        if not any(answer in title for title in titles):
-            missed.append(f"{question!r} finds {titles}, but not {answer!r}")
+        if not any(expected in title for title in titles):
+            missed.append(f"{question!r} finds {titles}, but not {expected!r}")
     sys.exit("\n".join(missed) or None)

@@ -1,9 +1,9 @@
 """Follows a page of the guide with real processes: runs the commands of its `console` blocks, and compares what they print.
 
-    services_test.py PAGE FOLDER_OF_THE_PROGRAMS
+    services_test.py PAGE BIN_DIRECTORY
 
-A block is repeated until it prints what the page shows, so its commands must be repeatable. The pages have fixed ports and leave
-processes running, so this script runs itself in namespaces of its own for both.
+A block is retried until it prints what the page shows, so its commands must be repeatable. The pages have fixed ports and leave
+processes running, so this script runs itself in separate network and PID namespaces.
 """
 
 import concurrent.futures
@@ -57,27 +57,27 @@ def follow(block):
         time.sleep(0.5)
 
 
-def ask_proxy(method, path, tenant):
+def request_via_proxy(method, path, tenant):
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8000, timeout=PATIENCE)) as connection:
         connection.request(method, path, headers={"X-Tenant": tenant})
-        answer = connection.getresponse()
-        text = answer.read().decode()
-    assert answer.status == 200, f"{method} {path} for {tenant} got {answer.status}: {text}"
+        response = connection.getresponse()
+        text = response.read().decode()
+    assert response.status == 200, f"{method} {path} for {tenant} got {response.status}: {text}"
     return text
 
 
 @contextlib.contextmanager
 def carts_are_filled():
     """Stands for the page's wrk, at a gentle rate. No request may fail, and no item may be missing afterwards."""
-    must_end = threading.Event()
+    must_stop = threading.Event()
 
     def fill(client):
         added = {}
         for number in itertools.count():
             tenant = f"tenant-{client}-{number % 15}"
-            ask_proxy("PUT", f"/cart/item{number}/1", tenant)
+            request_via_proxy("PUT", f"/cart/item{number}/1", tenant)
             added.setdefault(tenant, set()).add(f"1 item{number}")
-            if must_end.wait(0.2):
+            if must_stop.wait(0.2):
                 return added
 
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -85,10 +85,10 @@ def carts_are_filled():
         try:
             yield
         finally:
-            must_end.set()
+            must_stop.set()
     for client in clients:
         for tenant, items in client.result().items():
-            assert set(ask_proxy("GET", "/cart", tenant).splitlines()[1:]) == items, f"the cart of {tenant} has lost items"
+            assert set(request_via_proxy("GET", "/cart", tenant).splitlines()[1:]) == items, f"the cart of {tenant} has lost items"
 
 
 def check_cache_page():
@@ -96,7 +96,7 @@ def check_cache_page():
         with socket.create_server(("127.0.0.9", port)):
             code, text = shell("LIFERING_CONTROL= LIFERING_NAME=a LIFERING_CLUSTER=b LIFERING_JOIN=127.0.0.9 INSTANCE_IP=127.0.0.9 "
                                f"timeout {PATIENCE} build/user_cache 2>&1")
-        assert code == 2 and f"127.0.0.9:{port}" in text and option in text, f"the port {port} is in use, and the program says: {text}"
+        assert code == 2 and f"127.0.0.9:{port}" in text and option in text, f"the port {port} is in use, but the program printed: {text}"
 
 
 def follow_page():
@@ -110,7 +110,7 @@ def follow_page():
         check_cache_page()
 
 
-def follow_in_readers_folder():
+def follow_in_readers_directory():
     os.chdir(os.environ["CURL_HOME"])
     pathlib.Path(".curlrc").write_text(f'silent\nnoproxy = "*"\nmax-time = {PATIENCE}\n')
     for name, target in ("lifering", ROOT), ("services", ROOT / "examples/services"), ("build", PROGRAMS):
@@ -141,4 +141,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(follow_in_readers_folder() if sys.argv[-1] == "--inside" else main())
+    sys.exit(follow_in_readers_directory() if sys.argv[-1] == "--inside" else main())

@@ -6,8 +6,8 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
-# For each part of the settings, the headers and the structs that it covers.
-PARTS = {
+# For each group of settings, the headers and the structs that it covers.
+GROUPS = {
     "options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
     "tenants_options": [("tenants", "tenants_options")],
     "ownership_options": [("ownership", "ownership_options")],
@@ -26,8 +26,8 @@ def fields_of(header, struct):
     return fields
 
 
-# An option is listed if the first cell of a row, or an item of a list, quotes both its name and that of its part.
+# An option is listed if the first cell of a row, or an item of a list, quotes both its name and that of its group.
 page = re.sub(r"\n +(?=[^ -])", " ", (ROOT / "examples/guide/settings.md").read_text())  # Unwraps the items.
 entries = [set(re.findall(r"\w+", " ".join(re.findall(r"`.*?`", entry)))) for entry in re.findall(r"^[|-] ([^|\n]*)", page, re.M)]
-sys.exit("\n".join(f"settings.md lacks {struct}::{field}" for part, structs in PARTS.items() for header, struct in structs
-                   for field in fields_of(header, struct) if not any({part, field} <= entry for entry in entries)) or None)
+sys.exit("\n".join(f"settings.md lacks {struct}::{field}" for group, structs in GROUPS.items() for header, struct in structs
+                   for field in fields_of(header, struct) if not any({group, field} <= entry for entry in entries)) or None)

@@ -9,10 +9,10 @@ import sys
 import tempfile
 
 
-def complaints(declarations, prose):
+def site_errors(declarations, prose):
     """Makes the site of a tiny source tree. Returns None on success, and otherwise the error messages."""
-    with tempfile.TemporaryDirectory() as folder:
-        root = pathlib.Path(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        root = pathlib.Path(directory)
         for path, text in [("include/lifering/x.hpp", f"// A header.\n#pragma once\nnamespace lifering {{\n{declarations}\n}}\n"),
                            ("examples/guide/README.md", f"# Guide\n\n{prose}\n\n## Part\n\nText.\n")]:
             (root / path).parent.mkdir(parents=True)
@@ -22,11 +22,11 @@ def complaints(declarations, prose):
 
 
 GOOD = "/// Two functions.\nvoid one();\nvoid two();\n"
-assert (found := complaints(GOOD, "[A](#part) [B](../../include/lifering/x.hpp)")) is None, found
+assert (found := site_errors(GOOD, "[A](#part) [B](../../include/lifering/x.hpp)")) is None, found
 for code in ["void bare();",
              "struct bare {\n  int field;  ///< A field.\n};",
              "/// A type.\nstruct type {\n  int bare;\n};",
              "enum class bare { one };"]:
-    assert "bare" in (complaints(GOOD + "\n" + code, "") or ""), code
-assert "gone.md" in complaints(GOOD, "[A](gone.md)")
-assert "#nowhere" in complaints(GOOD, "[A](#nowhere)")
+    assert "bare" in (site_errors(GOOD + "\n" + code, "") or ""), code
+assert "gone.md" in site_errors(GOOD, "[A](gone.md)")
+assert "#nowhere" in site_errors(GOOD, "[A](#nowhere)")

@@ -1,9 +1,9 @@
-"""The README's table says how many lines of code each part has, without comments and empty lines, to within a tenth."""
+"""The README's table must state how many lines of code each component has, without comments and empty lines, to within a tenth."""
 import pathlib
 import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-PARTS = {
+COMPONENTS = {
     "tenants": ["lib/tenants", "include/lifering/tenants*"],
     "ownership": ["lib/ownership", "lib/stores", "include/lifering/ownership*"],
     "cache": ["lib/cache", "include/lifering/cache*"],
@@ -17,13 +17,13 @@ PARTS = {
 
 readme = (ROOT / "README.md").read_text()
 counted, wrong = set(), []
-for part, patterns in PARTS.items():
+for component, patterns in COMPONENTS.items():
     places = [place for pattern in patterns for place in ROOT.glob(pattern)]
     files = {file for place in places for file in (place, *place.rglob("*")) if file.suffix in (".cpp", ".hpp", ".proto", ".js", ".lua")}
     lines = sum(len(re.findall(r"^ *(?!//|--)\S", file.read_text(), re.M)) for file in files - counted)
     counted |= files
-    print(f"{part}: {lines} lines")
-    stated = re.search(rf"^\| (?:`lifering::)?{part}\b[^|]*\| +([\d,]+) +\|", readme, re.M)
+    print(f"{component}: {lines} lines")
+    stated = re.search(rf"^\| (?:`lifering::)?{component}\b[^|]*\| +([\d,]+) +\|", readme, re.M)
     if not stated or abs(int(stated[1].replace(",", "")) - lines) > lines / 10:
-        wrong.append(f"{part} has {lines} lines, but the README says {stated and stated[1]}")
+        wrong.append(f"{component} has {lines} lines, but the README says {stated and stated[1]}")
 assert not wrong, "\n".join(wrong)

@@ -3,7 +3,7 @@
     tutorial_test.py GREETER
 
 Each block is pasted whole and only once, so a block that uses a server before it is ready fails this test.
-The tutorial has fixed ports, so this script moves into a network namespace of its own.
+The tutorial has fixed ports, so this script moves into a separate network namespace.
 """
 
 import concurrent.futures
@@ -34,17 +34,17 @@ def get(address):
         return str(error)
 
 
-def expect_answers(shown, ports):
+def expect_greetings(shown, ports):
     """Waits until each of these ports returns the greetings that the page shows."""
     greetings = re.findall(r"^(Hello (\w+),.*)$", shown, re.M)
     assert greetings
-    for answer, user in greetings:
+    for greeting, user in greetings:
         for port in ports:
-            asked = f"127.0.0.1:{port}/hello/{user}"
-            eventually(lambda: get(asked) == answer, lambda: f"{asked}: expected {answer!r}, but got {get(asked)!r}")
+            address = f"127.0.0.1:{port}/hello/{user}"
+            eventually(lambda: get(address) == greeting, lambda: f"{address}: expected {greeting!r}, but got {get(address)!r}")
 
 
-def expect_answers_for_many_clients():
+def expect_greetings_for_many_clients():
     """Instances that waited for each other, or for idle connections, would run out of threads here."""
 
     def client(number):
@@ -111,17 +111,17 @@ def follow(greeter):
 
         paste(*start)
         paste(*query)
-        expect_answers(query[1], (8001, 8002, 8003))
+        expect_greetings(query[1], (8001, 8002, 8003))
         wait_until(lambda: "<title>" in get("127.0.0.1:9001/"), "the status page is served")
-        expect_answers_for_many_clients()
-        expect_answers(query[1], (8001, 8002, 8003))
+        expect_greetings_for_many_clients()
+        expect_greetings(query[1], (8001, 8002, 8003))
 
         paste(*crash)
         expect_event("greeter-3 failed")
-        expect_answers(crash[1], (8001, 8002))
+        expect_greetings(crash[1], (8001, 8002))
 
         paste(*restart)
-        expect_answers(restart[1], (8001, 8002, 8003))
+        expect_greetings(restart[1], (8001, 8002, 8003))
 
         paste(*stop_third)  # The block's `wait` fails unless the member exits with status 0.
         expect_event("greeter-3 left")

@@ -7,7 +7,7 @@ endif()
 
 lifering_test_program(hosts_test
   SOURCES address_test.cpp admission_test.cpp cut_test.cpp firewall_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp
-  LINKS lifering_stories)
+  LINKS lifering_event_checks)
 
 if(TARGET lifering-cli)
   find_program(LIFERING_PROMTOOL promtool)
@@ -17,14 +17,14 @@ if(TARGET lifering-cli)
   add_dependencies(hosts_test lifering-cli)
 endif()
 
-# The cases wait nearly all of their time, so they run side by side as one test. Together they need the whole machine.
+# The cases wait nearly all of their time, so they run concurrently as one test. Together they need the whole machine.
 lifering_add_test(hosts
   COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/side_by_side.sh $<TARGET_FILE:hosts_test>
   LABELS process long
   PROPERTIES RUN_SERIAL ON SKIP_RETURN_CODE 77)
 
 if(TARGET lifering-cli AND LIFERING_PYTHON)
-  foreach(case IN ITEMS firewall_forgets sidecar_stops)
+  foreach(case IN ITEMS expired_firewall_state_is_not_reported_as_blocked stopped_sidecar_causes_no_false_failures)
     lifering_add_test(hosts.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/middleboxes_test.py
         $<TARGET_FILE:lifering-agent> $<TARGET_FILE:lifering-cli> ${case}
@@ -32,7 +32,7 @@ if(TARGET lifering-cli AND LIFERING_PYTHON)
   endforeach()
 endif()
 
-# Floods on loopback, one after the other: each wants the processors for itself.
+# Floods on loopback, one after the other: each needs all CPUs.
 add_executable(flooder connections.cpp flood.cpp flooder.cpp pace.cpp)
 target_include_directories(flooder PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(flooder PRIVATE lifering_base lifering_ring lifering_swim lifering_wire lifering_development)
@@ -40,7 +40,7 @@ set_target_properties(flooder PROPERTIES CXX_EXTENSIONS OFF)
 
 lifering_test_program(flood_test
   SOURCES ${PROJECT_SOURCE_DIR}/tests/support/resources.cpp flood_test.cpp network.cpp
-  LINKS lifering_stories)
+  LINKS lifering_event_checks)
 lifering_add_test(flood COMMAND flood_test ~[raw] LABELS process long PROPERTIES RUN_SERIAL ON)
 lifering_add_test(flood.raw COMMAND flood_test [raw] LABELS process long
   PROPERTIES RUN_SERIAL ON SKIP_REGULAR_EXPRESSION "SKIPPED: ")

@@ -1,5 +1,5 @@
-// Addresses as networks have them: changed under a running member, translated by a router, of IPv6
-// alone, and behind links with room for less than a datagram.
+// Real-world addressing: an address that changes under a running member, NAT, IPv6-only hosts, and
+// an MTU that is smaller than a datagram.
 #include <string>
 
 #include "hosts/network.hpp"
@@ -13,14 +13,14 @@ namespace {
 using words = agent::words;
 
 std::string metadata_of(agent& by, const std::string& name) {
-  const json answer = by.ask("members");
-  for (const auto& each : answer["members"].items()) {
+  const json response = by.run_command("members");
+  for (const auto& each : response["members"].items()) {
     if (each["name"].text() == name) return each["meta"].text();
   }
   return "nobody";
 }
 
-/// Waits until all hold that metadata of a member.
+/// Waits until all agents have that metadata for the member.
 void await_metadata(const agents& all, const std::string& name, const std::string& text) {
   const auto end = process::clock::now() + agent_patience;
   for (const auto& each : all) {
@@ -28,12 +28,12 @@ void await_metadata(const agents& all, const std::string& name, const std::strin
       if (process::clock::now() > end) {
         throw std::runtime_error(each->name() + " lacks the metadata of " + name);
       }
-      let_pass(std::chrono::milliseconds(20));
+      sleep_for(std::chrono::milliseconds(20));
     }
   }
 }
 
-/// Text that compresses badly and tells where a piece is missing.
+/// Text that compresses badly and shows where a piece is missing.
 std::string long_text(std::size_t size, unsigned seed) {
   std::string text;
   for (unsigned i = seed; text.size() < size; ++i)
@@ -43,7 +43,7 @@ std::string long_text(std::size_t size, unsigned seed) {
 }
 
 /// Sends a message in one datagram that is longer than 1280 bytes, until it arrives: the first may
-/// be the one by which a path's width is learned.
+/// be lost to path MTU discovery.
 void send_long(agent& from, agent& to) {
   const auto text = long_text(1210, 5);
   const auto since = to.line_count();
@@ -52,11 +52,11 @@ void send_long(agent& from, agent& to) {
   };
   const auto end = process::clock::now() + agent_patience;
   do {
-    const json answer = from.ask("send " + to.name() + ' ' + text);
-    INFO((answer.has("error") ? answer["error"].text() : ""));
-    REQUIRE(answer.has("ok"));
+    const json response = from.run_command("send " + to.name() + ' ' + text);
+    INFO((response.has("error") ? response["error"].text() : ""));
+    REQUIRE(response.has("ok"));
     REQUIRE(process::clock::now() < end);
-  } while (!to.own().wait_for_line(arrived, std::chrono::milliseconds(500), since));
+  } while (!to.child().wait_for_line(arrived, std::chrono::milliseconds(500), since));
 }
 
 std::string inner_net(std::size_t host) {
@@ -65,13 +65,14 @@ std::string inner_net(std::size_t host) {
 
 }  // namespace
 
-TEST_CASE("a host that changes its address is failed there and found where its agent starts anew",
-          "[hosts][address]") {
+TEST_CASE(
+    "a member whose host changes its address fails, and rejoins after a restart at the new address",
+    "[hosts][address]") {
   if (!can_make_hosts()) return;
   network net(5);
   auto all = populate(net);
-  const auto whole = all[0]->fingerprint();
-  // Under the running agent, which goes on being told of by an address that is no more.
+  const auto initial_fingerprint = all[0]->fingerprint();
+  // Change the address under the running agent, which continues to advertise the old one.
   net.set(3, "addr del 10.77.0.4/24 dev eth0\naddr add 10.77.0.44/24 dev eth0\n");
   for (const auto& each : all) {
     if (each->name() != "n3") each->wait_for_event("failed", "n3");
@@ -85,15 +86,16 @@ TEST_CASE("a host that changes its address is failed there and found where its a
   await_changes(all, "n3", 3);
   CHECK(process::clock::now() - begin < seconds(5));
   check_agreement_within(all, 5, heal_bound);
-  CHECK(all[0]->fingerprint() == whole);
-  let_pass(seconds(6));  // Late events about the old instance would show by now.
+  CHECK(all[0]->fingerprint() == initial_fingerprint);
+  sleep_for(seconds(6));  // Late events about the old instance would show by now.
   for (const auto& each : all)
     CHECK(address_of(*each, "n3") == "10.77.0.44:7946");
-  check_stories(all, "n3", {"joined", "failed", "joined"});
-  check_nothing_else(all, {"n3"});
+  check_events(all, "n3", {"joined", "failed", "joined"});
+  check_only_joins(all, {"n3"});
 }
 
-TEST_CASE("members behind a router that translates ports are members like all", "[hosts][nat]") {
+TEST_CASE("members behind a NAT router with port forwarding join, update and fail like any other",
+          "[hosts][nat]") {
   if (!can_make_hosts()) return;
   network net(4);
   // Host 3 is a router. Behind it are two hosts that others know by two ports of the router; they
@@ -127,29 +129,29 @@ TEST_CASE("members behind a router that translates ports are members like all", 
     CHECK(address_of(*each, "n5") == "10.77.0.4:17947");
   }
   const auto text = long_text(512, 1);
-  CHECK(all[4]->ask("set-meta " + text).has("ok"));
+  CHECK(all[4]->run_command("set-meta " + text).has("ok"));
   await_metadata(all, "n5", text);
-  let_pass(seconds(20));
-  check_stories(all, "n5", {"joined", "updated"});
-  check_nothing_else(all, {"n5"});
+  sleep_for(seconds(20));
+  check_events(all, "n5", {"joined", "updated"});
+  check_only_joins(all, {"n5"});
   const auto dead = std::move(all[3]);
   all.erase(all.begin() + 3);
   dead->kill();
   await_changes(all, "n4", 2);
-  let_pass(seconds(6));  // Any harm to the other member behind that router would show by now.
+  sleep_for(seconds(6));  // Any harm to the other member behind that router would show by now.
   check_agreement_within(all, 4, heal_bound);
-  check_stories(all, "n4", {"joined", "failed"});
-  check_stories(all, "n5", {"joined", "updated"});
+  check_events(all, "n4", {"joined", "failed"});
+  check_events(all, "n5", {"joined", "updated"});
   CHECK(all[3]->changes_of("n4") == words{"joined", "failed"});
-  check_nothing_else(all, {"n4", "n5"});
+  check_only_joins(all, {"n4", "n5"});
 }
 
-TEST_CASE("a cluster of IPv6 alone is one like all", "[hosts][ipv6]") {
+TEST_CASE("an IPv6-only cluster forms, detects a failure and recovers", "[hosts][ipv6]") {
   if (!can_make_hosts()) return;
   network net(5, "fd77::");
   auto all = populate(net);
   CHECK(address_of(*all[1], "n3") == "[fd77::4]:7946");
-  // Bound to all addresses, told of by the one that the route to the seed has.
+  // It is bound to all addresses, and advertises the one that routes to the seed.
   const auto host = net.add_host();
   all.push_back(std::make_unique<agent>("n5", words{net.address(1)},
                                         words{"--profile", "lan", "--quit-on-eof"}, "[::]:7946",
@@ -157,20 +159,20 @@ TEST_CASE("a cluster of IPv6 alone is one like all", "[hosts][ipv6]") {
   check_agreement_within(all, 6, heal_bound);
   for (const auto& each : all)
     CHECK(address_of(*each, "n5") == net.address(host));
-  let_pass(seconds(20));
-  check_nothing_else(all);
+  sleep_for(seconds(20));
+  check_only_joins(all);
   net.set(2, "link set eth0 down\n");
   for (const auto& each : all) {
     if (each->name() != "n2") each->wait_for_event("failed", "n2");
   }
-  // An address of IPv6 goes with its link.
+  // Linux removes an IPv6 address when its link goes down.
   net.set(2, "link set eth0 up\naddr add fd77::3/64 dev eth0 nodad\n");
   check_agreement_within(all, 6, heal_bound);
-  check_stories(all, "n2", {"joined", "failed", "joined"});
-  check_nothing_else(all, {"n2"});
+  check_events(all, "n2", {"joined", "failed", "joined"});
+  check_only_joins(all, {"n2"});
 }
 
-TEST_CASE("where only 1280 bytes fit, all data arrives all the same", "[hosts][mtu]") {
+TEST_CASE("with an MTU of 1280, metadata and large messages are still delivered", "[hosts][mtu]") {
   if (!can_make_hosts()) return;
   const auto [prefix, name] =
       GENERATE(table<std::string, std::string>({{"10.77.0.", "IPv4"}, {"fd77::", "IPv6"}}));
@@ -187,22 +189,24 @@ TEST_CASE("where only 1280 bytes fit, all data arrives all the same", "[hosts][m
   for (const std::size_t size : {std::size_t{510}, std::size_t{512}}) {
     for (std::size_t i = 0; i < all.size(); ++i) {
       const auto text = long_text(size, static_cast<unsigned>(i * 1000 + size));
-      CHECK(all[i]->ask("set-meta " + text).has("ok"));
+      CHECK(all[i]->run_command("set-meta " + text).has("ok"));
     }
     for (std::size_t i = 0; i < all.size(); ++i)
       await_metadata(all, all[i]->name(), long_text(size, static_cast<unsigned>(i * 1000 + size)));
   }
   check_agreement_within(all, 8, heal_bound);
-  let_pass(seconds(8));
-  check_updates_alone(all);
+  sleep_for(seconds(8));
+  check_only_joins_and_updates(all);
   send_long(*all[0], *all[1]);
   CHECK(net.fragments(0) > 0);  // There are datagrams that don't fit.
 }
 
-TEST_CASE("a path that is narrower than its ends see carries all data", "[hosts][narrow]") {
+TEST_CASE(
+    "if the path MTU is smaller than the hosts' MTU, metadata and large messages are delivered",
+    "[hosts][narrow]") {
   if (!can_make_hosts()) return;
   network net(4);
-  // Between two routers only 1280 bytes fit. Hosts learn it from what the routers send back.
+  // Between two routers only 1280 bytes fit. Hosts learn that from the routers' ICMP errors.
   const auto middle = net.add_host_behind(3, 1280);
   const auto beyond = net.add_host_behind(middle);
   net.set(3, "route add " + inner_net(beyond) + "0/24 via " + inner_net(middle) + "2\n");
@@ -224,14 +228,14 @@ TEST_CASE("a path that is narrower than its ends see carries all data", "[hosts]
   check_agreement_within(all, 4, heal_bound);
   const auto text = long_text(512, 9);
   for (const std::size_t index : {std::size_t{1}, std::size_t{3}}) {
-    CHECK(all[index]->ask("set-meta " + text).has("ok"));
+    CHECK(all[index]->run_command("set-meta " + text).has("ok"));
     await_metadata(all, all[index]->name(), text);
   }
-  let_pass(seconds(8));
-  check_updates_alone(all);
+  sleep_for(seconds(8));
+  check_only_joins_and_updates(all);
   check_agreement_within(all, 4, heal_bound);
   send_long(*all[0], *all[3]);
   send_long(*all[3], *all[0]);
-  CHECK(net.fragments(0) > 0);  // The path is too narrow indeed.
+  CHECK(net.fragments(0) > 0);  // The path MTU did cause fragmentation.
   CHECK(net.fragments(beyond) > 0);
 }

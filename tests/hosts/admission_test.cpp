@@ -1,4 +1,4 @@
-// Members that the cluster refuses or that can't reach it, and what they know and say about it.
+// Members that the cluster rejects or that can't reach it, and what they report.
 #include <memory>
 #include <string>
 
@@ -8,20 +8,23 @@
 
 using namespace lifering_test;
 
-TEST_CASE("a member restarted with a wrong advertised port holds no ring of its own",
-          "[hosts][refused]") {
+TEST_CASE(
+    "a member restarted with a wrong advertised port is not readmitted, and has no divergent ring",
+    "[hosts][refused]") {
   if (!can_make_hosts()) return;
   network net(4);
   auto all = populate_unbound(net);
   all.pop_back();
   await_agreement(all, 3);
   const auto wrong = network::with_port(net.ip(3), 9999);
-  const auto odd = start_unbound(net, 3, "n3", {net.address(0)}, {"--advertise", wrong});
-  check_logged(*odd, {wrong});
+  const auto misconfigured = start_unbound(net, 3, "n3", {net.address(0)}, {"--advertise", wrong});
+  check_logged(*misconfigured, {wrong});
   await_probes(all, 10);
-  CHECK(eventually(
-      [&] { return odd->member_count() == 1 || odd->fingerprint() == all[0]->fingerprint(); }));
-  check_stories(all, "n3", {"joined", "failed"});
+  CHECK(eventually([&] {
+    return misconfigured->member_count() == 1 ||
+           misconfigured->fingerprint() == all[0]->fingerprint();
+  }));
+  check_events(all, "n3", {"joined", "failed"});
 }
 
 TEST_CASE("a member bound to loopback is not admitted to a cluster of several hosts",
@@ -32,11 +35,12 @@ TEST_CASE("a member bound to loopback is not admitted to a cluster of several ho
   agent local("local", {"127.0.0.1:7946"}, {"--profile", "lan"}, "127.0.0.1:7947", net.at(0));
   check_logged(local, {"loopback"});
   await_probes(all, 6);
-  check_updates_alone(all);
+  check_only_joins_and_updates(all);
 }
 
-TEST_CASE("a name stays with the running member, and is free once that has gone",
-          "[hosts][copied]") {
+TEST_CASE(
+    "a duplicate name is rejected while the original member runs, and accepted after it exits",
+    "[hosts][copied]") {
   if (!can_make_hosts()) return;
   network net(3);
   auto all = populate_unbound(net);
@@ -44,13 +48,14 @@ TEST_CASE("a name stays with the running member, and is free once that has gone"
   for (int restart = 0; restart < 3; ++restart)
     check_logged(*start_unbound(net, host, "n2", {net.address(0)}), {"n2", net.address(2)});
   await_probes(all, 4);
-  check_nothing_else(all);
+  check_only_joins(all);
   all.pop_back();
   all.push_back(start_unbound(net, host, "n2", {net.address(0)}));
   await_address(all, "n2", net.address(host));
 }
 
-TEST_CASE("both sides log why a member of another cluster or key is refused", "[hosts][mismatch]") {
+TEST_CASE("both sides log why a member with another cluster id or encryption key is rejected",
+          "[hosts][mismatch]") {
   if (!can_make_hosts()) return;
   network net(3);
   const key_file ours;
@@ -64,14 +69,14 @@ TEST_CASE("both sides log why a member of another cluster or key is refused", "[
   check_logged(*rekeyed, {net.ip(0), "local key ids"});
 }
 
-TEST_CASE("a member whose seed is down knows that it is alone, and owns no keys if so configured",
+TEST_CASE("a member whose seed is down reports that it is alone, and owns no keys if so configured",
           "[hosts][alone]") {
   if (!can_make_hosts()) return;
   network net(3);
   const auto connectivity_of = [](agent& of) {
-    return of.ask("connectivity")["connectivity"].text();
+    return of.run_command("connectivity")["connectivity"].text();
   };
-  const auto owns_key = [](agent& of) { return !of.ask("owner key")["owner"].is_null(); };
+  const auto owns_key = [](agent& of) { return !of.run_command("owner key")["owner"].is_null(); };
   agents all;
   all.push_back(start_unbound(net, 1, "cache", {net.address(0)}));
   all.push_back(start_unbound(net, 2, "tenants", {net.address(0)}, {"--no-serve-alone"}));

@@ -30,8 +30,8 @@ int connect_from(std::uint32_t source, const sockaddr_in& to) {
   const int on = 1;
   ::setsockopt(socket, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
   // Closing resets the connection: hundreds of thousands of them mustn't linger for a minute each.
-  const linger at_once{1, 0};
-  ::setsockopt(socket, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+  const linger reset_on_close{1, 0};
+  ::setsockopt(socket, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof reset_on_close);
   sockaddr_in from{};
   from.sin_family = AF_INET;
   from.sin_addr.s_addr = htonl(source);
@@ -45,15 +45,15 @@ int connect_from(std::uint32_t source, const sockaddr_in& to) {
   return -1;
 }
 
-/// On loopback a connection stands at once; it doesn't where the listener's queue is full.
-bool stands(int socket) {
+/// On loopback, a connection is established immediately, unless the listener's queue is full.
+bool is_established(int socket) {
   tcp_info info{};
   socklen_t size = sizeof info;
   return ::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
          info.tcpi_state == TCP_ESTABLISHED;
 }
 
-std::size_t sockets_at_once() {
+std::size_t max_open_sockets() {
   constexpr rlim_t enough = 16384;
   constexpr rlim_t others = 64;
   rlimit limit{};
@@ -63,7 +63,7 @@ std::size_t sockets_at_once() {
   return static_cast<std::size_t>(std::min(limit.rlim_cur - others, enough));
 }
 
-/// The checksum of the Internet, RFC 1071, of what has an even number of bytes.
+/// The Internet checksum (RFC 1071) of an even number of bytes.
 std::uint16_t checksum(std::span<const std::uint8_t> bytes, std::uint32_t sum) {
   for (std::size_t i = 0; i < bytes.size(); i += 2)
     sum += static_cast<std::uint32_t>(bytes[i] << 8 | bytes[i + 1]);
@@ -102,18 +102,18 @@ void append_syn(lifering::base::rng& random, const sockaddr_in& to,
 }  // namespace
 
 void open_connections(const flood_plan& plan, pace& pace,
-                      std::span<const std::uint8_t> first_words) {
+                      std::span<const std::uint8_t> first_bytes) {
   lifering::base::rng random(std::random_device{}());
-  std::vector<int> kept(sockets_at_once(), -1);
+  std::vector<int> kept(max_open_sockets(), -1);
   std::size_t tried = 0;
   for (auto count = pace.allowance(); count > 0; count = pace.allowance()) {
     for (std::size_t i = 0; i < count; ++i, ++tried) {
       int& place = kept[tried % kept.size()];
       if (place >= 0) ::close(place);
       place = connect_from(some_source(random), plan.targets[tried % plan.targets.size()]);
-      const bool is_open = place >= 0 && stands(place);
-      if (is_open && !first_words.empty()) {
-        ::send(place, first_words.data(), first_words.size(), MSG_NOSIGNAL);
+      const bool is_open = place >= 0 && is_established(place);
+      if (is_open && !first_bytes.empty()) {
+        ::send(place, first_bytes.data(), first_bytes.size(), MSG_NOSIGNAL);
       }
       pace.spend(1, is_open ? 1 : 0);
     }

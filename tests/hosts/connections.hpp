@@ -1,4 +1,4 @@
-// Floods of connections: such as stand and never say anything whole, and such as never stand.
+// Connection floods: established connections that never send a complete frame, and half-open ones.
 #pragma once
 
 #include <cstddef>
@@ -9,15 +9,14 @@
 
 namespace lifering_test {
 
-/// Opens connections, each from an address of its own on loopback, sends `first_words` on each and
-/// keeps as many of the last ones as the system lets it.
+/// Opens connections, each from a different loopback address, and sends `first_bytes` on each.
+/// Keeps as many of the latest ones open as the system allows.
 void open_connections(const flood_plan& plan, pace& pace,
-                      std::span<const std::uint8_t> first_words);
+                      std::span<const std::uint8_t> first_bytes);
 
-/// Sends the first packet of a connection, each from an address of its own in 127.1.0.0 to
-/// 127.255.255.255, and nothing after it. It is for whoever asks for that to see that the answers
-/// are lost: a host that gets one which it never asked for refuses it. Throws where packets can't
-/// be made by hand.
+/// Sends SYNs, each from a different address in 127.1.0.0 to 127.255.255.255, and nothing after
+/// them. The caller must ensure that the SYN-ACKs are dropped, because a host resets a connection
+/// on an unexpected SYN-ACK. Throws if raw sockets are unavailable.
 void send_syns(const flood_plan& plan, pace& pace);
 
 }  // namespace lifering_test

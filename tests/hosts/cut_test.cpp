@@ -1,5 +1,5 @@
-// Networks that fall apart: halves, one direction, one cable. Each fault lasts longer than a
-// failure takes to be found with the lan profile, or is so short that nobody may notice.
+// Network partitions: two halves, one direction, or one link. Each fault is either longer than the
+// failure detection time of the lan profile, or so short that no member may notice it.
 #include <stdexcept>
 #include <thread>
 
@@ -14,7 +14,7 @@ namespace {
 
 using words = agent::words;
 
-/// The agents but those of some indices, for what only the others can know.
+/// Removes the agents at these indices from `all`, and returns them.
 agents take(agents& all, const std::vector<std::size_t>& indices) {
   agents taken;
   for (const std::size_t i : indices)
@@ -23,19 +23,19 @@ agents take(agents& all, const std::vector<std::size_t>& indices) {
   return taken;
 }
 
-void check_names(const agents& by, const agents& about, const words& story) {
+void check_events_about(const agents& by, const agents& about, const words& expected) {
   for (const auto& each : about)
-    check_stories(by, each->name(), story);
+    check_events(by, each->name(), expected);
 }
 
 }  // namespace
 
-TEST_CASE("two halves that are cut apart each go on without the other, and come together again",
+TEST_CASE("the two sides of a partition continue independently, and merge after it heals",
           "[hosts][partition]") {
   if (!can_make_hosts()) return;
   network net(8);
   auto right = populate(net);
-  const auto whole = right[0]->fingerprint();
+  const auto initial_fingerprint = right[0]->fingerprint();
   net.filter(network::cut({0, 1, 2, 3}, {4, 5, 6, 7}) + network::cut({4, 5, 6, 7}, {0, 1, 2, 3}));
   const auto cut = process::clock::now();
   auto left = take(right, {0, 1, 2, 3});
@@ -43,15 +43,15 @@ TEST_CASE("two halves that are cut apart each go on without the other, and come 
   await_agreement(right, 4);
   CHECK(left[0]->fingerprint() != right[0]->fingerprint());
   std::this_thread::sleep_until(cut + fault_time(seconds(40), seconds(120)));
-  check_names(left, right, {"joined", "failed"});
-  check_names(right, left, {"joined", "failed"});
+  check_events_about(left, right, {"joined", "failed"});
+  check_events_about(right, left, {"joined", "failed"});
   net.filter("");
   agents all = take(left, {0, 1, 2, 3});
   for (auto& each : take(right, {0, 1, 2, 3}))
     all.push_back(std::move(each));
   check_agreement_within(all, 8, heal_bound);
-  CHECK(all[0]->fingerprint() == whole);
-  let_pass(seconds(8));  // Stale updates from the partition have arrived by now.
+  CHECK(all[0]->fingerprint() == initial_fingerprint);
+  sleep_for(seconds(8));  // Stale updates from the partition have arrived by now.
   await_agreement(all, 8);
   for (std::size_t i = 0; i < all.size(); ++i) {
     for (std::size_t j = 0; j < all.size(); ++j) {
@@ -62,50 +62,51 @@ TEST_CASE("two halves that are cut apart each go on without the other, and come 
             (together ? words{"joined"} : words{"joined", "failed", "joined"}));
     }
   }
-  check_selves(all);
+  check_no_self_removal(all);
 }
 
-TEST_CASE("one path that is cut in one direction makes no member fail", "[hosts][one-way]") {
+TEST_CASE("a path that is blocked in one direction causes no failure", "[hosts][one-way]") {
   if (!can_make_hosts()) return;
   network net(6);
   const auto all = populate(net);
-  const auto whole = all[0]->fingerprint();
+  const auto initial_fingerprint = all[0]->fingerprint();
   net.filter(network::cut({1}, {4}));
-  let_pass(fault_time(seconds(40), seconds(120)));
+  sleep_for(fault_time(seconds(40), seconds(120)));
   for (const auto& each : all)
-    CHECK(each->fingerprint() == whole);
-  check_nothing_else(all);
+    CHECK(each->fingerprint() == initial_fingerprint);
+  check_only_joins(all);
   net.filter("");
   check_agreement_within(all, 6, heal_bound);
-  check_nothing_else(all);
+  check_only_joins(all);
 }
 
-TEST_CASE("a host that sends and hears nothing takes nobody down", "[hosts][deaf]") {
+TEST_CASE("a host that can send but not receive causes no failure of other members",
+          "[hosts][deaf]") {
   if (!can_make_hosts()) return;
   network net(6);
   const auto all = populate(net);
-  const auto whole = all[0]->fingerprint();
+  const auto initial_fingerprint = all[0]->fingerprint();
   net.filter(network::cut({0, 1, 2, 3, 4}, {5}));
-  let_pass(fault_time(seconds(40), seconds(120)));
-  check_nothing_else(all, {"n5"});
+  sleep_for(fault_time(seconds(40), seconds(120)));
+  check_only_joins(all, {"n5"});
   net.filter("");
   check_agreement_within(all, 6, heal_bound);
-  CHECK(all[0]->fingerprint() == whole);
-  check_stories(all, "n5", {"joined", "failed", "joined"});
-  check_nothing_else(all, {"n5"});
+  CHECK(all[0]->fingerprint() == initial_fingerprint);
+  check_events(all, "n5", {"joined", "failed", "joined"});
+  check_only_joins(all, {"n5"});
 }
 
-TEST_CASE("a link that is down for a moment is nothing, and for long one failure and one return",
+TEST_CASE("a brief link outage causes no event, and a long one causes one failure and one rejoin",
           "[hosts][link]") {
   if (!can_make_hosts()) return;
   network net(6);
   const auto all = populate(net);
-  const auto whole = all[0]->fingerprint();
+  const auto initial_fingerprint = all[0]->fingerprint();
   net.set(3, "link set eth0 down\n");
-  let_pass(milliseconds(300));
+  sleep_for(milliseconds(300));
   net.set(3, "link set eth0 up\n");
-  let_pass(seconds(6));
-  check_nothing_else(all);
+  sleep_for(seconds(6));
+  check_only_joins(all);
 
   net.set(3, "link set eth0 down\n");
   const auto down = process::clock::now();
@@ -113,10 +114,11 @@ TEST_CASE("a link that is down for a moment is nothing, and for long one failure
     if (each->name() != "n3") each->wait_for_event("failed", "n3");
   }
   std::this_thread::sleep_until(down + fault_time(seconds(20), seconds(120)));
-  CHECK(all[3]->fingerprint() == whole);  // It keeps its ring and blames nobody.
+  CHECK(all[3]->fingerprint() ==
+        initial_fingerprint);  // It keeps its ring and declares no peer failed.
   net.set(3, "link set eth0 up\n");
   check_agreement_within(all, 6, heal_bound);
-  CHECK(all[0]->fingerprint() == whole);
-  check_stories(all, "n3", {"joined", "failed", "joined"});
-  check_nothing_else(all, {"n3"});
+  CHECK(all[0]->fingerprint() == initial_fingerprint);
+  check_events(all, "n3", {"joined", "failed", "joined"});
+  check_only_joins(all, {"n3"});
 }

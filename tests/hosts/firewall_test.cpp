@@ -19,7 +19,7 @@ void check_cluster_without_tcp(const std::string& rejection, const agent::words&
   for (std::size_t host = 0; host < net.size(); ++host)
     net.filter_input(host, rule + "udp dport 7946 numgen random mod 100 < 10 drop");
   await_probes(all, 20);
-  check_updates_alone(all);
+  check_only_joins_and_updates(all);
 }
 
 }  // namespace
@@ -29,7 +29,7 @@ TEST_CASE("with TCP reset, a cluster forms and no member fails at 10 % loss",
   if (can_make_hosts()) check_cluster_without_tcp("reject with tcp reset", {});
 }
 
-TEST_CASE("with TCP refused by ICMP, an encrypted cluster forms and no member fails at 10 % loss",
+TEST_CASE("with TCP rejected by ICMP, an encrypted cluster forms and no member fails at 10 % loss",
           "[hosts][tcp-icmp]") {
   if (can_make_hosts()) check_cluster_without_tcp("reject", key_file().required());
 }
@@ -41,7 +41,7 @@ TEST_CASE("a member whose host rejects some of its peers does not fail", "[hosts
   net.filter_input(4, "ip saddr { " + net.ip(0) + ", " + net.ip(1) + " } th dport 7946 reject");
   await_probes(all, 20);
   CHECK(all[0]->stat("refused") > 0);
-  check_updates_alone(all);
+  check_only_joins_and_updates(all);
 }
 
 TEST_CASE("a new member that only one of eight can reach does not flap", "[hosts][partly]") {
@@ -60,7 +60,7 @@ TEST_CASE("a new member that only one of eight can reach does not flap", "[hosts
     CAPTURE(each->name(), events);
     CHECK(events.size() <= allowed);
   }
-  check_updates_alone(all, {"added"});
+  check_only_joins_and_updates(all, {"added"});
 }
 
 TEST_CASE("a member without UDP learns of joins and leaves, and both sides log the blocked port",
@@ -73,11 +73,11 @@ TEST_CASE("a member without UDP learns of joins and leaves, and both sides log t
     check_logged(*each, {"UDP", "7946"});
   all.push_back(start_unbound(net, net.add_host(), "added", {net.address(0)}));
   check_agreement_within(all, 4, heal_bound);
-  all.back()->own().close_input();
+  all.back()->child().close_input();
   CHECK(all.back()->exit_code() == 0);
   all.pop_back();
   check_agreement_within(all, 3, heal_bound);
-  check_updates_alone(all, {"added"});
+  check_only_joins_and_updates(all, {"added"});
 }
 
 TEST_CASE("a replaced container rejoins while its router still sends UDP to the old one",

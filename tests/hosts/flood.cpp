@@ -23,7 +23,7 @@ void append_noise(lifering::base::rng& random, std::vector<std::uint8_t>& packet
     for (std::size_t j = 0; j < 8 && i + j < packet.size(); ++j)
       packet[i + j] = static_cast<std::uint8_t>(bits >> (8 * j));
   }
-  // The beginning of an envelope of cluster "test" that tells the right length.
+  // The beginning of an envelope of cluster "test" with the correct length.
   constexpr std::size_t header = 14;
   if (packet.size() <= header || random.chance(1, 2)) return;
   const auto length = packet.size() - header;
@@ -45,26 +45,26 @@ void append_noise(lifering::base::rng& random, std::vector<std::uint8_t>& packet
 }
 
 packet_maker::packet_maker(std::string cluster, const lifering::endpoint& address,
-                           std::string pretended, std::uint64_t epoch)
-    : codec_(std::move(cluster)), address_(address), pretended_(std::move(pretended)) {
-  packet_.from.epoch = pretended_.empty() ? epoch_ : epoch;
+                           std::string impersonated, std::uint64_t epoch)
+    : codec_(std::move(cluster)), address_(address), impersonated_(std::move(impersonated)) {
+  packet_.from.epoch = impersonated_.empty() ? epoch_ : epoch;
   packet_.from.known_members = 5;
   packet_.from.placement = lifering::placement_options::slots().id();  // The agents' default.
 }
 
 void packet_maker::append(std::size_t invented, std::vector<std::uint8_t>& packet) {
-  packet_.from.name = pretended_.empty() ? "ghost-" + std::to_string(invented_) : pretended_;
+  packet_.from.name = impersonated_.empty() ? "ghost-" + std::to_string(invented_) : impersonated_;
   packet_.set_ping(invented_ + 1, "n0", 1);
   packet_.updates.resize(invented);
   for (auto& update : packet_.updates) {
-    lifering::swim::record_fields made;
-    made.name = "ghost-" + std::to_string(invented_++);
-    made.epoch = epoch_;
-    made.incarnation = 1;
-    made.address = address_;
+    lifering::swim::record_fields fields;
+    fields.name = "ghost-" + std::to_string(invented_++);
+    fields.epoch = epoch_;
+    fields.incarnation = 1;
+    fields.address = address_;
     update.kind = lifering::swim::update_kind::alive;
     update.incarnation = 1;
-    update.subject = lifering::swim::make_record(made);
+    update.record = lifering::swim::make_record(fields);
   }
   if (invented == 0) ++invented_;
   codec_.encode(packet_, packet);

@@ -4,20 +4,19 @@
 //
 //     noise       random bytes of random lengths
 //     foreign     well-formed packets of another cluster
-//     invented    well-formed packets of cluster "test", not encrypted, each of which tells of ten
-//                 members that don't exist, under names never told before
-//     invented-by:NAME:EPOCH  the same, as if that member told of them
-//     nowhere     members that don't exist, each of which tells of itself alone, at addresses that
-//                 no host of `network` has
-//     replay      what the members send each other in the first two seconds, again and again, with
-//                 the addresses that it had, and to the others too (needs root)
-//     silent      connections from many addresses on which nothing is said
-//     unfinished  the same with the first half of a frame
-//     half-open   the first packet of a connection from many addresses, and never the third
-//                 (needs root)
+//     invented    well-formed, unencrypted packets of cluster "test", each of which gossips ten
+//                 fake members with new names
+//     invented-by:NAME:EPOCH  the same, but impersonating that member
+//     nowhere     fake members that each gossip only their own record, with addresses that no host
+//                 of `network` has
+//     replay      the members' packets from the first two seconds, repeated with their original
+//                 source addresses, also to other recipients (requires root)
+//     silent      idle connections from many addresses
+//     unfinished  the same, but each sends the first half of a frame
+//     half-open   SYNs from many addresses that never complete the TCP handshake (requires root)
 //
-// The end of its input ends it early. Prints a JSON object now and then and at the end: what was
-// sent so far, in what time.
+// It exits early if standard input is closed. It prints a JSON object periodically and on exit,
+// with the number of packets sent and the elapsed time.
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -44,14 +43,14 @@ namespace {
 
 using namespace lifering_test;
 
-/// Where `network` makes hosts there are no others.
-bool is_of_tests(const lifering::endpoint& address) {
+/// Whether the address is on loopback or in the test network, so that no real host is ever flooded.
+bool is_test_address(const lifering::endpoint& address) {
   return address.is_loopback() || address.to_string().starts_with("10.77.0.");
 }
 
 std::optional<sockaddr_in> read_target(const char* text) {
   const auto parsed = lifering::endpoint::parse(text);
-  if (!parsed || !is_of_tests(*parsed) || !parsed->is_v4() || parsed->port == 0) {
+  if (!parsed || !is_test_address(*parsed) || !parsed->is_v4() || parsed->port == 0) {
     std::fprintf(stderr, "flooder: %s is no IPv4 address and port of a test\n", text);
     return std::nullopt;
   }
@@ -75,12 +74,12 @@ sockaddr_in own_address(int socket) {
 }
 
 /// The member that the sender pretends to be.
-struct pretence {
+struct impersonation {
   std::string name;
   std::uint64_t epoch = 0;
 };
 
-pretence read_pretence(const std::string& kind) {
+impersonation parse_impersonation(const std::string& kind) {
   const auto name = kind.find(':');
   const auto epoch = kind.rfind(':');
   if (name == epoch) return {};
@@ -88,11 +87,11 @@ pretence read_pretence(const std::string& kind) {
 }
 
 void flood_datagrams(const flood_plan& plan, pace& pace) {
-  const auto pretended = read_pretence(plan.kind);
+  const auto impersonated = parse_impersonation(plan.kind);
   const int socket = ::socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   const auto own = own_address(socket);
   lifering::base::rng random(std::random_device{}());
-  // The first gets half of it, and its share of the rest.
+  // The first target gets half of the packets, plus its share of the rest.
   const auto target_of = [&](std::size_t number) {
     return plan.targets[number % 2 == 0 ? 0 : number / 2 % plan.targets.size()];
   };
@@ -103,8 +102,8 @@ void flood_datagrams(const flood_plan& plan, pace& pace) {
     });
   } else {
     packet_maker maker(plan.kind == "foreign" ? "another" : "test",
-                       lifering::endpoint::v4({127, 0, 0, 1}, ntohs(own.sin_port)), pretended.name,
-                       pretended.epoch);
+                       lifering::endpoint::v4({127, 0, 0, 1}, ntohs(own.sin_port)),
+                       impersonated.name, impersonated.epoch);
     const bool invents = plan.kind.starts_with("invented");
     send_at(socket, pace, [&](std::size_t number, std::vector<std::uint8_t>& packet) {
       maker.append(invents ? 10 : 0, packet);
@@ -157,7 +156,7 @@ std::vector<std::uint8_t> half_a_frame() {
   return frame;
 }
 
-/// What was sent at what pace; nothing for a kind that there isn't.
+/// Runs the flood and returns its statistics, or nothing if the kind is unknown.
 std::optional<pace> flood(const flood_plan& plan) {
   std::optional<pace> begun(plan);
   if (plan.kind == "noise" || plan.kind == "foreign" || plan.kind == "invented" ||

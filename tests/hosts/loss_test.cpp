@@ -1,4 +1,4 @@
-// Sixty members where each packet, of streams too, is lost with a chance of 20 or 40 %.
+// Sixty members at 20 or 40 % packet loss, which also applies to TCP.
 #include <cmath>
 #include <future>
 #include <string>
@@ -32,8 +32,8 @@ double unix_seconds() {
   return std::chrono::duration<double>(since).count();
 }
 
-/// All join the first at once, each started by a thread of its own; what is told of each is looked
-/// at afterwards, so that asking doesn't take the processors from those who join.
+/// Starts all agents concurrently, each from a separate thread, with the first as their seed. Their
+/// events are read afterwards, so that queries don't take CPU time from the joins.
 agents start_all(const network& net) {
   std::vector<std::future<std::unique_ptr<agent>>> starts;
   for (std::size_t i = 0; i < members; ++i) {
@@ -49,7 +49,7 @@ agents start_all(const network& net) {
   return all;
 }
 
-/// The packets that were lost are as many as were to be.
+/// Checks that the measured packet loss matches `percent`.
 void check_loss(const network& net, unsigned percent) {
   double received = 0;
   double lost = 0;
@@ -63,12 +63,12 @@ void check_loss(const network& net, unsigned percent) {
   CHECK(std::abs(100 * lost / received - percent) < 2);
 }
 
-/// When the last of all was told of the last of the others.
+/// The time of the last joined event on any agent.
 double last_arrival(const agents& all) {
   double last = 0;
   for (const auto& each : all) {
     std::size_t arrived = 0;
-    for (const auto& line : each->own().lines()) {
+    for (const auto& line : each->child().lines()) {
       if (!line.starts_with("{\"event\":\"joined\"")) continue;
       ++arrived;
       last = std::max(last, json::parse(line)["t"].number());
@@ -78,17 +78,17 @@ double last_arrival(const agents& all) {
   return last;
 }
 
-void live_with_loss(unsigned percent) {
+void check_cluster_with_loss(unsigned percent) {
   network net(hosts);
   for (std::size_t host = 0; host < hosts; ++host)
-    net.lose(host, percent);
+    net.set_packet_loss(host, percent);
   auto all = start_all(net);
   const double started = unix_seconds();
   await_agreement(all, members);
-  check_nothing_else(all);
+  check_only_joins(all);
   const double joined = last_arrival(all) - started;
-  let_pass(fault_time(seconds(60), seconds(600)));
-  check_nothing_else(all);
+  sleep_for(fault_time(seconds(60), seconds(600)));
+  check_only_joins(all);
   const auto dead = std::move(all.back());
   all.pop_back();
   dead->kill();
@@ -103,19 +103,19 @@ void live_with_loss(unsigned percent) {
   CHECK(joined < join_deadline);
   CHECK(known < crash_deadline);
   check_agreement_within(all, members - 1, heal_bound);
-  check_stories(all, dead->name(), {"joined", "failed"});
-  check_nothing_else(all, {dead->name()});
+  check_events(all, dead->name(), {"joined", "failed"});
+  check_only_joins(all, {dead->name()});
   check_loss(net, percent);
 }
 
 }  // namespace
 
-TEST_CASE("sixty join at 20 % loss, nobody is blamed for a minute, and a crash is seen",
+TEST_CASE("at 20 % loss, sixty members join, no healthy member fails, and a crash is detected",
           "[hosts][loss-20]") {
-  if (can_make_hosts()) live_with_loss(20);
+  if (can_make_hosts()) check_cluster_with_loss(20);
 }
 
-TEST_CASE("sixty join at 40 % loss, nobody is blamed for a minute, and a crash is seen",
+TEST_CASE("at 40 % loss, sixty members join, no healthy member fails, and a crash is detected",
           "[hosts][loss-40]") {
-  if (can_make_hosts()) live_with_loss(40);
+  if (can_make_hosts()) check_cluster_with_loss(40);
 }

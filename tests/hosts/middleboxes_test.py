@@ -40,8 +40,8 @@ def wait_until_healthy(members):
         eventually(lambda: f"Healthy: all {len(members)} members" in each.status(), each.status)
 
 
-def sidecar_stops():
-    """A member's own sidecar refuses all of its connections. That must not look like the crash of all peers."""
+def stopped_sidecar_causes_no_false_failures():
+    """A member's own sidecar rejects all of its connections. That must not look like the crash of all peers."""
     members = [Member(number) for number in (1, 2, 3)]
     sidecars = [Sidecar(each.host, [7946]) for each in members]
     for each, sidecar in zip(members, sidecars):
@@ -55,7 +55,7 @@ def sidecar_stops():
     wait_until_healthy(members)
 
 
-def firewall_forgets():
+def expired_firewall_state_is_not_reported_as_blocked():
     """A firewall drops the packets of connections that have been idle for 2 s. New connections work, so nothing is blocked."""
     members = [Member(number) for number in (1, 2, 3, 4)]
     for each in members:
@@ -64,7 +64,7 @@ def firewall_forgets():
         each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established", "2")
         each.start("--profile", "wan")
     wait_until_healthy(members)
-    time.sleep(3)  # For the firewalls to forget.
+    time.sleep(3)  # Until the firewalls have expired the connections.
     status = members[0].status()
     assert "blocked" not in status, status
 

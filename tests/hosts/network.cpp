@@ -24,10 +24,10 @@
 namespace lifering_test {
 namespace {
 
-/// Administrators' programs aren't in everybody's PATH.
+/// Administrative tools are not in every user's PATH.
 std::string find_tool(const std::string& name) {
-  for (const auto* folder : {"/usr/sbin/", "/sbin/", "/usr/bin/", "/bin/"}) {
-    if (::access((folder + name).c_str(), X_OK) == 0) return folder + name;
+  for (const auto* directory : {"/usr/sbin/", "/sbin/", "/usr/bin/", "/bin/"}) {
+    if (::access((directory + name).c_str(), X_OK) == 0) return directory + name;
   }
   return {};
 }
@@ -41,7 +41,7 @@ std::string number(std::size_t of) {
 }
 
 /// Makes an unprivileged user root of a new user namespace, in which it may create networks.
-bool become_root_of_our_own() {
+bool enter_user_namespace() {
   const auto uid = ::getuid();
   const auto gid = ::getgid();
   if (::unshare(CLONE_NEWUSER) != 0) return false;
@@ -51,9 +51,10 @@ bool become_root_of_our_own() {
   return ::geteuid() == 0;
 }
 
-/// Networks have names by files in /var/run/netns, so that gets a file system of its own.
+/// Network namespaces are named by files in /var/run/netns, so that directory gets a private file
+/// system.
 bool isolate() {
-  if (::geteuid() != 0 && !become_root_of_our_own()) return false;
+  if (::geteuid() != 0 && !enter_user_namespace()) return false;
   if (::unshare(CLONE_NEWNET | CLONE_NEWNS) != 0) return false;
   std::array<char, PATH_MAX> run{};
   if (::realpath("/var/run", run.data()) == nullptr) return false;
@@ -109,7 +110,7 @@ std::vector<std::string> run(const std::vector<std::string>& words, std::string_
 
 network::network(std::size_t hosts, std::string prefix, unsigned mtu)
     : prefix_(std::move(prefix)), v6_(prefix_.find(':') != std::string::npos) {
-  // Without snooping: neighbours are asked for by multicast, and nobody queries for its listeners.
+  // Without snooping: neighbor discovery uses multicast, and there is no multicast querier.
   run({"ip", "-batch", "-"},
       "link add hub type bridge mcast_snooping 0\n"
       "link set hub mtu " +
@@ -119,14 +120,14 @@ network::network(std::size_t hosts, std::string prefix, unsigned mtu)
 }
 
 network::~network() {
-  // A namespace takes its end of a cable with it, and that the other end, but not at once.
+  // Deleting a namespace also deletes its veth pair, but not immediately.
   std::string lines = "link del hub\n";
   for (std::size_t host = 0; host < hosts_; ++host)
     lines += "link del p" + number(host) + "\nnetns del h" + number(host) + '\n';
   try {
     run({"nft", "flush", "ruleset"});
     run({"ip", "-force", "-batch", "-"}, lines);
-  } catch (const std::exception&) {  // The end of this process ends them too.
+  } catch (const std::exception&) {  // They are also removed when this process exits.
   }
 }
 
@@ -181,8 +182,8 @@ void network::filter_input(std::size_t host, std::string_view lines) const {
   rules(host, chain("inet", "input", lines));
 }
 
-void network::name_hosts(std::string_view lines) {
-  const char* const own = "/var/run/hosts";  // On the file system of this process alone.
+void network::write_hosts_file(std::string_view lines) {
+  const char* const own = "/var/run/hosts";  // On this process's private file system.
   static const bool is_mounted = [own] {
     std::ofstream(own) << "";
     return ::mount(own, "/etc/hosts", nullptr, MS_BIND, nullptr) == 0;
@@ -198,7 +199,7 @@ void network::rules(std::size_t host, std::string_view ruleset) const {
   run(command, ruleset);
 }
 
-void network::lose(std::size_t host, unsigned percent) const {
+void network::set_packet_loss(std::size_t host, unsigned percent) const {
   filter_input(host,
                "  counter\n  numgen random mod 100 < " + std::to_string(percent) + " counter drop");
 }
@@ -262,8 +263,8 @@ std::unique_ptr<agent> start_unbound(const network& net, std::size_t host, const
 }
 
 std::string address_of(agent& by, const std::string& name) {
-  const json answer = by.ask("members");
-  for (const auto& each : answer["members"].items()) {
+  const json response = by.run_command("members");
+  for (const auto& each : response["members"].items()) {
     if (each["name"].text() == name) return each["address"].text();
   }
   return "nowhere";
@@ -304,22 +305,24 @@ void await_probes(const agents& all, unsigned count) {
     goals.push_back(each->stat("probes") + count);
   for (std::size_t i = 0; i < all.size(); ++i) {
     REQUIRE(eventually([&] {
-      let_pass(std::chrono::milliseconds(100));  // Asking more often would keep a core busy.
+      sleep_for(std::chrono::milliseconds(100));  // Polling more often would keep a core busy.
       return all[i]->stat("probes") >= goals[i];
     }));
   }
 }
 
-void check_logged(agent& by, const agent::words& parts) {
+void check_logged(agent& by, const agent::words& substrings) {
   const bool is_logged = eventually([&] {
-    std::istringstream log(by.own().errors());
+    std::istringstream log(by.child().errors());
     for (std::string line; std::getline(log, line);) {
-      const auto is_in_line = [&](const auto& part) { return line.find(part) != line.npos; };
-      if (std::all_of(parts.begin(), parts.end(), is_in_line)) return true;
+      const auto is_in_line = [&](const auto& substring) {
+        return line.find(substring) != line.npos;
+      };
+      if (std::all_of(substrings.begin(), substrings.end(), is_in_line)) return true;
     }
     return false;
   });
-  CAPTURE(by.name(), parts, by.own().errors());
+  CAPTURE(by.name(), substrings, by.child().errors());
   CHECK(is_logged);
 }
 

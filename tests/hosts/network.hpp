@@ -1,4 +1,4 @@
-// Several hosts on one machine: network namespaces behind a bridge, and what happens to networks.
+// Several hosts on one machine: network namespaces behind a bridge, and network faults.
 #pragma once
 
 #include <memory>
@@ -6,21 +6,21 @@
 #include <string_view>
 #include <vector>
 
-#include "support/stories.hpp"
+#include "support/event_checks.hpp"
 
 namespace lifering_test {
 
-/// Whether hosts can be made here; if not, says why in a line that skips the test. Where they can,
-/// the calling process has a network and a mount table of its own from then on, so that no name of
-/// a namespace, link or rule is ever seen outside, and nothing of it outlives the processes in it.
+/// Whether hosts can be created here. If not, prints the reason in a line that skips the test. If
+/// so, the calling process moves to private network and mount namespaces, so that no namespace,
+/// link or rule is visible outside, or outlives the processes inside.
 bool can_make_hosts();
 
-/// Runs a command to its end, gives it `input`, and gives its output line by line. Throws with what
-/// it said if it fails.
+/// Runs a command with `input`, and returns its output lines. If it fails, throws with its error
+/// output.
 std::vector<std::string> run(const std::vector<std::string>& words, std::string_view input = {});
 
-/// Hosts h0, h1, ... on one bridge, in the network of this process. Cables of the bridge are named
-/// p0, p1, ...; rules see packets there. Only where can_make_hosts().
+/// Hosts h0, h1, ... on one bridge, in the network namespace of this process. The bridge ports are
+/// named p0, p1, ..., and filter rules see packets there. Requires can_make_hosts().
 class network {
  public:
   using words = agent::words;
@@ -33,11 +33,11 @@ class network {
 
   std::size_t size() const { return hosts_; }
 
-  /// One more host on the bridge; its index.
+  /// Adds a host to the bridge, and returns its index.
   std::size_t add_host(unsigned mtu = 1500);
 
-  /// A host behind that one, which routes for it, on a cable of its own. The inner host has the
-  /// address 10.78.I.2, where I is its index; nobody but the router knows a route there.
+  /// Adds a host behind `router`, on a separate link. The inner host has the address 10.78.I.2,
+  /// where I is its index. Only the router has a route to it.
   std::size_t add_host_behind(std::size_t router, unsigned mtu = 1500);
 
   std::string ip(std::size_t host) const;
@@ -45,28 +45,29 @@ class network {
   std::string address(std::size_t host) const { return with_port(ip(host)); }
   static std::string with_port(const std::string& ip, unsigned port = 7946);
 
-  /// The command that runs a program on a host: goes in front of the program.
+  /// The command prefix that runs a program on a host.
   words at(std::size_t host) const;
 
   /// Lines for `ip -batch` on a host, such as "link set eth0 down".
   void set(std::size_t host, std::string_view lines) const;
 
-  /// Lines of a chain of nftables that sees all that the bridge forwards; they replace the former.
+  /// Replaces the nftables rules for all packets that the bridge forwards.
   void filter(std::string_view lines) const;
 
   /// As filter(), for the input chain of one host.
   void filter_input(std::size_t host, std::string_view lines) const;
 
   /// Replaces /etc/hosts on all hosts by these lines.
-  static void name_hosts(std::string_view lines);
+  static void write_hosts_file(std::string_view lines);
 
-  /// A whole ruleset of a host.
+  /// Loads a complete nftables ruleset on a host.
   void rules(std::size_t host, std::string_view ruleset) const;
 
-  /// Loses packets that a host receives, of streams too, each with a chance of so many percent.
-  void lose(std::size_t host, unsigned percent) const;
+  /// Drops that percentage of the packets that a host receives, including TCP.
+  void set_packet_loss(std::size_t host, unsigned percent) const;
 
-  /// How many packets that host has received since, and how many of them were lost.
+  /// How many packets the host has received since set_packet_loss(), and how many of them were
+  /// dropped.
   struct loss {
     std::size_t received = 0;
     std::size_t lost = 0;
@@ -76,7 +77,7 @@ class network {
   /// How many fragments of datagrams that were too long for a link a host has sent.
   std::size_t fragments(std::size_t host) const;
 
-  /// All packets from some hosts to others are lost: lines for filter().
+  /// Rules for filter() that drop all packets from some hosts to others.
   static std::string cut(const std::vector<std::size_t>& from, const std::vector<std::size_t>& to);
 
  private:
@@ -96,30 +97,30 @@ std::unique_ptr<agent> start_unbound(const network& net, std::size_t host, const
 /// A member's address in that agent's member list; "nowhere" if it is not in the list.
 std::string address_of(agent& by, const std::string& name);
 
-/// Waits until all agents hold a member to be there.
+/// Waits until all agents list the member at that address.
 void await_address(const agents& all, const std::string& name, const std::string& address);
 
-/// One agent on each host, named n0, n1, ..., that have joined through the first, all seeing all.
+/// Starts one agent on each host, named n0, n1, ..., and waits until they have formed a cluster
+/// through the first.
 agents populate(const network& net, const agent::words& more = {});
 
 /// As populate(), with every agent bound to 0.0.0.0.
 agents populate_unbound(const network& net, const agent::words& more = {});
 
-/// Waits until each agent has made so many more probes.
+/// Waits until each agent has sent that many more probes.
 void await_probes(const agents& all, unsigned count);
 
 /// Waits for a line in the agent's log that contains all these texts.
-void check_logged(agent& by, const agent::words& parts);
+void check_logged(agent& by, const agent::words& substrings);
 
-/// Within this after a fault has ended all must agree. Memberlist gives up on its dead after half a
-/// minute, and parts that were cut for longer never come together again.
+/// All agents must agree within this time after a fault ends. For comparison, memberlist forgets
+/// dead members after 30 s, so its longer partitions never heal.
 inline constexpr std::chrono::seconds heal_bound{20};
 
 /// Waits for agreement of all and checks that it took no longer than `bound`.
 void check_agreement_within(const agents& all, std::size_t count, std::chrono::milliseconds bound);
 
-/// How long faults last that are short in a common run and have their full length where
-/// LIFERING_LONG_TESTS is set.
+/// The duration of a fault: `common` by default, or `full` if LIFERING_LONG_TESTS is set.
 std::chrono::seconds fault_time(std::chrono::seconds common, std::chrono::seconds full);
 
 }  // namespace lifering_test

@@ -1,5 +1,5 @@
-// Addresses of a network's own that no host has. What is sent there waits in the sender's buffer
-// until its system has found out, for some seconds, and mustn't keep others waiting.
+// Unassigned addresses in the local subnet. A datagram to one stays in the send buffer for some
+// seconds, until ARP gives up, and must not delay other datagrams.
 #include <algorithm>
 
 #include "hosts/network.hpp"
@@ -9,7 +9,8 @@ using namespace lifering_test;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-TEST_CASE("join requests for addresses without a host delay no member", "[hosts][nowhere]") {
+TEST_CASE("a flood of join requests that advertise unassigned addresses delays no member",
+          "[hosts][nowhere]") {
   if (!can_make_hosts()) return;
   network net(4);
   auto all = populate(net);
@@ -24,10 +25,10 @@ TEST_CASE("join requests for addresses without a host delay no member", "[hosts]
     for (const auto end = process::clock::now() + time; process::clock::now() < end;) {
       for (const auto& each : all)
         waiting = std::max(waiting, each->stat("datagram_bytes_queued"));
-      let_pass(milliseconds(50));
+      sleep_for(milliseconds(50));
     }
   };
-  watch_for(seconds(8));  // Twice as long as its system tries to find such a host, and more.
+  watch_for(seconds(8));  // More than twice the ARP timeout.
   const auto newcomer = net.add_host();
   all.push_back(start_on(net, newcomer, "newcomer", {net.address(0)}));
   await_agreement(all, all.size());
@@ -38,7 +39,7 @@ TEST_CASE("join requests for addresses without a host delay no member", "[hosts]
     CHECK(each->stat("local_health") <= 2);
     if (each != all.back()) CHECK(each->stat("dropped_unanswered") > 0);
   }
-  check_nothing_else(all);
+  check_only_joins(all);
   // Usual traffic stays far below this; a send buffer blocked by the flood would exceed it.
   CHECK(waiting < 65536);
   flooder.close_input();

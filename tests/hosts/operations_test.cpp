@@ -29,7 +29,7 @@ struct site {
     await_agreement(all, members);
   }
 
-  /// Host 1 is the seed of all others, so host 0 hears of refused joins only by asking.
+  /// Host 1 is the seed of all others, so host 0 learns of rejected joins only by a query.
   std::unique_ptr<agent> start(std::size_t host, const agent::words& more = {}) {
     return start_with({net.address(host == 1 ? 0 : 1)}, host, more);
   }
@@ -45,7 +45,7 @@ struct site {
   }
 
   /// The last line that `lifering` prints.
-  json ask(const agent::words& words, std::optional<int> exit_code = {}) const {
+  json run_cli(const agent::words& words, std::optional<int> exit_code = {}) const {
     process cli(command(words));
     const auto ended = cli.wait(agent_patience);
     CAPTURE(words, cli.lines(), cli.errors());
@@ -54,12 +54,12 @@ struct site {
     return json::parse(cli.lines().back());
   }
 
-  /// Repeats the question, since a new process must first have been turned away.
+  /// Retries the `why` command, since the new process must have been rejected first.
   void check_why(const std::string& target, const std::string& cause,
                  const std::string& side = "there") const {
     json first;
     const bool found = eventually([&] {
-      first = ask({"why", target})["findings"][0];
+      first = run_cli({"why", target})["findings"][0];
       return first["cause"].text() == cause && first["side"].text() == side;
     });
     CAPTURE(target, cause, side, first["explanation"].text());
@@ -89,7 +89,7 @@ std::map<std::string, double> scrape(const site& at, std::size_t hosts) {
 }
 
 /// Has promtool check that exactly this alert fires, or none, if gauges stay as they are after
-/// `fault` and counters go on at the rate that they had during it.
+/// `fault` and counters continue at the rate that they had during it.
 void check_alert(
     const site& at, std::size_t hosts, const std::string& alert,
     const std::function<void()>& fault = [] {}) {
@@ -102,7 +102,7 @@ void check_alert(
   for (const auto& [name, value] : scrape(at, hosts)) {
     const bool is_counter = name.find("_total{") != name.npos;
     const double growth = is_counter ? value - before.at(name) : 0;
-    // A busy machine delays a few acks, which is no rate to go on with.
+    // A busy machine delays a few acks, which must not be extrapolated as a rate.
     const bool is_stray = name.find("_blocked") != name.npos && growth < 5;
     const double step = is_stray ? 0 : growth / minutes.count();
     test += "  - {series: '" + name + "', values: " + std::to_string(value) + '+' +
@@ -120,7 +120,8 @@ void check_alert(
 
 }  // namespace
 
-TEST_CASE("why finds each wrong setting, by name and by address", "[hosts][why-settings]") {
+TEST_CASE("the why command diagnoses each misconfiguration, by member name and by address",
+          "[hosts][why-settings]") {
   if (!can_make_hosts()) return;
   site at(3, 8);
   const auto check = [&](std::size_t host, const agent::words& setting, const std::string& cause) {
@@ -140,7 +141,8 @@ TEST_CASE("why finds each wrong setting, by name and by address", "[hosts][why-s
   at.check_why(at.net.address(7), "name_in_use");
 }
 
-TEST_CASE("why finds a blocked protocol, and the host that blocks it", "[hosts][why-firewall]") {
+TEST_CASE("the why command identifies a blocked protocol, and the host that blocks it",
+          "[hosts][why-firewall]") {
   if (!can_make_hosts()) return;
   site at(4, 4);
   for (const std::string protocol : {"udp", "tcp"}) {
@@ -153,17 +155,17 @@ TEST_CASE("why finds a blocked protocol, and the host that blocks it", "[hosts][
   at.net.filter_input(1, "udp dport 7946 drop");  // A witness.
   at.check_why("n3", "none", "");
 
-  // A survey tries only the paths between neighbours, and that which `why` has found blocked.
+  // A health query tries only the paths between neighbours, and that which `why` has found blocked.
   at.net.filter_input(1, "");
   at.net.filter_input(2, "ip saddr " + at.net.ip(0) + " tcp dport 7946 drop");
   at.check_why("n2", "tcp_blocked", "between");
   CHECK(eventually([&] {
-    at.ask({"why", "n2"});
-    return at.ask({"status"})["blocked"].size() == 2;
+    at.run_cli({"why", "n2"});
+    return at.run_cli({"status"})["blocked"].size() == 2;
   }));
 }
 
-TEST_CASE("status is unhealthy while a member's UDP or TCP is blocked",
+TEST_CASE("the status command reports unhealthy while a member's UDP or TCP is blocked",
           "[hosts][status-firewall]") {
   if (!can_make_hosts()) return;
   site at(4, 4);
@@ -175,27 +177,28 @@ TEST_CASE("status is unhealthy while a member's UDP or TCP is blocked",
       const std::string clause = protocol == "udp" ? "UDP is blocked" : "TCP is blocked";
       json problems;  // On a busy machine a member may be too slow, and be reported for that.
       CHECK(eventually([&] {
-        problems = at.ask({"status"}, 75)["problems"];
+        problems = at.run_cli({"status"}, 75)["problems"];
         return problems.size() == 1 && problems[0].text().starts_with(clause);
       }));
       CHECK_THAT(problems[0].text(),
                  Catch::Matchers::ContainsSubstring("\"n" + std::to_string(host) + '"'));
       at.net.rules(host, "flush ruleset");
-      CHECK(eventually([&] { return at.ask({"status"})["problems"].size() == 0; }));
+      CHECK(eventually([&] { return at.run_cli({"status"})["problems"].size() == 0; }));
     }
   }
   at.net.filter(network::cut({1}, {2}));
   CHECK(eventually([&] {
-    const json problems = at.ask({"status"})["problems"];
+    const json problems = at.run_cli({"status"})["problems"];
     return problems.size() == 1 && problems[0].text().starts_with("all traffic is blocked");
   }));
 }
 
-TEST_CASE("why tells a stopped process, a dead one and a lost host apart", "[hosts][why-gone]") {
+TEST_CASE("the why command distinguishes a paused process, a dead process and an unreachable host",
+          "[hosts][why-gone]") {
   if (!can_make_hosts()) return;
   site at(4, 4);
-  at.all[3]->own().signal(SIGSTOP);
-  at.ask({"status"}, 75);
+  at.all[3]->child().signal(SIGSTOP);
+  at.run_cli({"status"}, 75);
   at.check_why("n3", "process_hangs");
   at.all[3]->kill();
   at.check_why("n3", "process_gone");
@@ -203,18 +206,19 @@ TEST_CASE("why tells a stopped process, a dead one and a lost host apart", "[hos
   at.check_why("n3", "host_gone");
 }
 
-TEST_CASE("a rotation fails no member, and each rejoins after a kill", "[hosts][rotate]") {
+TEST_CASE("a key rotation causes no failure, and each member rejoins with the new key after a kill",
+          "[hosts][rotate]") {
   if (!can_make_hosts()) return;
   site at(4, 4);
   const auto mounted = at.keys[2].path();
   run({"mount", "--bind", mounted, mounted});
-  CHECK_THAT(at.ask({"keys", "rotate"}, 1)["error"].text(),
+  CHECK_THAT(at.run_cli({"keys", "rotate"}, 1)["error"].text(),
              Catch::StartsWith("key rotation failed on \"n2\": the key file"));
   run({"umount", mounted});
 
-  const auto key = at.ask({"keys", "rotate"}, 0)["key"].text();
+  const auto key = at.run_cli({"keys", "rotate"}, 0)["key"].text();
   await_probes(at.all, 4);
-  check_updates_alone(at.all);
+  check_only_joins_and_updates(at.all);
   process rolling(at.command({"rolling", "--", "true"}));
   for (const std::size_t host : {1u, 2u, 3u, 0u}) {
     const auto drained = R"({"name":"n)" + std::to_string(host) + R"(","step":"drained"})";
@@ -224,7 +228,7 @@ TEST_CASE("a rotation fails no member, and each rejoins after a kill", "[hosts][
       CHECK(each->stat("ring_nodes") == 3);
     at.all[host].reset();
     at.all[host] = at.start(host);
-    CHECK(at.all[host]->ask("keys")["keys"][0].text() == key);
+    CHECK(at.all[host]->run_command("keys")["keys"][0].text() == key);
   }
   CHECK(rolling.wait(agent_patience) == 0);
 }
@@ -233,7 +237,7 @@ TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]"
   if (!can_make_hosts()) return;
   site at(3, 4);
   const auto check_stops = [&](const agent::words& words, int code, const std::string& reason) {
-    CHECK_THAT(at.ask(concatenated({"rolling"}, words), code)["error"].text(),
+    CHECK_THAT(at.run_cli(concatenated({"rolling"}, words), code)["error"].text(),
                Catch::Matchers::ContainsSubstring(reason));
     await_agreement(at.all, 3);
     CHECK(at.all[0]->stat("ring_nodes") == 3);
@@ -244,7 +248,7 @@ TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]"
   check_stops({"--timeout", "3", "--", "sleep", "100"}, 1, "--timeout");
   at.all.push_back(at.start(3, {"--name", "x;reboot"}));
   await_agreement(at.all, 4);
-  CHECK_THAT(at.ask({"rolling", "--", "echo", "{name}"}, 1)["error"].text(),
+  CHECK_THAT(at.run_cli({"rolling", "--", "echo", "{name}"}, 1)["error"].text(),
              Catch::Matchers::ContainsSubstring("cannot be safely substituted"));
   at.all.pop_back();
   await_agreement(at.all, 3);
@@ -282,7 +286,7 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
   check_alert(at, 2, "LiferingMembersMissing");
 }
 
-TEST_CASE("an agent that is out of the ring doesn't take that for a leave", "[hosts][stays]") {
+TEST_CASE("an agent that is rejected from the ring keeps running", "[hosts][stays]") {
   if (!can_make_hosts()) return;
   network net(2);
   const auto seed = start_unbound(net, 0, "seed", {});
@@ -290,6 +294,6 @@ TEST_CASE("an agent that is out of the ring doesn't take that for a leave", "[ho
               net.at(0));
   local.wait_for_event("joined", "seed");
   const auto remote = start_unbound(net, 1, "remote", {net.address(0)});
-  local.wait_for_event("failed", "local");  // Loopback is refused, now that there are two hosts.
-  CHECK_FALSE(local.own().wait(std::chrono::seconds(2)));
+  local.wait_for_event("failed", "local");  // Loopback is rejected, now that there are two hosts.
+  CHECK_FALSE(local.child().wait(std::chrono::seconds(2)));
 }

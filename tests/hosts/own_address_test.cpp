@@ -1,5 +1,5 @@
-// Members that are bound to all addresses of their host, as they are by default, and find out
-// themselves where others reach them.
+// Members that are bound to all addresses of their host, as they are by default, and detect which
+// address to advertise.
 #include <string>
 
 #include "hosts/network.hpp"
@@ -27,7 +27,7 @@ std::string host_names(const std::vector<std::string>& addresses) {
   return lines;
 }
 
-/// A second interface on each host, in a network where nobody hears lifering, and to which the
+/// A second interface on each host, in a network that drops all incoming packets, and to which the
 /// default route leads.
 void add_public_network(const network& net) {
   run({"ip", "-batch", "-"}, "link add public type bridge\nlink set public up\n");
@@ -43,7 +43,7 @@ void add_public_network(const network& net) {
 
 }  // namespace
 
-TEST_CASE("a member that is bound to all addresses is followed when its host gets another one",
+TEST_CASE("a member bound to 0.0.0.0 advertises its new address when its host's address changes",
           "[hosts][moved]") {
   if (!can_make_hosts()) return;
   // With two, no third member can relay the new address.
@@ -51,19 +51,20 @@ TEST_CASE("a member that is bound to all addresses is followed when its host get
   network net(count);
   const key_file key;
   const auto all = populate_unbound(net, count > 2 ? key.required() : words{});
-  const auto whole = all[0]->fingerprint();
+  const auto initial_fingerprint = all[0]->fingerprint();
   const auto last = all.back()->name();
   const auto next = move_host(net, count - 1);
   await_address(all, last, network::with_port(next));
-  CHECK(all[0]->ask("send-reliably " + last + " hello").has("ok"));
-  let_pass(seconds(6));  // Late events about the old address would show by now.
-  CHECK(all[0]->fingerprint() == whole);
-  check_stories(all, last, {"joined", "updated"});
-  check_nothing_else(all, {last});
+  CHECK(all[0]->run_command("send-reliably " + last + " hello").has("ok"));
+  sleep_for(seconds(6));  // Late events about the old address would show by now.
+  CHECK(all[0]->fingerprint() == initial_fingerprint);
+  check_events(all, last, {"joined", "updated"});
+  check_only_joins(all, {last});
 }
 
-TEST_CASE("where all hosts get other addresses at once, members find each other by their seeds",
-          "[hosts][all-moved]") {
+TEST_CASE(
+    "if all hosts change their addresses simultaneously, members reconnect through their seeds",
+    "[hosts][all-moved]") {
   if (!can_make_hosts()) return;
   network net(5);
   std::vector<std::string> addresses;
@@ -72,14 +73,14 @@ TEST_CASE("where all hosts get other addresses at once, members find each other 
     addresses.push_back(net.ip(host));
     seeds.push_back("h" + std::to_string(host) + ".test");
   }
-  net.name_hosts(host_names(addresses));
+  net.write_hosts_file(host_names(addresses));
   agents all;
   for (std::size_t host = 0; host < net.size(); ++host)
     all.push_back(start_unbound(net, host, 'n' + std::to_string(host), seeds));
   await_agreement(all, all.size());
   for (std::size_t host = 0; host < net.size(); ++host)
     addresses[host] = move_host(net, host);
-  net.name_hosts(host_names(addresses));
+  net.write_hosts_file(host_names(addresses));
   const auto begin = process::clock::now();
   for (std::size_t host = 0; host < net.size(); ++host)
     await_address(all, all[host]->name(), network::with_port(addresses[host]));
@@ -87,7 +88,8 @@ TEST_CASE("where all hosts get other addresses at once, members find each other 
   CHECK(process::clock::now() - begin < seconds(30));
 }
 
-TEST_CASE("a member that has been in a cluster finds it without its seeds", "[hosts][no-seeds]") {
+TEST_CASE("restarted members with a peers file find each other while their seeds are down",
+          "[hosts][no-seeds]") {
   if (!can_make_hosts()) return;
   network net(5);
   const words seeds{net.address(0), net.address(1)};
@@ -99,7 +101,7 @@ TEST_CASE("a member that has been in a cluster finds it without its seeds", "[ho
   for (std::size_t host = 0; host < net.size(); ++host)
     all.push_back(start(host));
   await_agreement(all, all.size());
-  let_pass(seconds(3));  // By now it is written.
+  sleep_for(seconds(3));  // The peers file has been written by now.
   for (const auto& each : all)
     each->kill();
   all.clear();
@@ -108,7 +110,7 @@ TEST_CASE("a member that has been in a cluster finds it without its seeds", "[ho
   check_agreement_within(all, 3, seconds(10));
 }
 
-TEST_CASE("a member that starts before its host has a network joins when there is one",
+TEST_CASE("a member that starts before its host has a network joins once the network is up",
           "[hosts][early]") {
   if (!can_make_hosts()) return;
   network net(3);
@@ -126,7 +128,7 @@ TEST_CASE("a member that starts before its host has a network joins when there i
     const auto seeds = host == 0 ? words{} : words{net.address(0)};
     all.push_back(start_unbound(net, host, 'n' + std::to_string(host), seeds));
   }
-  let_pass(seconds(3));
+  sleep_for(seconds(3));
   give_address(0);
   give_address(2);
   check_agreement_within(all, 3, heal_bound);
@@ -134,13 +136,13 @@ TEST_CASE("a member that starts before its host has a network joins when there i
     await_address(all, all[host]->name(), net.address(host));
 }
 
-TEST_CASE("of two networks that one is advertised by which the seeds are reached",
+TEST_CASE("a host with two networks advertises its address on the network that reaches the seeds",
           "[hosts][two-networks]") {
   if (!can_make_hosts()) return;
   network net(3);
   add_public_network(net);
-  // The name of the first leads to loopback on all hosts, as Debian has it on the host itself.
-  net.name_hosts("127.0.1.1 h0.test\n" + net.ip(1) + " h1.test\n" + net.ip(2) + " h2.test\n");
+  // The first host's name resolves to loopback on all hosts, as it does on a Debian host itself.
+  net.write_hosts_file("127.0.1.1 h0.test\n" + net.ip(1) + " h1.test\n" + net.ip(2) + " h2.test\n");
   agents all;
   for (std::size_t host = 0; host < net.size(); ++host) {
     const auto more = host == 0 ? words{"--advertise", "h0.test"} : words{};
@@ -150,7 +152,8 @@ TEST_CASE("of two networks that one is advertised by which the seeds are reached
   check_agreement_within(all, 3, heal_bound);
   for (std::size_t host = 0; host < net.size(); ++host)
     await_address(all, all[host]->name(), net.address(host));
-  check_updates_alone(all);  // Each updated its own address when its first seed was resolved.
+  check_only_joins_and_updates(
+      all);  // Each updated its own address when its first seed was resolved.
 }
 
 TEST_CASE("a member that joins through loopback advertises an address that other hosts reach",
@@ -163,24 +166,25 @@ TEST_CASE("a member that joins through loopback advertises an address that other
                                         net.at(0)));
   check_agreement_within(all, 4, heal_bound);
   await_address(all, "second", network::with_port(net.ip(0), 7947));
-  CHECK(all[2]->ask("send-reliably second hello").has("ok"));
-  let_pass(seconds(6));  // An unreachable member would have failed by now.
-  check_nothing_else(all);
+  CHECK(all[2]->run_command("send-reliably second hello").has("ok"));
+  sleep_for(seconds(6));  // An unreachable member would have failed by now.
+  check_only_joins(all);
 }
 
-TEST_CASE("a member advertised by its host name is followed to the host's new address",
-          "[hosts][moved-name]") {
+TEST_CASE(
+    "a member advertised by host name advertises the new address when its host's address changes",
+    "[hosts][moved-name]") {
   if (!can_make_hosts()) return;
   network net(2);
   auto all = populate_unbound(net);
   const auto host = net.add_host();
-  net.name_hosts(net.ip(host) + " mover.test\n");
+  net.write_hosts_file(net.ip(host) + " mover.test\n");
   all.push_back(start_unbound(net, host, "mover", {net.address(0)}, {"--advertise", "mover.test"}));
   await_agreement(all, 3);
   await_address(all, "mover", network::with_port(move_host(net, host)));
 }
 
-TEST_CASE("a member that fell back to its other network returns when the first one does",
+TEST_CASE("a member that fell back to its second network switches back when the first one returns",
           "[hosts][fallback]") {
   if (!can_make_hosts()) return;
   network net(3);
@@ -208,12 +212,12 @@ TEST_CASE("the default bind works on hosts with only IPv4 or only IPv6", "[hosts
     CHECK(address_of(*all[0], 'n' + std::to_string(host)) == net.address(host));
 }
 
-TEST_CASE("hosts with both kinds of address advertise IPv4", "[hosts][dual-stack]") {
+TEST_CASE("dual-stack hosts advertise their IPv4 address", "[hosts][dual-stack]") {
   if (!can_make_hosts()) return;
   network net(3);
   for (std::size_t host = 0; host < 2; ++host)
     net.set(host, "addr add fd77::" + std::to_string(host + 1) + "/64 dev eth0 nodad");
-  network::name_hosts("fd77::1 seed\n" + net.ip(0) + " seed\n");
+  network::write_hosts_file("fd77::1 seed\n" + net.ip(0) + " seed\n");
   agents all;
   for (std::size_t host = 0; host < 3; ++host) {
     all.push_back(std::make_unique<agent>('n' + std::to_string(host), words{"seed"}, words{},
@@ -224,7 +228,7 @@ TEST_CASE("hosts with both kinds of address advertise IPv4", "[hosts][dual-stack
     CHECK(address_of(*all[2], 'n' + std::to_string(host)) == net.address(host));
 }
 
-TEST_CASE("a bind to 0.0.0.0 is refused on a host with only IPv6", "[hosts][no-ipv4]") {
+TEST_CASE("binding to 0.0.0.0 fails on an IPv6-only host", "[hosts][no-ipv4]") {
   if (!can_make_hosts()) return;
   network net(1, "fd77::");
   CHECK_THROWS_WITH(start_unbound(net, 0, "n0", {}),

@@ -1,4 +1,4 @@
-// When a flood may go on, and when it is over.
+// Rate limiting for a flood.
 #include "hosts/pace.hpp"
 
 #include <poll.h>

@@ -1,4 +1,4 @@
-// How fast a flood goes and when it ends, and datagrams in batches at that pace.
+// The rate and duration of a flood, and batched sending at that rate.
 #pragma once
 
 #include <netinet/in.h>
@@ -13,7 +13,7 @@
 
 namespace lifering_test {
 
-/// What the flooder's command line asks for.
+/// The flooder's command-line arguments.
 struct flood_plan {
   std::string kind;
   double rate = 0;  ///< Packets a second, or connections.
@@ -21,16 +21,16 @@ struct flood_plan {
   std::vector<sockaddr_in> targets;
 };
 
-/// Spreads a number of packets over a time and counts what the system took. The time is over early
-/// when whoever started this process has closed its input.
+/// Spreads packets evenly over time, and counts those that the system accepted. Ends early if the
+/// parent process closes standard input.
 class pace {
  public:
   static constexpr std::size_t batch = 64;
 
   explicit pace(const flood_plan& of) : rate_(of.rate), seconds_(of.seconds) {}
 
-  /// How many more may go now, up to a batch; sleeps while there are few. Nothing more at the end.
-  /// Reports ten times a second.
+  /// How many packets may be sent now, up to a batch. Sleeps until enough are due, and returns 0 at
+  /// the end. Reports progress ten times a second.
   std::size_t allowance();
 
   /// Prints what was sent so far, in what time, as one JSON object.
@@ -55,12 +55,13 @@ class pace {
   std::size_t sent_ = 0;
 };
 
-/// Sends batches until the time is over. `fill` writes the packet of a number and says where to.
+/// Sends batches until the time is over. `fill` writes the packet with the given number, and
+/// returns its destination.
 template <class Fill>
 void send_at(int socket, pace& pace, Fill fill) {
   std::vector<std::vector<std::uint8_t>> packets(pace::batch);
   std::array<sockaddr_in, pace::batch> to{};
-  std::array<iovec, pace::batch> parts{};
+  std::array<iovec, pace::batch> buffers{};
   std::array<mmsghdr, pace::batch> headers{};
   for (std::size_t number = 0;;) {
     const std::size_t count = pace.allowance();
@@ -68,11 +69,11 @@ void send_at(int socket, pace& pace, Fill fill) {
     for (std::size_t i = 0; i < count; ++i, ++number) {
       packets[i].clear();
       to[i] = fill(number, packets[i]);
-      parts[i] = {packets[i].data(), packets[i].size()};
+      buffers[i] = {packets[i].data(), packets[i].size()};
       headers[i].msg_hdr = {};
       headers[i].msg_hdr.msg_name = &to[i];
       headers[i].msg_hdr.msg_namelen = sizeof to[i];
-      headers[i].msg_hdr.msg_iov = &parts[i];
+      headers[i].msg_hdr.msg_iov = &buffers[i];
       headers[i].msg_hdr.msg_iovlen = 1;
     }
     const int sent = ::sendmmsg(socket, headers.data(), static_cast<unsigned>(count), 0);

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all cases of a Catch2 program at the same time, each in a process of its own, and says what failed.
+# Runs all cases of a Catch2 program at the same time, each in a separate process, and reports the failures.
 #
 #   side_by_side.sh PROGRAM
 #
@@ -7,11 +7,11 @@
 set -uo pipefail
 
 program=$1
-said=$(mktemp -d)
+outputs=$(mktemp -d)
 running=()
 finish() {
   if ((${#running[@]} > 0)); then kill "${running[@]}" 2>/dev/null; fi
-  rm -rf "$said"
+  rm -rf "$outputs"
 }
 trap finish EXIT
 trap 'exit 1' TERM INT
@@ -22,7 +22,7 @@ if ((${#tags[@]} == 0)); then
   exit 1
 fi
 for tag in "${tags[@]}"; do
-  "$program" "[hosts][$tag]" --durations yes >"$said/$tag" 2>&1 &
+  "$program" "[hosts][$tag]" --durations yes >"$outputs/$tag" 2>&1 &
   running+=($!)
 done
 
@@ -30,13 +30,13 @@ failed=0
 for i in "${!tags[@]}"; do
   if wait "${running[i]}"; then
     echo "passed: ${tags[i]}"
-    grep -m1 -E 'SKIPPED: |% loss: ' "$said/${tags[i]}"
+    grep -m1 -E 'SKIPPED: |% loss: ' "$outputs/${tags[i]}"
   else
     failed=1
     echo "FAILED: ${tags[i]}"
-    cat "$said/${tags[i]}"
+    cat "$outputs/${tags[i]}"
   fi
 done
 running=()
-if ((!failed)) && [[ -z $(grep -L 'SKIPPED: ' "$said"/*) ]]; then exit 77; fi
+if ((!failed)) && [[ -z $(grep -L 'SKIPPED: ' "$outputs"/*) ]]; then exit 77; fi
 exit $failed

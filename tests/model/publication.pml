@@ -1,22 +1,22 @@
 /* The publication protocol of lib/ring/publication/publication.hpp, with the store buffers that real processors have.
  *
- * spin explores interleavings of a machine in which each store is seen by all at once. So buffers are written out here:
- * a store goes into its thread's buffer, and a process of its own carries it to memory at any later time, in order
+ * spin explores interleavings of a machine in which each store is seen by all threads immediately. So buffers are written out here:
+ * a store goes into its thread's buffer, and a separate process carries it to memory at any later time, in order
  * (x86-TSO). A load takes the thread's own latest buffered store of that place, or memory. On weaker processors release
  * stores and acquire loads keep the same order of stores among themselves and of loads among themselves, and the one
  * reordering that matters, a store after a later load, is the one that is modelled.
  *
  * READERS readers take and release a view TAKES times each. One writer publishes PUBLICATIONS new states and frees what
- * no hazard pointer protects. States are numbers; the writer takes the lowest free one, so that a freed number comes back at once, as
+ * no hazard pointer protects. States are numbers; the writer takes the lowest free one, so that a freed number is reused immediately, as
  * memory does. The property is the assertion in `use`: a reader never reads a freed state, nor one that was freed and came
  * back as another.
  *
- * Each of these takes a part out, and the check must then fail:
+ * Each of these removes one step, and the check must then fail:
  *   NO_READER_FENCE  the reader's compiler fence: the second load may run before the store to the hazard pointer
  *   NO_WRITER_FENCE  the writer's fence: its store may still wait, and so may those of readers, when it reads the hazard pointers
  *   NO_MEMBARRIER    half of it: the writer waits for its own store only
- *   NO_REREAD        the reader doesn't look at the current state again
- *   NO_SCAN          the writer frees without a look at the hazard pointers
+ *   NO_REREAD        the reader doesn't load the current state again
+ *   NO_SCAN          the writer frees without scanning the hazard pointers
  *   NO_RELEASE       the release of a hazard pointer may overtake the reads of the state before it
  * FULL_FENCE replaces the asymmetric fence by a full one on both sides, as where membarrier is missing; with it,
  * NO_READER_FENCE leaves out the reader's.

@@ -11,14 +11,14 @@
 namespace lifering::net {
 namespace {
 
-TEST_CASE("An address that is not that of one host is never advertised") {
-  const auto* given = GENERATE("0.0.0.0:7946", "[::]:7946", "224.0.0.1:7946", "[ff02::1]:7946",
-                               "255.255.255.255:7946");
-  const endpoint address = *endpoint::parse(given);
+TEST_CASE("a wildcard, multicast or broadcast address is never advertised") {
+  const auto* option = GENERATE("0.0.0.0:7946", "[::]:7946", "224.0.0.1:7946", "[ff02::1]:7946",
+                                "255.255.255.255:7946");
+  const endpoint address = *endpoint::parse(option);
   CHECK(best_advertised({&address, 1}) == nullptr);
 }
 
-TEST_CASE("A loopback address is advertised last, since Debian resolves a host's own name to it") {
+TEST_CASE("a loopback address is advertised only if the host name has no other usable address") {
   const auto best_of = [](std::initializer_list<const char*> texts) {
     std::vector<endpoint> all;
     for (const auto* text : texts)
@@ -31,7 +31,7 @@ TEST_CASE("A loopback address is advertised last, since Debian resolves a host's
   CHECK(best_of({"0.0.0.0"}) == "none");
 }
 
-TEST_CASE("A seed is an address or a name, with a port or the default one") {
+TEST_CASE("a seed parses as an address or a host name, with an optional port") {
   const auto is_address = [](std::string_view text) {
     const auto found = seed::parse(text);
     return found && found->address ? found->address->to_string() : std::string("none");
@@ -54,7 +54,7 @@ TEST_CASE("A seed is an address or a name, with a port or the default one") {
   CHECK(is_name("0a") == "0a 7946");
 }
 
-TEST_CASE("A malformed seed is refused") {
+TEST_CASE("a malformed seed is rejected") {
   const auto* text =
       GENERATE("", ":", ":80", "host:", "host:0", "host:65536", "host:8o", "host:-1", "host: 80",
                "host:1:2", "[::1", "[host]:80", "[10.0.0.1]:80", "a b", "a/b", "-a", ".a", "1.2.3",
@@ -64,12 +64,13 @@ TEST_CASE("A malformed seed is refused") {
   CHECK_FALSE(seed::parse(text));
 }
 
-TEST_CASE("A host name may have 253 bytes and not one more") {
+TEST_CASE("a host name is limited to 253 bytes") {
   CHECK(seed::parse(std::string(253, 'a')));
   CHECK_FALSE(seed::parse(std::string(254, 'a')));
 }
 
-TEST_CASE("A seed is a service if it says so or looks like one", "[dns]") {
+TEST_CASE("a seed is an SRV name if it has the srv: prefix or the form _service._protocol",
+          "[dns]") {
   const auto service = [](std::string_view text) {
     const auto parsed = seed::parse(text);
     return parsed && parsed->is_service ? parsed->host : "";
@@ -84,12 +85,13 @@ TEST_CASE("A seed is a service if it says so or looks like one", "[dns]") {
   CHECK_FALSE(seed::parse("srv:10.0.0.1"));
 }
 
-TEST_CASE("What is advertised is an address or a host, with a port or without", "[dns]") {
+TEST_CASE("the advertise option parses as an address or a host name, with an optional port",
+          "[dns]") {
   const auto parsed = [](std::string_view text) -> std::string {
-    const auto given = advertise_option::parse(text);
-    if (!given) return "none";
-    if (given->address) return given->address->to_string();
-    return given->host + '|' + std::to_string(given->port);
+    const auto option = advertise_option::parse(text);
+    if (!option) return "none";
+    if (option->address) return option->address->to_string();
+    return option->host + '|' + std::to_string(option->port);
   };
   CHECK(parsed("10.0.0.1:80") == "10.0.0.1:80");
   CHECK(parsed("10.0.0.1") == "10.0.0.1:0");
@@ -102,7 +104,7 @@ TEST_CASE("What is advertised is an address or a host, with a port or without", 
   CHECK(parsed("1.2.3") == "none");
 }
 
-TEST_CASE("A host name is advertised by its first unicast address of the socket's family",
+TEST_CASE("a host name is advertised by its first unicast address of the socket's family",
           "[dns]") {
   lifering_test::name_server server;
   server.add_v4("node.test", "0.0.0.0");
@@ -112,10 +114,10 @@ TEST_CASE("A host name is advertised by its first unicast address of the socket'
   server.add_v4("nowhere.test", "0.0.0.0");
   const auto names = endpoint::parse(server.address());
   endpoint out;
-  const auto given = *advertise_option::parse("node.test:4000");
-  REQUIRE_FALSE(resolve_advertised(given, *endpoint::parse("0.0.0.0:1"), names, out));
+  const auto option = *advertise_option::parse("node.test:4000");
+  REQUIRE_FALSE(resolve_advertised(option, *endpoint::parse("0.0.0.0:1"), names, out));
   CHECK(out.to_string() == "10.0.0.7:4000");
-  REQUIRE_FALSE(resolve_advertised(given, *endpoint::parse("[::1]:1"), names, out));
+  REQUIRE_FALSE(resolve_advertised(option, *endpoint::parse("[::1]:1"), names, out));
   CHECK(out.to_string() == "[2001:db8::7]:4000");
   for (const auto* host : {"nowhere.test", "absent.test"}) {
     const auto found = resolve_advertised(*advertise_option::parse(host),

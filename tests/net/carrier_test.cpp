@@ -18,9 +18,9 @@ struct recorded_carrier final : stream_handler, datagram_handler {
     const auto accepted = [this](std::unique_ptr<connection> incoming, const endpoint& from) {
       streams->accept(std::move(incoming), from);
     };
-    const carrier::settings with{strand,   pending, count, has_datagrams ? this : nullptr,
-                                 accepted, {},      1000};
-    REQUIRE_FALSE(open_transport(network, {}, with, opened));
+    const carrier::settings carrier_settings{
+        strand, pending, count, has_datagrams ? this : nullptr, accepted, {}, 1000};
+    REQUIRE_FALSE(open_transport(network, {}, carrier_settings, opened));
     streams.emplace(strand, stream_set::settings{1000, 1000, 1h}, *opened, pending, *this, count);
     opened->start();
     run_ready(context);
@@ -35,13 +35,13 @@ struct recorded_carrier final : stream_handler, datagram_handler {
   void note(const std::string& word) { underlying->calls += ' ' + word; }
   void stream_opened(swim::stream_id) override { note("opened"); }
   void stream_accepted(swim::stream_id id, const endpoint&) override {
-    subject = streams->find(id);
+    tested_stream = streams->find(id);
     note("accepted");
   }
   std::size_t max_frame(stream&) override { return 100; }
   void frame_received(stream&, wire::bytes_view) override { note("frame"); }
-  void frame_refused(stream& from, wire::decode_error, wire::bytes_view) override {
-    note("refused");
+  void frame_rejected(stream& from, wire::decode_error, wire::bytes_view) override {
+    note("rejected");
     from.drop();
   }
   void stream_ended(swim::stream_id, std::error_code error) override {
@@ -51,23 +51,25 @@ struct recorded_carrier final : stream_handler, datagram_handler {
   bool has_member_at(const endpoint&) override { return true; }
   void batch_ended() override { note("|"); }
   void datagram_received(const endpoint&, wire::bytes_view) override { note("datagram"); }
-  void datagram_refused(const endpoint&, std::optional<wire::bytes_view>) override {
+  void peer_port_closed(const endpoint&, std::optional<wire::bytes_view>) override {
     note("port_closed");
   }
   void datagram_failed(const endpoint&, std::error_code) override { note("send_failed"); }
 
-  /// Carries out steps with one stream. Those that begin with "got_" are done by the transport.
+  /// Executes steps on one stream. Those that begin with "got_" are done by the transport.
   void run(const std::string& steps) {
     const auto frame = frame_of("x");
     const std::error_code reset = std::make_error_code(std::errc::connection_reset);
     const std::map<std::string, std::function<void()>> actions{
-        {"open", [&] { subject = streams->open(swim::stream_id{1}, {}, 1h).shared_from_this(); }},
-        {"send", [&] { subject->send(frame); }},
-        {"hold", [&] { subject->hold({}); }},
-        {"send_held", [&] { subject->send_held([&](const auto&) { subject->send(frame); }); }},
-        {"close", [&] { subject->close(); }},
-        {"drop", [&] { subject->drop(); }},
-        {"abort", [&] { subject->abort(); }},
+        {"open",
+         [&] { tested_stream = streams->open(swim::stream_id{1}, {}, 1h).shared_from_this(); }},
+        {"send", [&] { tested_stream->send(frame); }},
+        {"hold", [&] { tested_stream->hold({}); }},
+        {"send_held",
+         [&] { tested_stream->send_held([&](const auto&) { tested_stream->send(frame); }); }},
+        {"close", [&] { tested_stream->close(); }},
+        {"drop", [&] { tested_stream->drop(); }},
+        {"abort", [&] { tested_stream->abort(); }},
         {"got_incoming", [&] { network->receiver->stream_accepted({}, underlying); }},
         {"got_connected", [&] { network->connects.at(0)({}, underlying); }},
         {"got_no_stream", [&] { network->connects.at(0)({}, nullptr); }},
@@ -92,22 +94,22 @@ struct recorded_carrier final : stream_handler, datagram_handler {
   const std::shared_ptr<fake_stream> underlying = std::make_shared<fake_stream>();
   std::unique_ptr<carrier> opened;
   std::optional<stream_set> streams;
-  std::shared_ptr<stream> subject;
+  std::shared_ptr<stream> tested_stream;
   std::error_code end_error;
 };
 
-TEST_CASE("A stream makes exactly these calls, however it ends") {
+TEST_CASE("a stream makes the expected sequence of transport and handler calls, however it ends") {
   const std::pair<std::string, std::string> scripts[] = {
       {"open got_connected got_frame got_end", "opened | read frame | read close ended |"},
       {"open got_connected got_asio_eof", "opened | read close ended |"},
       {"open got_no_stream", "failed |"},
       {"open abort got_connected", "close"},
-      // A reset before any data is how a peer with too many streams refuses one.
+      // A reset before any data is how a peer with too many streams rejects one.
       {"open got_connected got_reset", "opened | read close ended |"},
       {"open got_connected got_frame got_reset", "opened | read frame | read close failed |"},
       {"got_incoming got_reset", "accepted | read close failed |"},
       {"got_incoming got_one_byte got_end", "accepted | read | read close failed |"},
-      {"got_incoming got_large_frame", "accepted | read refused close |"},
+      {"got_incoming got_large_frame", "accepted | read rejected close |"},
       {"got_incoming send got_write_error", "accepted | read write close failed |"},
       {"got_incoming send abort got_written got_frame send", "accepted | read write close"},
       // Closing waits for the queued frames, and then for the peer's end.
@@ -132,15 +134,15 @@ TEST_CASE("A stream makes exactly these calls, however it ends") {
   }
 }
 
-TEST_CASE("Streams count their bytes, and may queue exactly as many as the limit says") {
+TEST_CASE("streams count their bytes, and a stream fails if it exceeds the queue limit") {
   recorded_carrier test;
   test.run("got_incoming send got_written got_frame got_frame");
   CHECK(test.count.bytes_sent == frame_of("x").size());
   CHECK(test.count.bytes_received == 2 * frame_of("x").size());
   CHECK(test.streams->has_accepted_from({}));
-  test.subject->send(std::vector<std::uint8_t>(stream_set::max_queued));
+  test.tested_stream->send(std::vector<std::uint8_t>(stream_set::max_queued));
   CHECK(test.streams->queued() == stream_set::max_queued);
-  test.subject->send(frame_of("x"));
+  test.tested_stream->send(frame_of("x"));
   CHECK(test.streams->queued() == stream_set::max_queued);
   test.run("got_written");
   CHECK(test.end_error == std::errc::no_buffer_space);
@@ -148,7 +150,7 @@ TEST_CASE("Streams count their bytes, and may queue exactly as many as the limit
   CHECK(nonzero_counters(test.count) == " streams_accepted=1 streams_failed=1");
 }
 
-TEST_CASE("The errors of connecting are reduced to those that the protocol tells apart") {
+TEST_CASE("connect errors are mapped to the errors that the protocol distinguishes") {
   using enum std::errc;
   const std::pair<std::errc, std::error_code> errors[] = {
       {timed_out, errc::timed_out},
@@ -170,7 +172,7 @@ TEST_CASE("The errors of connecting are reduced to those that the protocol tells
   }
 }
 
-TEST_CASE("A second completion of the same transport operation is ignored") {
+TEST_CASE("a second completion of the same transport operation is ignored") {
   recorded_carrier test;
   test.run("open got_connected got_no_stream send got_written got_written got_end got_end");
   CHECK(test.underlying->calls == " opened | read write close ended |");
@@ -178,7 +180,7 @@ TEST_CASE("A second completion of the same transport operation is ignored") {
   CHECK(nonzero_counters(test.count) == " streams_opened=1");
 }
 
-TEST_CASE("A transport's arrivals are counted, and handled in batches of 64") {
+TEST_CASE("events from a transport are counted, and handled in batches of 64") {
   recorded_carrier test(/*has_datagrams=*/true);
   auto& receiver = *test.network->receiver;
   receiver.datagram_received({}, std::vector<std::uint8_t>(1001));
@@ -195,7 +197,7 @@ TEST_CASE("A transport's arrivals are counted, and handled in batches of 64") {
   CHECK(test.count.bytes_received == 64'001);
 }
 
-TEST_CASE("At most 128 streams and 4 MiB of datagrams of a transport wait for the event loop") {
+TEST_CASE("at most 128 streams and 4 MiB of datagrams of a transport wait for the event loop") {
   recorded_carrier test;
   for (std::uint64_t round = 1; round <= 2; ++round) {
     for (int i = 0; i < 129; ++i)
@@ -208,7 +210,7 @@ TEST_CASE("At most 128 streams and 4 MiB of datagrams of a transport wait for th
   }
 }
 
-TEST_CASE("A transport is flushed only after a send, and not used after it is closed") {
+TEST_CASE("a transport is flushed only after a send, and not used after it is closed") {
   recorded_carrier test(/*has_datagrams=*/true);
   datagram_port& port = test.opened->datagrams();
   const std::vector<std::uint8_t> bytes(7);
@@ -232,14 +234,16 @@ TEST_CASE("A transport is flushed only after a send, and not used after it is cl
   CHECK(test.count.bytes_sent == 7);
 }
 
-TEST_CASE("A transport whose address no peer could reach is refused and closed") {
+TEST_CASE("a transport that listens on an unusable address is rejected and closed") {
   recorded_carrier test;
   for (const char* address : {"10.0.0.1:0", "224.0.0.1:1"}) {
     const auto other = std::make_shared<fake_transport>();
     other->address = address_of(address);
     std::unique_ptr<carrier> opened;
-    const carrier::settings with{test.strand, test.pending, test.count, nullptr, {}, {}, 0};
-    CHECK(open_transport(other, {}, with, opened).value().code == errc::invalid_address);
+    const carrier::settings carrier_settings{test.strand, test.pending, test.count, nullptr,
+                                             {},          {},           0};
+    CHECK(open_transport(other, {}, carrier_settings, opened).value().code ==
+          errc::invalid_address);
     CHECK(other->closes == 1);
   }
 }

@@ -29,15 +29,15 @@ struct scripted_pool final : datagram_handler {
   static constexpr std::size_t greeting_size = 3;
 
   scripted_pool() {
-    const carrier::settings with{strand, pending, count, this, {}, {}, 0, true};
-    REQUIRE_FALSE(open_transport(network, {}, with, opened));
-    pool.emplace(*opened, with, stall_timeout);
+    const carrier::settings carrier_settings{strand, pending, count, this, {}, {}, 0, true};
+    REQUIRE_FALSE(open_transport(network, {}, carrier_settings, opened));
+    pool.emplace(*opened, carrier_settings, stall_timeout);
     pool->set_greeting(bytes(greeting_size));
   }
 
   void datagram_received(const endpoint&, std::span<const std::uint8_t>) override {}
-  void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view>) override {
-    refused.push_back(peer);
+  void peer_port_closed(const endpoint& peer, std::optional<wire::bytes_view>) override {
+    closed_ports.push_back(peer);
   }
   void datagram_failed(const endpoint& to, std::error_code) override { failed.push_back(to); }
   void batch_ended() override {}
@@ -45,19 +45,19 @@ struct scripted_pool final : datagram_handler {
   void send(std::size_t to, std::size_t size = 10) { pool->send(host(to), bytes(size)); }
 
   std::shared_ptr<fake_stream> complete_connect(std::size_t attempt) {
-    const auto made = std::make_shared<fake_stream>();
-    network->connects.at(attempt)({}, made);
+    const auto stream = std::make_shared<fake_stream>();
+    network->connects.at(attempt)({}, stream);
     run_ready(context);
-    return made;
+    return stream;
   }
 
   /// Returns a connection that has written its first datagram.
   std::shared_ptr<fake_stream> establish(std::size_t to) {
     send(to);
-    const auto made = complete_connect(network->connects.size() - 1);
-    made->complete_write();
+    const auto stream = complete_connect(network->connects.size() - 1);
+    stream->complete_write();
     run_ready(context);
-    return made;
+    return stream;
   }
 
   asio::io_context context;
@@ -67,11 +67,11 @@ struct scripted_pool final : datagram_handler {
   const std::shared_ptr<fake_transport> network = std::make_shared<fake_transport>();
   std::unique_ptr<carrier> opened;
   std::optional<datagram_pool> pool;
-  std::vector<endpoint> refused;
+  std::vector<endpoint> closed_ports;
   std::vector<endpoint> failed;
 };
 
-TEST_CASE("Datagrams to one peer share a connection, which begins with the greeting") {
+TEST_CASE("datagrams to one peer share a connection, which begins with the greeting") {
   scripted_pool test;
   const auto stream = test.establish(1);
   CHECK(stream->last_write_size == scripted_pool::greeting_size + 10);
@@ -84,7 +84,7 @@ TEST_CASE("Datagrams to one peer share a connection, which begins with the greet
   CHECK(test.establish(1)->last_write_size == 5 + 10);
 }
 
-TEST_CASE("A stalled connection drops datagrams beyond its backlog, and delays no other peer") {
+TEST_CASE("a stalled connection drops datagrams beyond its backlog, and delays no other peer") {
   scripted_pool test;
   const auto stalled = test.establish(1);
   const auto healthy = test.establish(2);
@@ -98,7 +98,7 @@ TEST_CASE("A stalled connection drops datagrams beyond its backlog, and delays n
   CHECK(healthy->last_write_size == 33);
 }
 
-TEST_CASE("A connection that makes no progress is replaced, and its datagrams are dropped") {
+TEST_CASE("a connection that makes no progress is replaced, and its datagrams are dropped") {
   const std::string stall = GENERATE("connect", "write", "ack");
   CAPTURE(stall);
   scripted_pool test;
@@ -116,7 +116,7 @@ TEST_CASE("A connection that makes no progress is replaced, and its datagrams ar
   CHECK(test.establish(1)->last_write_size == scripted_pool::greeting_size + 10);
 }
 
-TEST_CASE("A connection whose pings are acknowledged stays open until it is idle") {
+TEST_CASE("a connection whose pings are acknowledged stays open until it is idle") {
   scripted_pool test;
   const auto before = datagram_pool::clock::now();
   const auto stream = test.establish(1);
@@ -128,7 +128,7 @@ TEST_CASE("A connection whose pings are acknowledged stays open until it is idle
   CHECK(is_closed(stream));
 }
 
-TEST_CASE("Only a refused connection counts as a closed port") {
+TEST_CASE("only a refused connection counts as a closed port") {
   scripted_pool test;
   using enum std::errc;
   std::size_t to = 0;
@@ -141,12 +141,12 @@ TEST_CASE("Only a refused connection counts as a closed port") {
   proxied->reads.back()(make_error_code(connection_reset), 0);
   run_ready(test.context);
   CHECK(is_closed(proxied));
-  CHECK(test.refused == std::vector{host(1)});
+  CHECK(test.closed_ports == std::vector{host(1)});
   CHECK(test.failed == std::vector{host(4)});
   CHECK(test.pool->queued() == 0);
 }
 
-TEST_CASE("A full pool closes its least recently used connection") {
+TEST_CASE("a full pool closes its least recently used connection") {
   scripted_pool test;
   std::vector<std::shared_ptr<fake_stream>> streams;
   for (std::size_t to = 0; to < datagram_pool::max_connections; ++to)
@@ -158,7 +158,7 @@ TEST_CASE("A full pool closes its least recently used connection") {
   CHECK(is_closed(streams[1]));
 }
 
-TEST_CASE("A burst of datagrams to new peers loses none while the pool has room") {
+TEST_CASE("a burst of datagrams to new peers loses none while the pool has room") {
   scripted_pool test;
   for (std::size_t to = 0; to < datagram_pool::max_connections; ++to)
     test.send(to);
@@ -168,7 +168,8 @@ TEST_CASE("A burst of datagrams to new peers loses none while the pool has room"
   CHECK(written == datagram_pool::max_connections);
 }
 
-TEST_CASE("Unreachable addresses replace each other, and no established connection") {
+TEST_CASE(
+    "pending connections to unreachable addresses evict each other, never an established one") {
   scripted_pool test;
   const auto established = test.establish(0);
   for (std::size_t to = 1; to <= 2 * datagram_pool::max_connections; ++to)
@@ -178,7 +179,7 @@ TEST_CASE("Unreachable addresses replace each other, and no established connecti
   CHECK_FALSE(is_closed(established));
 }
 
-/// A carrier that records how each of its connections was told to connect.
+/// A carrier that records the connect call of each of its connections.
 struct recording_carrier final : carrier {
   struct attempt {
     std::size_t max_sockets;
@@ -215,7 +216,7 @@ struct recording_carrier final : carrier {
   std::vector<attempt> attempts;
 };
 
-TEST_CASE("While many connections are connecting, a further one uses only one socket") {
+TEST_CASE("while many connections are pending, a new one makes only a single connect attempt") {
   scripted_pool test;
   recording_carrier network(*test.opened);
   datagram_pool pool(network, {test.strand, test.pending, test.count, &test, {}, {}, 0, true},
@@ -242,7 +243,7 @@ TEST_CASE("While many connections are connecting, a further one uses only one so
   CHECK(extra_sockets == 0);
 }
 
-/// A member whose transport has only streams, and the means to play its peers.
+/// A member whose transport has only streams, with helpers that act as its peers.
 struct receiving_member : faked_member {
   explicit receiving_member(driver_options options = slow_options())
       : faked_member(std::move(options), {.carries_datagrams = false}) {}
@@ -281,7 +282,7 @@ struct receiving_member : faked_member {
   wire::codec codec{"test", nullptr, /*streams_only=*/true};
 };
 
-TEST_CASE("The bytes of a greeting are stable") {
+TEST_CASE("the bytes of a greeting are stable") {
   const bytes recorded{'l', 'r', 1, 1, 2, 1, 0, 0,   0,   19, 'c', 1, 0, 0,    0,
                        0,   0,   0, 0, 0, 0, 0, 255, 255, 10, 1,   0, 7, 0x1f, 0x0a};
   const wire::codec codec("c", nullptr, /*streams_only=*/true);
@@ -293,7 +294,7 @@ TEST_CASE("The bytes of a greeting are stable") {
   CHECK_FALSE(wire::codec("d", nullptr, /*streams_only=*/true).decode_greeting(recorded));
 }
 
-TEST_CASE("A member closes a connection that accepts its pings but produces no ack") {
+TEST_CASE("a member closes a connection that accepts its pings but produces no ack") {
   auto options = slow_options();
   options.protocol.timing.probe_interval = 20ms;
   options.protocol.timing.probe_timeout = 10ms;
@@ -308,7 +309,7 @@ TEST_CASE("A member closes a connection that accepts its pings but produces no a
   }));
 }
 
-TEST_CASE("A member doesn't blame a connection for its own pause") {
+TEST_CASE("a pause of the local process does not make a connection count as stalled") {
   auto options = slow_options();
   options.protocol.timing.probe_interval = 250ms;  // The stall timeout is 1 s.
   options.protocol.timing.probe_timeout = 100ms;
@@ -329,7 +330,8 @@ TEST_CASE("A member doesn't blame a connection for its own pause") {
   CHECK(stream->writes.size() == 1);
 }
 
-TEST_CASE("A reply goes to the claimed address on a new connection, never to the claimant") {
+TEST_CASE(
+    "a reply goes to the claimed address on a new connection, never on the incoming connection") {
   receiving_member test;
   add_members(test.driver(), {host(1).to_string()});
   const auto claimant = test.ping_as(host(1), host(2));
@@ -338,7 +340,7 @@ TEST_CASE("A reply goes to the claimed address on a new connection, never to the
   CHECK(test.network->sent_to.empty());
 }
 
-TEST_CASE("The allow list applies before the first read, and to the claimed address") {
+TEST_CASE("the allow list applies before the first read, and to the claimed address") {
   auto options = slow_options();
   options.allow = base::allow_list({"10.0.0.0/16", "10.1.0.0/24"});
   receiving_member test(options);
@@ -347,7 +349,7 @@ TEST_CASE("The allow list applies before the first read, and to the claimed addr
   CHECK(test.greet(host(1), host(1))->calls == " read read");
 }
 
-TEST_CASE("A greeting with an address that no peer can have closes the connection") {
+TEST_CASE("a greeting with an invalid peer address closes the connection") {
   receiving_member test;
   for (const char* claimed : {"10.0.0.2:0", "0.0.0.0:1", "224.0.0.1:1", "127.0.0.1:22"}) {
     CAPTURE(claimed);
@@ -357,7 +359,7 @@ TEST_CASE("A greeting with an address that no peer can have closes the connectio
 }
 
 TEST_CASE(
-    "The limits for streams apply to the connections of unknown senders, but not of members") {
+    "the limits for streams apply to the connections of unknown senders, but not of members") {
   auto options = slow_options();
   options.protocol.limits.streams_per_source = 2;
   const bool requires_key = GENERATE(false, true);
@@ -377,7 +379,8 @@ TEST_CASE(
   CHECK(test.ping_as(host(untrusted + 2), sidecar)->calls == " close");
 }
 
-TEST_CASE("A copy of a member's encrypted packet earns no trust for another address") {
+TEST_CASE(
+    "a member's encrypted packet does not make a connection trusted if it claims another address") {
   auto options = slow_options();
   options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
   receiving_member test(options);
@@ -404,7 +407,7 @@ TEST_CASE("A copy of a member's encrypted packet earns no trust for another addr
   CHECK(is_closed(first) == claims_own_address);
 }
 
-TEST_CASE("A member has one incoming connection, and all members together a limited number") {
+TEST_CASE("incoming connections are limited to one per member, and to max_connections in total") {
   receiving_member test;
   std::vector<std::string> addresses;
   for (std::size_t number = 0; number <= datagram_pool::max_connections; ++number)
@@ -423,7 +426,7 @@ TEST_CASE("A member has one incoming connection, and all members together a limi
   CHECK(std::ranges::all_of(streams, is_closed));
 }
 
-TEST_CASE("Garbage closes only the connection on which it arrives") {
+TEST_CASE("garbage closes only the connection on which it arrives") {
   receiving_member test;
   add_members(test.driver(), {host(1).to_string(), host(2).to_string()});
   const auto bystander = test.ping_as(host(1), host(1));
@@ -441,7 +444,7 @@ TEST_CASE("Garbage closes only the connection on which it arrives") {
   CHECK_FALSE(is_closed(bystander));
 }
 
-TEST_CASE("An undecryptable datagram is attributed to a member only if it comes from that host") {
+TEST_CASE("an undecryptable datagram is attributed to a member only if it comes from that host") {
   auto options = slow_options();
   options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
   receiving_member test(options);

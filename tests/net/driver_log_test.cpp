@@ -1,39 +1,39 @@
-// What the driver tells people in its log: each thing once, with the address that it is about.
+// What the driver logs: each event once, with the relevant address.
 #include <lifering/error.hpp>
 
 #include "net/peer.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace lifering::net {
 namespace {
 
-using lifering_test::log_memory;
+using lifering_test::log_recorder;
 using test::peer;
 using test::quick_options;
 
-TEST_CASE("The start is logged with addresses, the choice of them, and the buffers") {
+TEST_CASE("the startup log line reports the bound and advertised addresses, and the buffer sizes") {
   asio::io_context context;
-  log_memory log;
+  log_recorder log;
   auto options = quick_options("logged", "0.0.0.0:0");
   options.allow = base::allow_list({"0.0.0.0/0"});
   options.log = base::logger(log.sink(), log_level::info);
   peer logged(context, std::move(options));
   REQUIRE_FALSE(logged.driver().open());
   REQUIRE(log.lines().size() == 1);
-  const auto told = logged.driver().protocol().self()->address.to_string();
+  const auto advertised = logged.driver().protocol().self()->address.to_string();
   CHECK_THAT(log.lines()[0],
              Catch::Matchers::ContainsSubstring(logged.address()) &&
-                 Catch::Matchers::ContainsSubstring("advertised as " + told + " (") &&
+                 Catch::Matchers::ContainsSubstring("advertised as " + advertised + " (") &&
                  Catch::Matchers::ContainsSubstring("UDP buffers"));
 }
 
-TEST_CASE("Listening beyond loopback without a key or an allow list is warned of once") {
+TEST_CASE("listening beyond loopback without an encryption key or an allow list logs one warning") {
   const std::string bind = GENERATE("0.0.0.0:0", "[::]:0", "127.0.0.1:0", "[::1]:0");
   const std::string protection = GENERATE("none", "empty keyring", "key", "allow list");
   CAPTURE(bind, protection);
   asio::io_context context;
-  log_memory log;
+  log_recorder log;
   auto options = quick_options("logged", bind);
   options.log = base::logger(log.sink(), log_level::warning);
   const auto keys = std::make_shared<keyring>();
@@ -50,9 +50,9 @@ TEST_CASE("Listening beyond loopback without a key or an allow list is warned of
                                    Catch::Matchers::ContainsSubstring(logged.address()));
 }
 
-TEST_CASE("A seed and an own address outside of the allowed networks are named in the log") {
+TEST_CASE("a warning is logged if a seed or the local address is not in the allow list") {
   asio::io_context context;
-  log_memory log;
+  log_recorder log;
   auto options = quick_options("logged", "127.0.0.1:0");
   options.allow = base::allow_list({"10.0.0.0/8"});
   options.log = base::logger(log.sink(), log_level::warning);
@@ -70,9 +70,9 @@ TEST_CASE("A seed and an own address outside of the allowed networks are named i
                                  "127.0.0.1:9: the address is not in the allow list"));
 }
 
-TEST_CASE("A seed without an address is logged once, however often it is asked for") {
+TEST_CASE("a seed without a usable address is logged once, even after repeated joins") {
   asio::io_context context;
-  log_memory log;
+  log_recorder log;
   auto options = quick_options("logged", "127.0.0.1:0");
   options.log = base::logger(log.sink(), log_level::warning);
   peer logged(context, std::move(options));

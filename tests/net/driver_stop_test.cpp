@@ -1,4 +1,4 @@
-// Stopping: from any state, in the midst of anything, any number of times.
+// Stopping a driver: in any state, during any operation, and any number of times.
 #include <asio/ip/tcp.hpp>
 #include <asio/ip/udp.hpp>
 
@@ -21,26 +21,26 @@ std::shared_ptr<driver> make(asio::io_context& context, driver::batch_handler ha
 }
 
 TEST_CASE(
-    "Stopping ends in every state, and each caller is told once, from a later loop iteration") {
+    "stop() completes in every state, and calls each callback once from a later loop iteration") {
   asio::io_context context;
   auto one = make(context);
   const auto reached = GENERATE(0, 1, 2);
   if (reached > 0) REQUIRE_FALSE(one->open());
   if (reached > 1) one->start();
-  int told = 0;
-  one->stop([&] { ++told; });
-  one->stop([&] { ++told; });
+  int callbacks = 0;
+  one->stop([&] { ++callbacks; });
+  one->stop([&] { ++callbacks; });
   one->stop({});
-  CHECK(told == 0);
+  CHECK(callbacks == 0);
   context.run();  // Returns, since nothing is pending.
-  CHECK(told == 2);
-  one->stop([&] { ++told; });
+  CHECK(callbacks == 2);
+  one->stop([&] { ++callbacks; });
   context.restart();
   context.run();
-  CHECK(told == 3);
+  CHECK(callbacks == 3);
 }
 
-TEST_CASE("After stopping the port is free and commands are dropped") {
+TEST_CASE("after stopping the port is free and commands are dropped") {
   asio::io_context context;
   auto one = make(context);
   REQUIRE_FALSE(one->open());
@@ -54,21 +54,22 @@ TEST_CASE("After stopping the port is free and commands are dropped") {
   CHECK(one->protocol().present_members() == 1);
 }
 
-TEST_CASE("Stopping with everything under way leaves nothing pending") {
+TEST_CASE("stopping during joins, lookups and open streams leaves no operation pending") {
   asio::io_context context;
   peer other(context, "other");
-  // A seed that takes the connection and says nothing.
-  asio::ip::tcp::acceptor mute(context,
-                               to_asio<asio::ip::tcp>(*endpoint::parse("127.0.0.1:0"), false));
-  const auto muted = from_asio(mute.local_endpoint()).to_string();
+  // A seed that accepts the connection and never responds.
+  asio::ip::tcp::acceptor unresponsive(
+      context, to_asio<asio::ip::tcp>(*endpoint::parse("127.0.0.1:0"), false));
+  const auto unresponsive_address = from_asio(unresponsive.local_endpoint()).to_string();
 
   int batches = 0;
   auto one = make(context, [&](std::span<const swim::effect>) { ++batches; });
   REQUIRE_FALSE(one->open());
   one->start();
-  one->command(swim::join_command{swim::command_id{1},
-                                  {other.address(), muted, "name.invalid", "localhost"},
-                                  std::chrono::seconds(10)});
+  one->command(
+      swim::join_command{swim::command_id{1},
+                         {other.address(), unresponsive_address, "name.invalid", "localhost"},
+                         std::chrono::seconds(10)});
   asio::ip::tcp::socket caller(context);
   caller.connect(to_asio<asio::ip::tcp>(one->local_address(), false));
   REQUIRE(run_until(context, [&] { return one->count().streams_accepted == 1; }));
@@ -84,7 +85,7 @@ TEST_CASE("Stopping with everything under way leaves nothing pending") {
   CHECK(watched.expired());
 }
 
-TEST_CASE("The batch handler may give commands, which run later, and may stop") {
+TEST_CASE("the batch handler may stop the driver, or issue commands that run after it returns") {
   asio::io_context context;
   peer other(context, "other");
   std::shared_ptr<driver> one;
@@ -118,22 +119,22 @@ TEST_CASE("The batch handler may give commands, which run later, and may stop") 
   CHECK(one->protocol().self()->metadata() == "from inside");
 }
 
-TEST_CASE("A second process with a name in use stops and frees its port") {
+TEST_CASE("a second process with a name in use stops and frees its port") {
   asio::io_context context;
   peer seed(context, "seed");
   auto older = std::make_unique<peer>(context, "one");
   REQUIRE(older->completion(older->join({seed.address()})));
   peer newer(context, "one");
   REQUIRE(newer.completion(newer.join({seed.address()})));
-  CHECK(newer.hears(event_kind::superseded, "one"));
-  CHECK_FALSE(older->heard(event_kind::superseded, "one"));
+  CHECK(newer.wait_for_event(event_kind::superseded, "one"));
+  CHECK_FALSE(older->has_event(event_kind::superseded, "one"));
   const auto address = newer.driver().local_address();
-  // Stopped by itself: its port is free.
+  // It has stopped automatically, so its port is free.
   peer next(context, "next", address.to_string());
   CHECK_FALSE(next.opened);
 }
 
-TEST_CASE("An io_context that goes away takes running members with it") {
+TEST_CASE("destroying the io_context destroys its running drivers") {
   auto context = std::make_unique<asio::io_context>();
   auto one = make(*context);
   auto other = make(*context);

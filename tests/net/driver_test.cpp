@@ -15,14 +15,14 @@
 #include "net/address.hpp"
 #include "net/peer.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/skipped.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::net {
 namespace {
 
-using lifering_test::log_memory;
+using lifering_test::log_recorder;
 using test::peer;
 using test::quick_options;
 using test::run_until;
@@ -57,18 +57,20 @@ class group {
   std::vector<std::unique_ptr<peer>> members;
 };
 
-TEST_CASE("An answer that waits in the socket counts before a timer that runs late") {
+TEST_CASE("an ack that is waiting in the socket is processed before a late timer") {
   asio::io_context ours;
   asio::io_context theirs;
-  peer judge(ours, "judge");
+  peer probing(ours, "judge");
   peer healthy(theirs, "healthy");
-  judge.join({healthy.address()});
+  probing.join({healthy.address()});
   REQUIRE(run_until(ours, [&] {
     theirs.poll();
-    return judge.present() == 2 && healthy.present() == 2;
+    return probing.present() == 2 && healthy.present() == 2;
   }));
-  const auto stats = [&judge]() -> const swim::stats& { return judge.driver().protocol().stats(); };
-  // To the beginning of a probe, which the other doesn't read yet.
+  const auto stats = [&probing]() -> const swim::stats& {
+    return probing.driver().protocol().stats();
+  };
+  // Run until a probe starts. The peer doesn't read the ping yet.
   const auto probes = stats().probes;
   const auto missed = stats().probes_failed;
   REQUIRE(run_until(ours, [&] {
@@ -76,8 +78,8 @@ TEST_CASE("An answer that waits in the socket counts before a timer that runs la
     return stats().probes > probes;
   }));
 
-  // Our loop is busy until the time of the probe is over, so that the timer's turn is next; the
-  // answer comes before that turn.
+  // Block our loop until the probe has timed out, so that its timer runs next. The ack arrives
+  // before the timer runs.
   const auto interval = quick_options("x", "127.0.0.1:0").protocol.timing.probe_interval;
   const auto over = std::chrono::steady_clock::now() + interval + std::chrono::milliseconds(20);
   asio::post(ours, [&] {
@@ -93,12 +95,12 @@ TEST_CASE("An answer that waits in the socket counts before a timer that runs la
   CHECK(stats().suspicions_raised == 0);
 }
 
-TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other make one cluster") {
-  SECTION("IPv6 alone") {
+TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other form one cluster") {
+  SECTION("IPv6 only") {
     group all(3, "[::1]:0");
     CHECK(all.all_see(3));
   }
-  SECTION("a dual-stack member among IPv4 ones, by a name of this host") {
+  SECTION("a dual-stack member joins IPv4 members through localhost") {
     group all(2);
     auto options = quick_options("both", "[::]:0");
     options.first_seed = all[0].address();
@@ -112,29 +114,30 @@ TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other make one 
   }
 }
 
-TEST_CASE("A member that closes without leaving is failed by the others") {
+TEST_CASE("a member that closes its ports without leaving is declared failed") {
   group all(3);
   all[2].kill();
   all.members.pop_back();
-  CHECK(all[0].hears(event_kind::failed, "member-2"));
-  CHECK(all[1].hears(event_kind::failed, "member-2"));
+  CHECK(all[0].wait_for_event(event_kind::failed, "member-2"));
+  CHECK(all[1].wait_for_event(event_kind::failed, "member-2"));
   CHECK(all.all_see(2));
-  CHECK(all[0].driver().count().refused + all[1].driver().count().refused > 0);
+  CHECK(all[0].driver().count().port_closed + all[1].driver().count().port_closed > 0);
 }
 
-TEST_CASE("A member that only falls silent is failed too") {
+TEST_CASE("a member that stops responding while its ports stay open is declared failed") {
   group all(3);
   const auto address = all[2].driver().local_address();
   all[2].kill();
   all.members.pop_back();
-  // The port stays open for both protocols, so that nothing but silence tells.
-  const asio::ip::udp::socket mute_udp(all.context, to_asio<asio::ip::udp>(address, false));
-  const asio::ip::tcp::acceptor mute_tcp(all.context, to_asio<asio::ip::tcp>(address, false));
-  CHECK(all[0].hears(event_kind::failed, "member-2"));
-  CHECK(all[1].hears(event_kind::failed, "member-2"));
+  // The port stays open for both protocols, so that the missing acks are the only evidence.
+  const asio::ip::udp::socket unresponsive_udp(all.context, to_asio<asio::ip::udp>(address, false));
+  const asio::ip::tcp::acceptor unresponsive_tcp(all.context,
+                                                 to_asio<asio::ip::tcp>(address, false));
+  CHECK(all[0].wait_for_event(event_kind::failed, "member-2"));
+  CHECK(all[1].wait_for_event(event_kind::failed, "member-2"));
 }
 
-TEST_CASE("A malformed seed fails the join with an error that names it") {
+TEST_CASE("a malformed seed fails the join with an error that identifies the seed") {
   asio::io_context context;
   peer alone(context, "alone");
   const auto* done = alone.completion(alone.join({"no seed:7946"}));
@@ -143,7 +146,7 @@ TEST_CASE("A malformed seed fails the join with an error that names it") {
   CHECK_THAT(done->lookups, Catch::Matchers::ContainsSubstring("no seed:7946"));
 }
 
-TEST_CASE("Datagrams that aren't ours are dropped and counted") {
+TEST_CASE("foreign and malformed datagrams are dropped and counted") {
   asio::io_context context;
   peer ours(context, "ours");
   wire::codec outsider("another");
@@ -172,11 +175,11 @@ TEST_CASE("Datagrams that aren't ours are dropped and counted") {
 }
 
 TEST_CASE(
-    "A family without a route doesn't make a member unhealthy that is reachable by the other "
-    "family") {
+    "a missing IPv6 route does not degrade the local health of a member that is reachable by "
+    "IPv4") {
   asio::io_context context;
   peer four(context, "four");
-  log_memory log;
+  log_recorder log;
   auto options = quick_options("both", "[::]:0");
   options.log = base::logger(log.sink(), log_level::warning);
   peer both(context, std::move(options));
@@ -185,7 +188,7 @@ TEST_CASE(
   REQUIRE(both.completion(both.join({four.address()})));
   REQUIRE(run_until(context, [&] { return four.present() == 2 && both.present() == 2; }));
 
-  // The view has a member to which no route leads; documentation addresses are nobody's.
+  // The view has a member to which no route leads; documentation addresses are unassigned.
   swim::record_fields far;
   far.name = "far";
   far.epoch = 1;
@@ -193,7 +196,7 @@ TEST_CASE(
   far.address = *endpoint::parse("[2001:db8::9]:7946");
   const base::time_point now(std::chrono::steady_clock::now().time_since_epoch());
   both.driver().protocol().adopt_view(now, std::vector{swim::make_record(far)});
-  REQUIRE(both.hears(event_kind::failed, "far"));
+  REQUIRE(both.wait_for_event(event_kind::failed, "far"));
   if (both.driver().count().send_errors == 0) {
     lifering_test::note_skipped("this host has a route to 2001:db8::/32");
     return;
@@ -214,11 +217,11 @@ class outsider {
       : socket_(context, asio::ip::udp::endpoint(asio::ip::address_v4::loopback(), 0)) {
     socket_.non_blocking(true);
   }
-  std::size_t ask(peer& subject, const swim::packet& packet) {
+  std::size_t send_request(peer& target, const swim::packet& packet) {
     std::vector<std::uint8_t> bytes;
     codec_.encode(packet, bytes);
     socket_.send_to(asio::buffer(bytes),
-                    to_asio<asio::ip::udp>(subject.driver().local_address(), false));
+                    to_asio<asio::ip::udp>(target.driver().local_address(), false));
     return bytes.size();
   }
   /// Bytes that have come since the last call.
@@ -241,13 +244,13 @@ class outsider {
 };
 
 swim::update_command metadata_command(std::uint64_t id, std::string metadata) {
-  swim::update_command made{};
-  made.id = swim::command_id{id};
-  made.metadata = std::move(metadata);
-  return made;
+  swim::update_command result{};
+  result.id = swim::command_id{id};
+  result.metadata = std::move(metadata);
+  return result;
 }
 
-TEST_CASE("An unverified address gets no more bytes than came from it") {
+TEST_CASE("a reply to an unverified address is never larger than the request") {
   group all(3);
   // Updates that would be piggybacked.
   all[0].driver().command(metadata_command(900, std::string(400, 'm')));
@@ -261,20 +264,20 @@ TEST_CASE("An unverified address gets no more bytes than came from it") {
   auto self = all[0].driver().protocol().self();
   std::uint64_t withheld = 0;
 
-  swim::packet question;
-  question.from = {"s", 77, 1, self->epoch, 3, 4, 1};
-  question.from.placement = 0;
+  swim::packet request;
+  request.from = {"s", 77, 1, self->epoch, 3, 4, 1};
+  request.from.placement = 0;
   SECTION("a ping") {
-    question.body = swim::ping{1, std::string(self->name()), self->epoch};
+    request.body = swim::ping{1, std::string(self->name()), self->epoch};
   }
-  SECTION("a ping for an older epoch, whose answer is the whole record of the new one") {
+  SECTION("a ping for an older epoch, whose response is the full record of the new one") {
     withheld = 1;
-    question.body = swim::ping{1, std::string(self->name()), self->epoch - 1};
+    request.body = swim::ping{1, std::string(self->name()), self->epoch - 1};
   }
   SECTION("a comparison of views in the name of a member") {
-    question.from.name = "member-1";
-    question.from.epoch = all[1].driver().protocol().self()->epoch;
-    question.body = swim::view_compare{{1}};
+    request.from.name = "member-1";
+    request.from.epoch = all[1].driver().protocol().self()->epoch;
+    request.body = swim::view_compare{{1}};
   }
   SECTION("a join request: a record with the victim's address, and a comparison of views") {
     swim::record_fields record;
@@ -282,31 +285,31 @@ TEST_CASE("An unverified address gets no more bytes than came from it") {
     record.epoch = 77;
     record.incarnation = 1;
     record.address = victim.address();
-    question.updates.emplace_back().subject = swim::make_record(record);
-    question.body = swim::view_compare{{1}};
+    request.updates.emplace_back().record = swim::make_record(record);
+    request.body = swim::view_compare{{1}};
   }
-  SECTION("an older epoch of a member, which is told of the newer") {
+  SECTION("a packet from an older epoch of a member, whose response is the newer record") {
     withheld = 1;
     self = all[1].driver().protocol().self();
-    question.from.name = "member-1";
-    question.from.epoch = 1;
-    question.body = swim::ping{1, std::string(self->name()), self->epoch};
+    request.from.name = "member-1";
+    request.from.epoch = 1;
+    request.body = swim::ping{1, std::string(self->name()), self->epoch};
   }
   const auto& count = all[0].driver().count();
   const auto before = count.datagrams_received;
   // Only direct replies count, so they are read before anything else is sent to that address.
-  std::size_t answered = 0;
-  const auto asked = victim.ask(all[0], question);
+  std::size_t reply_bytes = 0;
+  const auto request_bytes = victim.send_request(all[0], request);
   REQUIRE(run_until(all.context, [&] {
-    answered += victim.received();
+    reply_bytes += victim.received();
     return count.datagrams_received > before + 3;
   }));
-  // A sender that asks for admission is pinged afterwards, which is no reply.
-  if (question.updates.empty()) CHECK(answered <= asked);
+  // A sender that requests admission is pinged afterwards, which is not a reply.
+  if (request.updates.empty()) CHECK(reply_bytes <= request_bytes);
   CHECK(count.replies_withheld >= withheld);
 }
 
-TEST_CASE("A program that is executed inherits no socket of a member") {
+TEST_CASE("all of a member's sockets are close-on-exec") {
   const auto open_sockets = [] {
     std::set<int> found;
     for (int each = 0; each < 256; ++each) {
@@ -316,12 +319,12 @@ TEST_CASE("A program that is executed inherits no socket of a member") {
     return found;
   };
   asio::io_context context;
-  asio::ip::tcp::acceptor silent(context, {asio::ip::address_v4::loopback(), 0});
+  asio::ip::tcp::acceptor unresponsive_seed(context, {asio::ip::address_v4::loopback(), 0});
   asio::ip::tcp::socket outsider(context, asio::ip::tcp::v4());
   const auto of_others = open_sockets();
   peer ours(context, "ours");
   outsider.connect(to_asio<asio::ip::tcp>(ours.driver().local_address(), false));
-  ours.join({"127.0.0.1:" + std::to_string(silent.local_endpoint().port())});
+  ours.join({"127.0.0.1:" + std::to_string(unresponsive_seed.local_endpoint().port())});
   REQUIRE(run_until(context, [&] { return ours.driver().gauges().streams_open == 2; }));
 
   std::size_t sockets = 0;
@@ -333,13 +336,13 @@ TEST_CASE("A program that is executed inherits no socket of a member") {
   CHECK(sockets >= 4);  // UDP, TCP, and a stream each way.
 }
 
-TEST_CASE("A seed at which another program answers is reported as not a member") {
+TEST_CASE("a join through a port that another program serves reports not_a_member") {
   asio::io_context context;
   asio::ip::tcp::acceptor web(context, {asio::ip::address_v4::loopback(), 0});
   asio::ip::tcp::socket visitor(context);
   web.async_accept(visitor, [&](std::error_code) {
-    const std::string_view answer = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n";
-    asio::write(visitor, asio::buffer(answer));
+    const std::string_view http_response = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n";
+    asio::write(visitor, asio::buffer(http_response));
   });
   peer ours(context, "ours");
   const auto* done =
@@ -350,7 +353,7 @@ TEST_CASE("A seed at which another program answers is reported as not a member")
              Catch::Matchers::ContainsSubstring(std::error_code(errc::not_a_member).message()));
 }
 
-TEST_CASE("A chain of commands that never ends doesn't starve other handlers") {
+TEST_CASE("an endless chain of commands does not starve other handlers") {
   asio::io_context context;
   peer one(context, "one");
   bool had_turn = false;

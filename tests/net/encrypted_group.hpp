@@ -1,4 +1,4 @@
-// Members that encrypt, and packets of our own making beside theirs.
+// Members with encryption, and a forger that sends them handcrafted packets.
 #pragma once
 
 #include <algorithm>
@@ -25,7 +25,7 @@ inline wire::key_ptr key_of(std::uint8_t byte) {
   return wire::secret_key::from_text(text);
 }
 
-inline std::shared_ptr<keyring> ring_of(encryption_mode mode, std::vector<std::uint8_t> bytes) {
+inline std::shared_ptr<keyring> keyring_of(encryption_mode mode, std::vector<std::uint8_t> bytes) {
   auto keys = std::make_shared<keyring>();
   for (const auto byte : bytes)
     keys->add(key_of(byte)->to_text().view());
@@ -33,14 +33,14 @@ inline std::shared_ptr<keyring> ring_of(encryption_mode mode, std::vector<std::u
   return keys;
 }
 
-/// Members, each with a keyring of its own.
+/// A group of members, each with a separate keyring.
 class encrypted_group {
  public:
   peer& add(encryption_mode mode, std::vector<std::uint8_t> keys = {1}, std::string name = {}) {
     if (name.empty()) name = "member-" + std::to_string(members.size());
     auto options = quick_options(name, "127.0.0.1:0");
-    rings.push_back(ring_of(mode, std::move(keys)));
-    options.keys = rings.back();
+    keyrings.push_back(keyring_of(mode, std::move(keys)));
+    options.keys = keyrings.back();
     options.protocol.placement = placement;
     members.push_back(std::make_unique<peer>(context, std::move(options)));
     REQUIRE_FALSE(members.back()->driver().open());
@@ -71,8 +71,8 @@ class encrypted_group {
     return count;
   }
 
-  /// Lets the cluster live on for so many probes of each member.
-  bool live_for(std::uint64_t probes) {
+  /// Runs until each member has sent that many more probes.
+  bool run_for_probes(std::uint64_t probes) {
     std::vector<std::uint64_t> goals;
     for (const auto& each : members)
       goals.push_back(each->driver().protocol().stats().probes + probes);
@@ -85,7 +85,7 @@ class encrypted_group {
   }
 
   /// Whether the first two members can send each other a message that takes several reads.
-  bool carries_stream() {
+  bool can_exchange_large_messages() {
     const std::string large(100'000, 'x');
     return std::ranges::all_of(std::array{0U, 1U}, [&](unsigned from) {
       peer& to = *members[1 - from];
@@ -97,11 +97,11 @@ class encrypted_group {
 
   asio::io_context context;
   std::uint64_t placement = 0;  ///< Of members that are added from now on.
-  std::vector<std::shared_ptr<keyring>> rings;
+  std::vector<std::shared_ptr<keyring>> keyrings;
   std::vector<std::unique_ptr<peer>> members;
 };
 
-/// Datagrams of our own making, from a socket of our own.
+/// Sends handcrafted datagrams from a separate socket.
 class forger {
  public:
   forger(asio::io_context& context, std::shared_ptr<const keyring> keys)
@@ -112,7 +112,7 @@ class forger {
   }
 
   std::vector<std::uint8_t> ping_of(const std::string& name, std::uint64_t epoch, peer& target,
-                                    const wire::handshake_numbers& with = {},
+                                    const wire::handshake_numbers& numbers = {},
                                     const endpoint& invented_at = *endpoint::parse("127.0.0.1:9"),
                                     const std::string& invented_name = "invented") {
     swim::packet packet;
@@ -132,10 +132,10 @@ class forger {
     gossip.name = invented.name;
     gossip.epoch = invented.epoch;
     gossip.incarnation = invented.incarnation;
-    gossip.subject = swim::make_record(invented);
+    gossip.record = swim::make_record(invented);
     packet.updates.push_back(std::move(gossip));
     std::vector<std::uint8_t> bytes;
-    codec_.encode(packet, bytes, with);
+    codec_.encode(packet, bytes, numbers);
     return bytes;
   }
 
@@ -145,8 +145,8 @@ class forger {
   }
 
   std::vector<std::uint8_t> handshake_of(const std::string& name, std::uint64_t epoch,
-                                         const wire::handshake_numbers& with) {
-    return encode(name, epoch, {}, with);
+                                         const wire::handshake_numbers& numbers) {
+    return encode(name, epoch, {}, numbers);
   }
 
   std::vector<std::uint8_t> ack_of(const std::string& name, std::uint64_t epoch,
@@ -164,7 +164,7 @@ class forger {
     return bytes;
   }
 
-  /// Takes the sender of such a packet for verified, so as to vouch for it.
+  /// Marks the sender of the datagram as verified, so that the forger vouches for it.
   void trust(const std::vector<std::uint8_t>& datagram) {
     swim::packet packet;
     REQUIRE(codec_.decode(datagram, packet) == wire::decode_error::none);
@@ -176,32 +176,32 @@ class forger {
                     to_asio<asio::ip::udp>(to.driver().local_address(), false));
   }
 
-  struct answer {
+  struct received_packet {
     swim::packet packet;
     wire::receipt receipt;
     std::size_t size = 0;
   };
 
-  /// Waits for a packet that opens and is wanted.
+  /// Waits for a packet that decodes and satisfies the predicate.
   template <class Wanted>
-  std::optional<answer> await(Wanted is_wanted) {
-    std::optional<answer> got;
+  std::optional<received_packet> await(Wanted is_wanted) {
+    std::optional<received_packet> got;
     const bool came = run_until(context_, [&] { return (got = receive()) && is_wanted(*got); });
     return came ? got : std::nullopt;
   }
 
-  std::optional<answer> await() {
-    return await([](const answer&) { return true; });
+  std::optional<received_packet> await() {
+    return await([](const received_packet&) { return true; });
   }
 
   endpoint address() const { return from_asio(socket_.local_endpoint()); }
 
  private:
-  std::optional<answer> receive() {
+  std::optional<received_packet> receive() {
     std::array<std::uint8_t, 2000> buffer{};
     std::error_code error;
     asio::ip::udp::endpoint from;
-    answer got;
+    received_packet got;
     got.size = socket_.receive_from(asio::buffer(buffer), from, 0, error);
     if (error) return std::nullopt;
     if (codec_.decode({buffer.data(), got.size}, got.packet) != wire::decode_error::none) {
@@ -212,13 +212,14 @@ class forger {
   }
 
   std::vector<std::uint8_t> encode(const std::string& name, std::uint64_t epoch,
-                                   const swim::body& content, const wire::handshake_numbers& with) {
+                                   const swim::body& content,
+                                   const wire::handshake_numbers& numbers) {
     swim::packet packet;
     packet.from.name = name;
     packet.from.epoch = epoch;
     packet.body = content;
     std::vector<std::uint8_t> bytes;
-    codec_.encode(packet, bytes, with);
+    codec_.encode(packet, bytes, numbers);
     return bytes;
   }
 
@@ -227,7 +228,7 @@ class forger {
   wire::codec codec_;
 };
 
-inline bool has_ack(const forger::answer& got) {
+inline bool has_ack(const forger::received_packet& got) {
   return std::holds_alternative<swim::ack>(got.packet.body);
 }
 

@@ -11,14 +11,13 @@ using test::encrypted_group;
 using test::key_of;
 using test::peer;
 
-TEST_CASE(
-    "Members that require encryption come to see each other, verify each other, and detect a crash",
-    "[encryption]") {
+TEST_CASE("members that require encryption join, verify each other, and detect a crash",
+          "[encryption]") {
   encrypted_group all;
   for (int i = 0; i < 4; ++i)
     all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(4));
-  REQUIRE(all.live_for(10));
+  REQUIRE(all.run_for_probes(10));
   CHECK(all.count_events(event_kind::suspected) == 0);
   for (const auto& each : all.members) {
     CHECK(each->driver().count().dropped_not_encrypted == 0);
@@ -28,10 +27,10 @@ TEST_CASE(
   all.members[3]->kill();
   all.members.pop_back();
   for (const auto& each : all.members)
-    CHECK(each->hears(event_kind::failed, "member-3"));
+    CHECK(each->wait_for_event(event_kind::failed, "member-3"));
 }
 
-TEST_CASE("From off through accept to require and back, member by member, nobody is lost",
+TEST_CASE("a rolling change from off through accept to require and back causes no suspicion",
           "[encryption]") {
   encrypted_group all;
   all.placement = 7;
@@ -40,10 +39,10 @@ TEST_CASE("From off through accept to require and back, member by member, nobody
   REQUIRE(all.all_see(4));
   for (const auto mode : {encryption_mode::accept, encryption_mode::require,
                           encryption_mode::accept, encryption_mode::off}) {
-    for (const auto& ring : all.rings) {
-      ring->set_mode(mode);
-      REQUIRE(all.live_for(2));
-      CHECK(all.carries_stream());
+    for (const auto& keys : all.keyrings) {
+      keys->set_mode(mode);
+      REQUIRE(all.run_for_probes(2));
+      CHECK(all.can_exchange_large_messages());
     }
     REQUIRE(all.all_see(4));
   }
@@ -54,7 +53,8 @@ TEST_CASE("From off through accept to require and back, member by member, nobody
     CHECK(each->driver().protocol().stats().dropped_wrong_placement == 0);
 }
 
-TEST_CASE("A member in one mode joins through one in a neighbouring mode", "[encryption]") {
+TEST_CASE("a member can join through a seed that is in an adjacent encryption mode",
+          "[encryption]") {
   using pair = std::pair<encryption_mode, encryption_mode>;
   const auto modes = GENERATE(values<pair>({{encryption_mode::off, encryption_mode::accept},
                                             {encryption_mode::accept, encryption_mode::off},
@@ -67,11 +67,12 @@ TEST_CASE("A member in one mode joins through one in a neighbouring mode", "[enc
   REQUIRE(done);
   CHECK_FALSE(done->error);
   CHECK(all.all_see(2));
-  REQUIRE(all.live_for(5));
+  REQUIRE(all.run_for_probes(5));
   CHECK(all.count_events(event_kind::failed) == 0);
 }
 
-TEST_CASE("A member with another key is refused and counted, and told why", "[encryption]") {
+TEST_CASE("a member with another encryption key is rejected, and its join reports the reason",
+          "[encryption]") {
   encrypted_group all;
   peer& seed = all.add(encryption_mode::require, {1});
   peer& wrong = all.add(GENERATE(encryption_mode::require, encryption_mode::accept), {2});
@@ -84,7 +85,7 @@ TEST_CASE("A member with another key is refused and counted, and told why", "[en
   CHECK(wrong.present() == 1);
 }
 
-TEST_CASE("A member without any key is refused where encryption is required, and told why",
+TEST_CASE("a member without an encryption key is rejected in require mode, and reports the reason",
           "[encryption]") {
   encrypted_group all;
   peer& seed = all.add(encryption_mode::require, {1});
@@ -97,25 +98,24 @@ TEST_CASE("A member without any key is refused where encryption is required, and
   CHECK(seed.present() == 1);
 }
 
-TEST_CASE("Keys are rotated again and again while members talk, and nothing is dropped",
-          "[encryption]") {
+TEST_CASE("repeated key rotations in a running cluster drop no packets", "[encryption]") {
   encrypted_group all;
   for (int i = 0; i < 3; ++i)
     all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(3));
   for (std::uint8_t next = 2; next < 8; ++next) {
     const auto old_id = key_of(static_cast<std::uint8_t>(next - 1))->id();
-    for (const auto& ring : all.rings)
-      ring->add(key_of(next)->to_text().view());
-    for (const auto& ring : all.rings) {
-      ring->use(key_of(next)->id());
-      REQUIRE(all.live_for(1));
-      CHECK(all.carries_stream());
+    for (const auto& keys : all.keyrings)
+      keys->add(key_of(next)->to_text().view());
+    for (const auto& keys : all.keyrings) {
+      keys->use(key_of(next)->id());
+      REQUIRE(all.run_for_probes(1));
+      CHECK(all.can_exchange_large_messages());
     }
     // What the old key encrypted must have arrived.
-    REQUIRE(all.live_for(1));
-    for (const auto& ring : all.rings)
-      ring->remove(old_id);
+    REQUIRE(all.run_for_probes(1));
+    for (const auto& keys : all.keyrings)
+      keys->remove(old_id);
   }
   CHECK(all.count_events(event_kind::suspected) == 0);
   for (const auto& each : all.members) {
@@ -124,7 +124,8 @@ TEST_CASE("Keys are rotated again and again while members talk, and nothing is d
   }
 }
 
-TEST_CASE("A join between modes that don't meet fails for its true reason", "[encryption]") {
+TEST_CASE("a join with mismatched encryption modes or keys reports the local encryption mode",
+          "[encryption]") {
   encrypted_group all;
   const auto [ours, theirs] = GENERATE(std::pair{encryption_mode::require, encryption_mode::off},
                                        std::pair{encryption_mode::off, encryption_mode::accept});
@@ -138,34 +139,35 @@ TEST_CASE("A join between modes that don't meet fails for its true reason", "[en
                                                               std::string(to_string(theirs))));
 }
 
-TEST_CASE("A member whose packets can't be decrypted any more stays for a while", "[encryption]") {
+TEST_CASE("a member whose packets can no longer be decrypted is not immediately declared failed",
+          "[encryption]") {
   encrypted_group all;
   peer& a = all.add_joined(encryption_mode::require);
   peer& b = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
-  REQUIRE(all.live_for(3));
-  // The mistake: each goes to a key that the other doesn't have.
+  REQUIRE(all.run_for_probes(3));
+  // The mistake: each member switches to a key that the other doesn't have.
   for (std::size_t i = 0; i < 2; ++i) {
     const auto next = static_cast<std::uint8_t>(10 + i);
-    all.rings[i]->add(key_of(next)->to_text().view());
-    all.rings[i]->use(key_of(next)->id());
-    all.rings[i]->remove(key_of(1)->id());
+    all.keyrings[i]->add(key_of(next)->to_text().view());
+    all.keyrings[i]->use(key_of(next)->id());
+    all.keyrings[i]->remove(key_of(1)->id());
   }
-  REQUIRE(all.live_for(20));
+  REQUIRE(all.run_for_probes(20));
   CHECK(a.driver().count().dropped_cannot_decrypt > 0);
   CHECK(a.driver().protocol().stats().presumed_acks > 0);
-  CHECK_FALSE(a.heard(event_kind::failed, "member-1"));
-  CHECK_FALSE(b.heard(event_kind::failed, "member-0"));
-  // Mended in time: nothing has happened.
-  all.rings[0]->add(key_of(11)->to_text().view());
-  all.rings[1]->add(key_of(10)->to_text().view());
-  REQUIRE(all.live_for(5));
+  CHECK_FALSE(a.has_event(event_kind::failed, "member-1"));
+  CHECK_FALSE(b.has_event(event_kind::failed, "member-0"));
+  // The keys are fixed in time, so no member fails.
+  all.keyrings[0]->add(key_of(11)->to_text().view());
+  all.keyrings[1]->add(key_of(10)->to_text().view());
+  REQUIRE(all.run_for_probes(5));
   CHECK(all.count_events(event_kind::failed) == 0);
   CHECK(a.present() == 2);
   CHECK(b.present() == 2);
 }
 
-TEST_CASE("A message to a member may fill its datagram, since it vouches for nobody",
+TEST_CASE("a direct message may use the space that datagrams otherwise reserve for vouchers",
           "[encryption]") {
   encrypted_group all;
   peer& from = all.add(encryption_mode::require);
@@ -173,18 +175,19 @@ TEST_CASE("A message to a member may fill its datagram, since it vouches for nob
   REQUIRE(all.all_see(2));
   const auto& settings = from.driver().protocol().settings();
   const std::size_t largest = from.driver().protocol().max_direct_payload();
-  // Less would be left, beside the sender and the message's number, in the room for updates.
+  // The payload and its headers would not fit in the budget for updates.
   CHECK(largest + wire::max_vouchers_size > settings.datagram_budget);
-  const auto* refused =
+  const auto* rejected =
       from.completion(from.send("member-1", std::string(largest + 1, 'x'), false));
-  REQUIRE(refused);
-  CHECK(refused->error == errc::message_too_large);
+  REQUIRE(rejected);
+  CHECK(rejected->error == errc::message_too_large);
   from.send("member-1", std::string(largest, 'x'), false);
   REQUIRE(test::run_until(all.context, [&] { return !to.messages.empty(); }));
   CHECK(to.messages.front().second.size() == largest);
 }
 
-TEST_CASE("Datagrams keep their limit in every mode", "[encryption]") {
+TEST_CASE("the datagram budget reserves space for the header, encryption, handshake and vouchers",
+          "[encryption]") {
   encrypted_group all;
   for (int i = 0; i < 2; ++i)
     all.add(encryption_mode::require);

@@ -1,4 +1,4 @@
-// A transport that does nothing by itself: it keeps what it is given, and the test completes it.
+// A passive transport that records each operation, which the test then completes.
 #pragma once
 
 #include <algorithm>
@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "net/peer.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace lifering::net::test {
 
@@ -70,8 +70,8 @@ class fake_stream final : public transport_stream {
 class fake_transport final : public transport {
  public:
   transport_traits traits() const override { return properties; }
-  result<endpoint> open(const endpoint&, std::shared_ptr<listener> given) override {
-    receiver = std::move(given);
+  result<endpoint> open(const endpoint&, std::shared_ptr<listener> new_listener) override {
+    receiver = std::move(new_listener);
     return {{}, address};
   }
   std::error_code send(const endpoint& to, std::span<const std::uint8_t>) override {
@@ -151,7 +151,7 @@ struct faked_member {
   net::driver& driver() { return member->driver(); }
 
   asio::io_context context;
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   const std::shared_ptr<fake_transport> network = std::make_shared<fake_transport>();
   std::optional<peer> member;
 };

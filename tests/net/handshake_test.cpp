@@ -10,29 +10,29 @@ namespace {
 using test::encrypted_group;
 using test::forger;
 using test::has_ack;
+using test::keyring_of;
 using test::peer;
-using test::ring_of;
 using test::run_until;
 
-TEST_CASE("A sender that is not known changes nothing before it has echoed a fresh number",
+TEST_CASE("packets from an unverified sender have no effect until it echoes a fresh challenge",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
-  forger outsider(all.context, all.rings[0]);
+  forger outsider(all.context, all.keyrings[0]);
 
-  const auto asked = outsider.ping_of("outsider", 9, ours);
-  outsider.send(ours, asked);
+  const auto first_ping = outsider.ping_of("outsider", 9, ours);
+  outsider.send(ours, first_ping);
   auto got = outsider.await();
   REQUIRE(got);
-  CHECK(std::holds_alternative<std::monostate>(got->packet.body));  // Not answered, but challenged,
+  CHECK(std::holds_alternative<std::monostate>(got->packet.body));  // Not acked, but challenged,
   const auto challenge = got->receipt.handshake.challenge;
   REQUIRE(challenge != 0);
-  CHECK(got->size <= asked.size());  // and with no more bytes than it sent.
+  CHECK(got->size <= first_ping.size());  // and with no more bytes than it sent.
   CHECK(ours.driver().count().dropped_unverified == 1);
   const auto updates_received = [&] { return ours.driver().protocol().stats().updates_received; };
   CHECK(updates_received() == 0);
 
-  SECTION("the echo verifies it") {
+  SECTION("the correct echo verifies the sender") {
     outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
     outsider.send(ours, outsider.ping_of("outsider", 9, ours));
     got = outsider.await();
@@ -42,18 +42,19 @@ TEST_CASE("A sender that is not known changes nothing before it has echoed a fre
     CHECK(updates_received() == 1);
 
     // Packets from before the handshake now count as replays.
-    outsider.send(ours, asked);
+    outsider.send(ours, first_ping);
     CHECK(run_until(all.context, [&] { return ours.driver().count().dropped_repeated == 1; }));
   }
-  SECTION("what it says beside the echo counts, but our echo tells it to no other non-member") {
-    forger invented(all.context, all.rings[0]);
+  SECTION(
+      "updates that accompany the echo are accepted, but are not disclosed to other non-members") {
+    forger invented(all.context, all.keyrings[0]);
     outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}, invented.address()));
     got = outsider.await();
     REQUIRE(got);
     CHECK(has_ack(*got));
     CHECK(updates_received() == 1);
 
-    // The member that it has told of responds, and so becomes news for our gossip.
+    // The gossiped member responds, so its record enters our gossip queue.
     got = invented.await(
         [](const auto& each) { return std::holds_alternative<swim::ping>(each.packet.body); });
     REQUIRE(got);
@@ -69,12 +70,14 @@ TEST_CASE("A sender that is not known changes nothing before it has echoed a fre
       REQUIRE(got);
       CHECK(got->receipt.handshake.echo == 4710);
       CHECK(got->size <= request.size());
-      const bool tells = std::any_of(got->packet.updates.begin(), got->packet.updates.end(),
-                                     [](const auto& u) { return u.subject_name() == "invented"; });
-      CHECK_FALSE(tells);  // The asker may belong to another installation with the same key.
+      const bool discloses =
+          std::any_of(got->packet.updates.begin(), got->packet.updates.end(),
+                      [](const auto& u) { return u.member_name() == "invented"; });
+      CHECK_FALSE(
+          discloses);  // The requester may belong to another installation with the same key.
     }
   }
-  SECTION("another number doesn't") {
+  SECTION("a wrong echo does not verify the sender") {
     outsider.send(ours, outsider.echo_of("outsider", 9, challenge + 1));
     outsider.send(ours, outsider.ping_of("outsider", 9, ours));
     got = outsider.await();
@@ -82,7 +85,7 @@ TEST_CASE("A sender that is not known changes nothing before it has echoed a fre
     CHECK(got->receipt.handshake.challenge != 0);
     CHECK(ours.driver().count().dropped_unverified == 2);
   }
-  SECTION("nor does it verify another epoch") {
+  SECTION("the echo does not verify another epoch of the sender") {
     outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
     outsider.send(ours, outsider.ping_of("outsider", 10, ours));
     got = outsider.await();
@@ -92,11 +95,12 @@ TEST_CASE("A sender that is not known changes nothing before it has echoed a fre
   }
 }
 
-TEST_CASE("A wrong echo is asked for anew beside a question, and never else", "[encryption]") {
+TEST_CASE("a wrong echo triggers a new challenge only if it accompanies a request",
+          "[encryption]") {
   // The sender may be echoing a challenge of an earlier sender of ours, or a replay of one.
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
-  forger outsider(all.context, all.rings[0]);
+  forger outsider(all.context, all.keyrings[0]);
   outsider.send(ours, outsider.echo_of("outsider", 9, 4710));
   outsider.send(ours, outsider.handshake_of("outsider", 9, {4712, 4710}));
   auto got = outsider.await();
@@ -105,12 +109,12 @@ TEST_CASE("A wrong echo is asked for anew beside a question, and never else", "[
   CHECK(got->receipt.handshake.challenge == 0);
   CHECK(ours.driver().count().challenges_sent == 0);
 
-  const auto asked = outsider.ping_of("outsider", 9, ours, {0, 4710});
-  outsider.send(ours, asked);
+  const auto first_ping = outsider.ping_of("outsider", 9, ours, {0, 4710});
+  outsider.send(ours, first_ping);
   got = outsider.await();
   REQUIRE(got);
   CHECK(std::holds_alternative<std::monostate>(got->packet.body));
-  CHECK(got->size <= asked.size());
+  CHECK(got->size <= first_ping.size());
   const auto challenge = got->receipt.handshake.challenge;
   REQUIRE(challenge != 0);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
@@ -119,11 +123,12 @@ TEST_CASE("A wrong echo is asked for anew beside a question, and never else", "[
   CHECK(has_ack(*got));
 }
 
-TEST_CASE("A member answers a challenge at once, with no more bytes than it came with",
-          "[encryption]") {
+TEST_CASE(
+    "a member echoes a challenge immediately, unless the echo would be larger than the challenge",
+    "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require, {1}, std::string(200, 'n'));
-  forger outsider(all.context, all.rings[0]);
+  forger outsider(all.context, all.keyrings[0]);
   // The member's name is longer than the sender's, so an echo may not fit into a short challenge.
   const auto small = outsider.ping_of("s", 9, ours, {4710, 0});
   outsider.send(ours, small);
@@ -136,7 +141,7 @@ TEST_CASE("A member answers a challenge at once, with no more bytes than it came
   swim::packet bare;
   bare.from.name = "s";
   bare.from.epoch = 10;
-  wire::codec other("test", all.rings[0]);
+  wire::codec other("test", all.keyrings[0]);
   std::vector<std::uint8_t> tiny;
   other.encode(bare, tiny, {4712, 0});
   outsider.send(ours, tiny);
@@ -144,21 +149,19 @@ TEST_CASE("A member answers a challenge at once, with no more bytes than it came
 }
 
 TEST_CASE(
-    "The first ping to a sender comes with a challenge, and again when it is dropped for a "
-    "handshake",
+    "the first ping to a peer carries a challenge, and is resent if the peer challenges in turn",
     "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
-  forger outsider(all.context, all.rings[0]);
-  const auto is_probe = [](const forger::answer& got) {
-    const auto* asked = std::get_if<swim::ping>(&got.packet.body);
-    return asked != nullptr && asked->target == "invented";
+  forger outsider(all.context, all.keyrings[0]);
+  const auto is_probe = [](const forger::received_packet& got) {
+    const auto* sent_ping = std::get_if<swim::ping>(&got.packet.body);
+    return sent_ping != nullptr && sent_ping->target == "invented";
   };
 
-  // A member that the unknown sender tells of lives where the unknown sender does, so it will be
-  // probed there.
-  const auto told = outsider.ping_of("outsider", 9, ours, {}, outsider.address());
-  outsider.send(ours, told);
+  // The sender gossips a member that has the sender's address, so the probes arrive there.
+  const auto gossip = outsider.ping_of("outsider", 9, ours, {}, outsider.address());
+  outsider.send(ours, gossip);
   auto got = outsider.await([](const auto& each) { return each.receipt.handshake.challenge != 0; });
   REQUIRE(got);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, got->receipt.handshake.challenge},
@@ -177,7 +180,7 @@ TEST_CASE(
   CHECK(std::get<swim::ping>(got->packet.body).sequence == sequence);
   CHECK(got->receipt.handshake.challenge == 0);
 
-  // Should the echo have been lost: the next packet has it too.
+  // In case the echo was lost, the next packet carries it too.
   outsider.send(ours, outsider.ack_of("invented", 7, sequence));
   got = outsider.await([&](const auto& each) {
     return is_probe(each) && std::get<swim::ping>(each.packet.body).sequence > sequence;
@@ -189,21 +192,22 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "A sender that a verified one vouches for is heard at once, but nothing that it sent before",
+    "a sender that a verified peer vouches for needs no handshake, but its older packets are "
+    "dropped",
     "[encryption]") {
   encrypted_group group;
   peer& ours = group.add(encryption_mode::require);
-  forger teller(group.context, group.rings[0]);
-  forger invented(group.context, group.rings[0]);
+  forger relay(group.context, group.keyrings[0]);
+  forger invented(group.context, group.keyrings[0]);
   const auto recorded = invented.ping_of("invented", 7, ours);
-  teller.trust(invented.ping_of("invented", 7, ours));
+  relay.trust(invented.ping_of("invented", 7, ours));
 
-  teller.send(ours, teller.ping_of("teller", 7, ours, {}, invented.address()));
-  auto got = teller.await([](const auto& each) { return each.receipt.handshake.challenge != 0; });
+  relay.send(ours, relay.ping_of("relay", 7, ours, {}, invented.address()));
+  auto got = relay.await([](const auto& each) { return each.receipt.handshake.challenge != 0; });
   REQUIRE(got);
   const wire::handshake_numbers echo{0, got->receipt.handshake.challenge};
-  teller.send(ours, teller.ping_of("teller", 7, ours, echo, invented.address()));
-  REQUIRE(teller.await(has_ack));
+  relay.send(ours, relay.ping_of("relay", 7, ours, echo, invented.address()));
+  REQUIRE(relay.await(has_ack));
 
   invented.send(ours, recorded);
   CHECK(run_until(group.context, [&] { return ours.driver().count().dropped_repeated == 1; }));
@@ -215,16 +219,16 @@ TEST_CASE(
   CHECK(ours.driver().count().dropped_unverified == unverified);
 }
 
-TEST_CASE("A packet of a known member that was recorded in its earlier epoch is worth nothing",
+TEST_CASE("a replayed packet from an earlier epoch of a member is dropped as unverified",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
   peer& theirs = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
-  REQUIRE(all.live_for(2));
-  // As if recorded in a sender before: another epoch of the same name, encrypted with the right
-  // key.
-  forger recorder(all.context, all.rings[0]);
+  REQUIRE(all.run_for_probes(2));
+  // As if recorded from an earlier process: another epoch of the same name, encrypted with the
+  // right key.
+  forger recorder(all.context, all.keyrings[0]);
   const auto old_epoch = theirs.driver().protocol().self()->epoch - 1;
   for (int i = 0; i < 5; ++i)
     recorder.send(ours, recorder.ping_of("member-1", old_epoch, ours));
@@ -234,12 +238,12 @@ TEST_CASE("A packet of a known member that was recorded in its earlier epoch is 
   CHECK(all.count_events(event_kind::suspected) == 0);
 }
 
-TEST_CASE("The frame that refuses an unknown sender's stream is worth nothing as a datagram",
+TEST_CASE("the key mismatch notice on a stream does not decode as a frame or as a datagram",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
-  // An encrypted frame that no key of ours opens.
-  wire::codec junk("test", ring_of(encryption_mode::require, {9}));
+  // An encrypted frame that none of our keys decrypts.
+  wire::codec junk("test", keyring_of(encryption_mode::require, {9}));
   swim::packet request;
   request.from.name = "outsider";
   request.from.epoch = 5;
@@ -248,24 +252,24 @@ TEST_CASE("The frame that refuses an unknown sender's stream is worth nothing as
   asio::ip::tcp::socket caller(all.context);
   caller.connect(to_asio<asio::ip::tcp>(ours.driver().local_address(), false));
   asio::write(caller, asio::buffer(bytes));
-  std::vector<std::uint8_t> answer(2000);
+  std::vector<std::uint8_t> notice(2000);
   std::size_t size = 0;
-  caller.async_read_some(asio::buffer(answer), [&](std::error_code, std::size_t n) { size = n; });
+  caller.async_read_some(asio::buffer(notice), [&](std::error_code, std::size_t n) { size = n; });
   REQUIRE(run_until(all.context, [&] { return size > 0; }));
-  answer.resize(size);
+  notice.resize(size);
   // The frame is no packet, even for a member with the key, so replaying it changes nothing.
-  wire::codec holder("test", all.rings[0]);
-  swim::packet said;
-  CHECK(holder.decode_frame(answer, said) == wire::decode_error::cannot_decrypt);
-  CHECK(holder.decode(answer, said) == wire::decode_error::cannot_decrypt);
+  wire::codec holder("test", all.keyrings[0]);
+  swim::packet decoded;
+  CHECK(holder.decode_frame(notice, decoded) == wire::decode_error::cannot_decrypt);
+  CHECK(holder.decode(notice, decoded) == wire::decode_error::cannot_decrypt);
 }
 
-TEST_CASE("Frames that were recorded on one encrypted stream are refused on another",
+TEST_CASE("frames that were recorded on one encrypted stream are rejected on another",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
   // An attacker opens a stream and sends frames that don't echo our challenge.
-  wire::codec recorded("test", all.rings[0]);
+  wire::codec recorded("test", all.keyrings[0]);
   swim::packet request;
   request.from.name = "old";
   request.from.epoch = 5;

@@ -9,9 +9,9 @@ if [ $# -eq 2 ]; then
     echo "SKIPPED: this needs user namespaces, veth interfaces and iproute2"
     exit 77
   fi
-  folder=$(mktemp -d)
-  trap 'rm -rf "$folder"' EXIT
-  unshare --map-root-user --mount --net sh "$0" "$1" "$2" "$folder"
+  directory=$(mktemp -d)
+  trap 'rm -rf "$directory"' EXIT
+  unshare --map-root-user --mount --net sh "$0" "$1" "$2" "$directory"
   exit
 fi
 

@@ -19,10 +19,10 @@ using test::run_until;
 
 /// Sends the bytes, then a header that announces a frame of `size` bytes, and leaves that frame
 /// unfinished. Returns whether the member closed the stream for that.
-bool refuses_frame(test::encrypted_group& all, std::vector<std::uint8_t> bytes, std::size_t size,
+bool rejects_frame(test::encrypted_group& all, std::vector<std::uint8_t> bytes, std::size_t size,
                    bool is_encrypted) {
   auto& member = all.members[0]->driver();
-  const std::uint64_t refused_before = member.count().dropped_over_limit;
+  const std::uint64_t rejected_before = member.count().dropped_over_limit;
   const std::uint64_t received_before = member.count().bytes_received;
   wire::append_header("test", is_encrypted, size - wire::envelope_prefix_size - 4, bytes);
   asio::ip::tcp::socket socket(all.context);
@@ -31,38 +31,41 @@ bool refuses_frame(test::encrypted_group& all, std::vector<std::uint8_t> bytes, 
   REQUIRE(run_until(all.context, [&] {
     return member.count().bytes_received == received_before + bytes.size();
   }));
-  const bool is_refused = member.count().dropped_over_limit > refused_before;
-  CHECK(member.gauges().streams_open == (is_refused ? 0 : 1));
+  const bool was_rejected = member.count().dropped_over_limit > rejected_before;
+  CHECK(member.gauges().streams_open == (was_rejected ? 0 : 1));
   socket.close();
   REQUIRE(run_until(all.context, [&] { return member.gauges().streams_open == 0; }));
-  return is_refused;
+  return was_rejected;
 }
 
-TEST_CASE("Before it has proved the key, a peer can't begin a large frame", "[encryption]") {
+TEST_CASE("a peer cannot start a large frame before it has proved that it has the encryption key",
+          "[encryption]") {
   test::encrypted_group all;
   all.add(encryption_mode::require);
   std::vector<std::uint8_t> recorded;
   if (GENERATE(false, true)) {  // The first frame of a real member's stream can be replayed.
     swim::packet first;
     first.from.name = "recorded";
-    wire::codec("test", all.rings[0])
+    wire::codec("test", all.keyrings[0])
         .encode_frame(first, recorded, wire::stream_handshake(true).begin());
   }
   const bool is_encrypted = GENERATE(false, true);
   CAPTURE(recorded.size(), is_encrypted);
-  CHECK_FALSE(refuses_frame(all, recorded, wire::max_handshake_frame, is_encrypted));
-  CHECK(refuses_frame(all, recorded, wire::max_handshake_frame + 1, is_encrypted));
-  CHECK(refuses_frame(all, recorded, wire::max_packet, is_encrypted));
-  all.rings[0]->set_mode(encryption_mode::accept);
-  CHECK_FALSE(refuses_frame(all, recorded, wire::max_packet, is_encrypted));
+  CHECK_FALSE(rejects_frame(all, recorded, wire::max_handshake_frame, is_encrypted));
+  CHECK(rejects_frame(all, recorded, wire::max_handshake_frame + 1, is_encrypted));
+  CHECK(rejects_frame(all, recorded, wire::max_packet, is_encrypted));
+  all.keyrings[0]->set_mode(encryption_mode::accept);
+  CHECK_FALSE(rejects_frame(all, recorded, wire::max_packet, is_encrypted));
 }
 
-TEST_CASE("The longest names join, and the largest message is a stream's first", "[encryption]") {
+TEST_CASE(
+    "with the longest names, encrypted members join and exchange a message of the maximum size",
+    "[encryption]") {
   asio::io_context context;
   const auto options_of = [](char letter) {
     auto options = test::quick_options(std::string(swim::max_name, letter), "127.0.0.1:0");
     options.cluster = std::string(swim::max_cluster_id, 'c');
-    options.keys = test::ring_of(encryption_mode::require, {1});
+    options.keys = test::keyring_of(encryption_mode::require, {1});
     return options;
   };
   test::peer one(context, options_of('a'));
@@ -83,7 +86,7 @@ TEST_CASE("The longest names join, and the largest message is a stream's first",
   }
 }
 
-TEST_CASE("A quote counts only if it begins like a recent datagram to that address") {
+TEST_CASE("an ICMP error is trusted only if it quotes a datagram recently sent to that address") {
   const auto member = *endpoint::parse("10.0.0.1:1");
   const auto other = *endpoint::parse("10.0.0.1:2");
   const std::vector<std::uint8_t> datagram{1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11};
@@ -106,7 +109,7 @@ TEST_CASE("A quote counts only if it begins like a recent datagram to that addre
   CHECK_FALSE(sent.contains(member, datagram));
 }
 
-/// Sends ICMP errors that claim to answer a datagram between two ports of 127.0.0.1.
+/// Sends ICMP errors that claim to be about a datagram between two ports of 127.0.0.1.
 struct icmp_forger {
   const int socket = ::socket(AF_INET, SOCK_RAW, IPPROTO_ICMP);
   ~icmp_forger() { ::close(socket); }
@@ -157,7 +160,8 @@ struct icmp_forger {
   }
 };
 
-TEST_CASE("Forged ICMP errors are no evidence, and cost no datagram of ours", "[encryption]") {
+TEST_CASE("forged ICMP errors do not count as a closed port, and cause no send to fail",
+          "[encryption]") {
   const icmp_forger forger;
   if (forger.socket < 0) {
     lifering_test::note_skipped("this needs the privilege to open a raw socket");
@@ -166,8 +170,8 @@ TEST_CASE("Forged ICMP errors are no evidence, and cost no datagram of ours", "[
   asio::io_context context;
   const auto options_of = [](const char* name) {
     auto options = test::quick_options(name, "127.0.0.1:0");
-    options.keys = test::ring_of(encryption_mode::require, {1});
-    options.protocol.timing.probe_interval = std::chrono::minutes(1);  // Hardly a probe by itself.
+    options.keys = test::keyring_of(encryption_mode::require, {1});
+    options.protocol.timing.probe_interval = std::chrono::minutes(1);  // Regular probes are rare.
     options.protocol.timing.probe_timeout = std::chrono::seconds(20);
     return options;
   };
@@ -178,7 +182,7 @@ TEST_CASE("Forged ICMP errors are no evidence, and cost no datagram of ours", "[
     each->driver().start();
   }
   REQUIRE(target.completion(target.join({ours.address()})));
-  REQUIRE(ours.hears(event_kind::joined, "target"));
+  REQUIRE(ours.wait_for_event(event_kind::joined, "target"));
   REQUIRE(ours.completion(ours.send("target", "first", true)));  // Lets pending probes end.
   const auto& count = ours.driver().count();
   const auto& stats = ours.driver().protocol().stats();
@@ -199,14 +203,14 @@ TEST_CASE("Forged ICMP errors are no evidence, and cost no datagram of ours", "[
   }
   if (quoted < 22) CHECK(stats.probes > probes_before);
   CHECK(stats.probes <= probes_before + (quoted < 22 ? 2 : 1));
-  CHECK(stats.stream_probes == 0);  // A refusal that counts would have started one.
+  CHECK(stats.stream_probes == 0);  // A trusted report of a closed port would start one.
 
   forge(host_prohibited, quoted, 250);
   ours.send("target", "hello", false);
   CHECK(run_until(context, [&] { return target.messages.size() == 2; }));
   CHECK(count.send_errors == 0);
 
-  // The real error after a crash is believed.
+  // The real error after a crash is trusted.
   target.kill();
   ours.send("target", "anybody there?", false);
   CHECK(run_until(context, [&] { return stats.stream_probes > 0; }));

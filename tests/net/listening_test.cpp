@@ -21,7 +21,7 @@ class port_opener final : datagram_handler {
 
  private:
   void datagram_received(const endpoint&, std::span<const std::uint8_t>) override {}
-  void datagram_refused(const endpoint&, std::optional<std::span<const std::uint8_t>>) override {}
+  void peer_port_closed(const endpoint&, std::optional<std::span<const std::uint8_t>>) override {}
   void datagram_failed(const endpoint&, std::error_code) override {}
   void batch_ended() override {}
 
@@ -30,7 +30,7 @@ class port_opener final : datagram_handler {
   counters count_;
 };
 
-TEST_CASE("UDP and TCP share the port, also when the system chooses it") {
+TEST_CASE("UDP and TCP bind the same port, even if the system chooses it") {
   port_opener ports;
   const auto* bind = GENERATE("127.0.0.1:0", "[::1]:0", "0.0.0.0:0", "[::]:0");
   std::unique_ptr<carrier> sockets;
@@ -40,7 +40,7 @@ TEST_CASE("UDP and TCP share the port, also when the system chooses it") {
   CHECK(base::open_port({sockets->local(), SOCK_STREAM, ""}).error == errc::address_in_use);
 }
 
-TEST_CASE("A port in use by either protocol is refused by name, and nothing stays open") {
+TEST_CASE("if the UDP or TCP port is in use, the error identifies it and no socket stays open") {
   port_opener ports;
   const bool is_tcp = GENERATE(false, true);
   const auto address = *endpoint::parse(lifering_test::own_host() + ":7946");
@@ -60,7 +60,7 @@ TEST_CASE("A port in use by either protocol is refused by name, and nothing stay
   CHECK_FALSE(ports.open(address.to_string(), sockets));
 }
 
-TEST_CASE("An address that the host doesn't have, or that is no host's, is refused by name") {
+TEST_CASE("binding to a non-local or multicast address fails with an error that identifies it") {
   port_opener ports;
   std::unique_ptr<carrier> sockets;
   const auto strange = ports.open("203.0.113.77:7946", sockets);
@@ -72,7 +72,7 @@ TEST_CASE("An address that the host doesn't have, or that is no host's, is refus
   REQUIRE(multicast);
   CHECK(multicast->code == errc::invalid_address);
   CHECK_THAT(multicast->text, Catch::Matchers::ContainsSubstring("224.0.0.1:7946"));
-  // Without a number of an interface, and with one that no interface has.
+  // Link-local addresses without an interface index, and with an unknown one.
   for (const std::string lost : {"[fe80::77]:7946", "[fe80::77%2147483647]:7946"}) {
     const auto found = ports.open(lost, sockets);
     REQUIRE(found);
@@ -82,7 +82,8 @@ TEST_CASE("An address that the host doesn't have, or that is no host's, is refus
   }
 }
 
-TEST_CASE("The IPv6 wildcard takes IPv4 too, and an IPv6 address leaves the IPv4 port free") {
+TEST_CASE(
+    "the IPv6 wildcard also accepts IPv4, and a specific IPv6 address leaves the IPv4 port free") {
   port_opener ports;
   std::unique_ptr<carrier> both;
   REQUIRE_FALSE(ports.open("[::]:0", both));

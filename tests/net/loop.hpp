@@ -7,13 +7,13 @@
 
 namespace lifering::net::test {
 
-inline constexpr std::chrono::seconds patience{20};
+inline constexpr std::chrono::seconds wait_timeout{20};
 
 /// Returns false if the condition never became true.
 template <class Condition>
-bool run_until(asio::io_context& context, Condition&& is_so) {
-  const auto limit = std::chrono::steady_clock::now() + patience;
-  while (!is_so()) {
+bool run_until(asio::io_context& context, Condition&& condition) {
+  const auto limit = std::chrono::steady_clock::now() + wait_timeout;
+  while (!condition()) {
     if (std::chrono::steady_clock::now() >= limit) return false;
     context.restart();
     context.run_one_for(std::chrono::milliseconds(100));

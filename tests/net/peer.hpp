@@ -1,4 +1,4 @@
-// A member on real sockets, for tests: a driver and a record of what it told.
+// A member on real sockets, for tests: a driver and a record of its events.
 #pragma once
 
 #include <algorithm>
@@ -43,7 +43,7 @@ class peer {
         name_(options.self.name),
         driver_(std::make_shared<net::driver>(
             context.get_executor(), std::move(options),
-            [this](std::span<const swim::effect> list) { write_down(list); })) {}
+            [this](std::span<const swim::effect> list) { record_effects(list); })) {}
 
   peer(asio::io_context& context, const std::string& name, const std::string& bind = "127.0.0.1:0")
       : peer(context, quick_options(name, bind)) {
@@ -87,7 +87,7 @@ class peer {
     return id;
   }
 
-  /// The completion of a command, once it is there; nullptr if it never comes.
+  /// Waits for the completion of a command. Returns nullptr on a timeout.
   const swim::completed* completion(swim::command_id id) {
     run_until(context_, [&] { return completed_.contains(id); });
     const auto found = completed_.find(id);
@@ -95,11 +95,11 @@ class peer {
   }
   bool is_completed(swim::command_id id) const { return completed_.contains(id); }
 
-  /// Waits until an event of that kind about that member was told.
-  bool hears(event_kind kind, const std::string& about) {
-    return run_until(context_, [&] { return heard(kind, about); });
+  /// Waits until an event of that kind about that member has occurred.
+  bool wait_for_event(event_kind kind, const std::string& about) {
+    return run_until(context_, [&] { return has_event(kind, about); });
   }
-  bool heard(event_kind kind, const std::string& about) const {
+  bool has_event(event_kind kind, const std::string& about) const {
     return std::find(events.begin(), events.end(), std::pair{kind, about}) != events.end();
   }
 
@@ -111,10 +111,10 @@ class peer {
  private:
   swim::command_id next_id() { return swim::command_id{++last_id_}; }
 
-  void write_down(std::span<const swim::effect> list) {
+  void record_effects(std::span<const swim::effect> list) {
     for (const auto& each : list) {
       if (const auto* changed = std::get_if<swim::member_changed>(&each)) {
-        events.emplace_back(changed->kind, changed->subject ? changed->subject->name() : "");
+        events.emplace_back(changed->kind, changed->record ? changed->record->name() : "");
       } else if (const auto* done = std::get_if<swim::completed>(&each)) {
         completed_.emplace(done->command, *done);
       } else if (const auto* message = std::get_if<swim::user_received>(&each)) {

@@ -25,7 +25,7 @@ using lifering_test::name_server;
 using test::run_until;
 using texts = std::vector<std::string>;
 
-struct seed_answer {
+struct seed_result {
   std::string seed;
   texts addresses;
   std::error_code error;
@@ -38,29 +38,30 @@ struct seed_answer {
   }
 };
 
-/// A resolver that records its answers.
-struct asker {
-  explicit asker(const name_server& server, int family = AF_UNSPEC, base::duration timeout = 60s)
+/// A resolver that records its results.
+struct recording_resolver {
+  explicit recording_resolver(const name_server& server, int family = AF_UNSPEC,
+                              base::duration timeout = 60s)
       : names(asio::make_strand(context), {endpoint::parse(server.address()), timeout, family},
               [this](const std::string& seed, std::vector<endpoint> found, std::error_code error) {
-                answers.push_back({seed, {}, error});
+                results.push_back({seed, {}, error});
                 for (const auto& address : found)
-                  answers.back().addresses.push_back(address.to_string());
+                  results.back().addresses.push_back(address.to_string());
               }) {}
 
-  /// Resolves the seed, and returns the next answer.
-  seed_answer ask(const std::string& seed) {
-    const auto before = answers.size();
+  /// Resolves the seed, and returns the next result.
+  seed_result resolve(const std::string& seed) {
+    const auto before = results.size();
     names.resolve(seed);
-    CHECK(answers.size() == before);
-    REQUIRE(run_until(context, [&] { return answers.size() > before; }));
-    CHECK(answers[before].seed == seed);
-    return answers[before];
+    CHECK(results.size() == before);
+    REQUIRE(run_until(context, [&] { return results.size() > before; }));
+    CHECK(results[before].seed == seed);
+    return results[before];
   }
 
   asio::io_context context;
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
-  std::vector<seed_answer> answers;
+  std::vector<seed_result> results;
   resolver names;
 };
 
@@ -77,39 +78,43 @@ std::vector<std::uint64_t> lookup_threads() {
   return masks;
 }
 
-TEST_CASE("An address needs no name server and no thread", "[dns]") {
+TEST_CASE("an IP address resolves without a DNS query or a thread", "[dns]") {
   name_server server;
-  asker asks(server);
-  CHECK(asks.ask("10.0.0.1:80").addresses == texts{"10.0.0.1:80"});
-  CHECK(asks.ask("[2001:db8::1]").addresses == texts{"[2001:db8::1]:7946"});
-  CHECK(asks.ask("host:port").error == errc::invalid_seed);
-  CHECK(server.questions() == 0);
-  CHECK(run_until(asks.context, [] { return lookup_threads().empty(); }));
+  recording_resolver lookups(server);
+  CHECK(lookups.resolve("10.0.0.1:80").addresses == texts{"10.0.0.1:80"});
+  CHECK(lookups.resolve("[2001:db8::1]").addresses == texts{"[2001:db8::1]:7946"});
+  CHECK(lookups.resolve("host:port").error == errc::invalid_seed);
+  CHECK(server.query_count() == 0);
+  CHECK(run_until(lookups.context, [] { return lookup_threads().empty(); }));
 }
 
-TEST_CASE("A name gives all its addresses once, of both families, with the seed's port", "[dns]") {
+TEST_CASE(
+    "a host name resolves to all its IPv4 and IPv6 addresses, deduplicated, with the seed's port",
+    "[dns]") {
   name_server server;
   for (const char* address : {"10.0.0.2", "10.0.0.1", "10.0.0.2"})
     server.add_v4("many.test", address);
   server.add_v6("many.test", "2001:db8::1");
-  const auto answer = asker(server).ask("many.test:80");
-  CHECK(answer.sorted() == texts{"10.0.0.1:80", "10.0.0.2:80", "[2001:db8::1]:80"});
-  CHECK_FALSE(answer.error);
+  const auto resolved = recording_resolver(server).resolve("many.test:80");
+  CHECK(resolved.sorted() == texts{"10.0.0.1:80", "10.0.0.2:80", "[2001:db8::1]:80"});
+  CHECK_FALSE(resolved.error);
 }
 
-TEST_CASE("A member of one family is given no addresses of the other", "[dns]") {
+TEST_CASE("an IPv4-only or IPv6-only member gets no addresses of the other family", "[dns]") {
   name_server server;
   server.add_v4("both.test", "10.0.0.1");
   server.add_v6("both.test", "2001:db8::1");
   server.add_v6("six.test", "2001:db8::1");
-  asker four(server, AF_INET);
-  CHECK(four.ask("both.test").addresses == texts{"10.0.0.1:7946"});
-  CHECK(four.ask("six.test").error == std::errc::address_family_not_supported);
-  CHECK(four.ask("[::1]:80").error == std::errc::address_family_not_supported);
-  CHECK(asker(server, AF_INET6).ask("both.test").addresses == texts{"[2001:db8::1]:7946"});
+  recording_resolver four(server, AF_INET);
+  CHECK(four.resolve("both.test").addresses == texts{"10.0.0.1:7946"});
+  CHECK(four.resolve("six.test").error == std::errc::address_family_not_supported);
+  CHECK(four.resolve("[::1]:80").error == std::errc::address_family_not_supported);
+  CHECK(recording_resolver(server, AF_INET6).resolve("both.test").addresses ==
+        texts{"[2001:db8::1]:7946"});
 }
 
-TEST_CASE("Of very many addresses each lookup takes the next ones, until all have come", "[dns]") {
+TEST_CASE("if a name has more than max_addresses, repeated lookups eventually return all of them",
+          "[dns]") {
   constexpr unsigned ports = 13, hosts = 20;
   static_assert(ports * hosts > name_lookup::max_addresses);
   name_server server;
@@ -117,18 +122,19 @@ TEST_CASE("Of very many addresses each lookup takes the next ones, until all hav
     server.add_service("shop.test", 0, 0, port, "many.test");
   for (unsigned i = 1; i <= hosts; ++i)
     server.add_v4("many.test", "10.0.0." + std::to_string(i));
-  asker asks(server);
+  recording_resolver lookups(server);
   std::set<std::string> seen;
   for (int turn = 0; turn < 20 && seen.size() < ports * hosts; ++turn) {
-    const auto found = asks.ask("srv:shop.test").addresses;
+    const auto found = lookups.resolve("srv:shop.test").addresses;
     CHECK(found.size() <= name_lookup::max_addresses);
     seen.insert(found.begin(), found.end());
   }
   CHECK(seen.size() == ports * hosts);
 }
 
-TEST_CASE("A service is the addresses of its hosts with their ports, the preferred first",
-          "[dns]") {
+TEST_CASE(
+    "an SRV name resolves to its targets' addresses and ports, ordered by priority and weight",
+    "[dns]") {
   name_server server;
   const std::string service = "_lifering._udp.shop.test";
   server.add_service(service, 20, 9, 7003, "c.test");
@@ -139,83 +145,85 @@ TEST_CASE("A service is the addresses of its hosts with their ports, the preferr
   server.add_v4("a.test", "10.0.0.1");
   server.add_v6("b.test", "2001:db8::2");
   server.add_v4("c.test", "10.0.0.3");
-  const auto answer = asker(server).ask(service);
-  CHECK(answer.addresses == texts{"[2001:db8::2]:7002", "10.0.0.1:7001", "10.0.0.3:7003"});
-  CHECK_FALSE(answer.error);
+  const auto resolved = recording_resolver(server).resolve(service);
+  CHECK(resolved.addresses == texts{"[2001:db8::2]:7002", "10.0.0.1:7001", "10.0.0.3:7003"});
+  CHECK_FALSE(resolved.error);
 }
 
-TEST_CASE("A name that the server doesn't know is not found, and is found once it does", "[dns]") {
+TEST_CASE("an unknown name fails with host_not_found, and resolves once its record exists",
+          "[dns]") {
   name_server server;
-  asker asks(server);
-  CHECK(asks.ask("late.test").error == asio::error::host_not_found);
-  CHECK(asks.ask("srv:late.test").error == asio::error::host_not_found);
+  recording_resolver lookups(server);
+  CHECK(lookups.resolve("late.test").error == asio::error::host_not_found);
+  CHECK(lookups.resolve("srv:late.test").error == asio::error::host_not_found);
   server.add_v4("late.test", "10.0.0.1");
-  CHECK(asks.ask("late.test").addresses == texts{"10.0.0.1:7946"});
-  CHECK(asks.ask("srv:late.test").error == asio::error::host_not_found);
+  CHECK(lookups.resolve("late.test").addresses == texts{"10.0.0.1:7946"});
+  CHECK(lookups.resolve("srv:late.test").error == asio::error::host_not_found);
 }
 
-TEST_CASE("The hosts of a service are looked up anew each time", "[dns]") {
+TEST_CASE("the targets of an SRV record are resolved again on each lookup", "[dns]") {
   name_server server;
-  asker asks(server);
+  recording_resolver lookups(server);
   for (const std::string address : {"10.0.0.1", "10.0.0.2"}) {
     server.clear();
     server.add_service("shop.test", 0, 0, 7001, "a.test");
     server.add_v4("a.test", address);
-    CHECK(asks.ask("srv:shop.test").addresses == texts{address + ":7001"});
+    CHECK(lookups.resolve("srv:shop.test").addresses == texts{address + ":7001"});
   }
 }
 
-TEST_CASE("A server that is not running is a temporary failure", "[dns]") {
+TEST_CASE("a name server that is down causes a temporary lookup failure", "[dns]") {
   const auto closed = endpoint::parse("127.0.0.1:1");
   name_lookup lookup(*seed::parse("srv:a.test"), {closed, 60s});
   lookup.begin();
   CHECK(lookup.wait(60s).value().error == asio::error::host_not_found_try_again);
 }
 
-TEST_CASE("A host of a service that gets no answer holds up none of the others", "[dns]") {
+TEST_CASE(
+    "if the lookup of one SRV target hangs, the other targets are returned after a short wait",
+    "[dns]") {
   name_server server;
-  server.be_mute(true);
+  server.drop_unknown_names(true);
   server.add_service("shop.test", 0, 0, 7001, "silent.test");
   server.add_service("shop.test", 1, 0, 7002, "a.test");
   server.add_v4("a.test", "10.0.0.1");
-  asker asks(server);
+  recording_resolver lookups(server);
   const auto begin = std::chrono::steady_clock::now();
-  const auto answer = asks.ask("srv:shop.test");
+  const auto resolved = lookups.resolve("srv:shop.test");
   CHECK(std::chrono::steady_clock::now() - begin >= name_lookup::time_for_more_hosts);
   CHECK(std::chrono::steady_clock::now() - begin < 5s);  // c-ares alone would wait for longer.
-  CHECK(answer.addresses == texts{"10.0.0.1:7002"});
-  CHECK_FALSE(answer.error);
+  CHECK(resolved.addresses == texts{"10.0.0.1:7002"});
+  CHECK_FALSE(resolved.error);
 }
 
-TEST_CASE("A lookup without an answer ends at its timeout", "[dns]") {
+TEST_CASE("a lookup that gets no response times out", "[dns]") {
   name_server server;
-  server.be_mute(true);
+  server.drop_unknown_names(true);
   server.add_service("shop.test", 0, 0, 7001, "silent.test");
-  asker asks(server, AF_UNSPEC, 200ms);
+  recording_resolver lookups(server, AF_UNSPEC, 200ms);
   for (const char* seed : {"silent.test", "srv:silent.test", "srv:shop.test"})
-    CHECK(asks.ask(seed).error == errc::timed_out);
-  CHECK(asks.names.waiting() == 0);
+    CHECK(lookups.resolve(seed).error == errc::timed_out);
+  CHECK(lookups.names.waiting() == 0);
 }
 
-TEST_CASE("Names without an answer have one thread each, and don't keep a good one waiting",
-          "[dns]") {
+TEST_CASE("hanging lookups use one thread per name, and do not delay other lookups", "[dns]") {
   name_server server;
-  server.be_mute(true);
+  server.drop_unknown_names(true);
   server.add_v4("good.test", "10.0.0.1");
-  asker asks(server);
+  recording_resolver lookups(server);
   for (int i = 0; i < 50; ++i)
-    asks.names.resolve("silent" + std::to_string(i % 5) + ".test");
-  CHECK(asks.ask("good.test").addresses == texts{"10.0.0.1:7946"});
-  CHECK(asks.names.waiting() == 5);
+    lookups.names.resolve("silent" + std::to_string(i % 5) + ".test");
+  CHECK(lookups.resolve("good.test").addresses == texts{"10.0.0.1:7946"});
+  CHECK(lookups.names.waiting() == 5);
   std::vector<std::uint64_t> threads;
-  REQUIRE(run_until(asks.context, [&] { return (threads = lookup_threads()).size() == 5; }));
+  REQUIRE(run_until(lookups.context, [&] { return (threads = lookup_threads()).size() == 5; }));
   CHECK((threads[0] >> (SIGTERM - 1) & 1) == 1);
 
-  asks.names.resolve("10.0.0.1");
-  asks.names.close();
-  CHECK(run_until(asks.context, [] { return lookup_threads().empty(); }));
-  asks.context.poll();
-  CHECK(asks.answers.size() == 1);
+  lookups.names.resolve("10.0.0.1");
+  lookups.names.close();
+  CHECK(run_until(lookups.context, [] { return lookup_threads().empty(); }));
+  lookups.context.poll();
+  CHECK(lookups.results.size() == 1);
 }
 
 }  // namespace

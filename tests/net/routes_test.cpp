@@ -1,5 +1,5 @@
 // What depends on the host's interfaces and routes. in_namespaces.sh runs these cases as root of a
-// user namespace, where each of them makes a network namespace of its own.
+// user namespace, where each of them creates a separate network namespace.
 #include <sched.h>
 
 #include <asio/ip/tcp.hpp>
@@ -55,7 +55,10 @@ std::string refreshed(own_address& own, base::duration now,
   return own.refresh(protocol, base::time_point(now)) ? shown(own) : "unchanged";
 }
 
-TEST_CASE("Without peers the default route decides, or else the first interface", "[.routes]") {
+TEST_CASE(
+    "without peers, the advertised address comes from the default route, or else the first "
+    "interface",
+    "[.routes]") {
   const std::string loopback =
       "127.0.0.1:7946, using loopback until another network interface is available";
   enter_new_host();
@@ -78,7 +81,8 @@ TEST_CASE("Without peers the default route decides, or else the first interface"
   CHECK(shown(bound_to("[::]", "127.0.1.1")) == "10.1.0.1:7946, detected from the default route");
 }
 
-TEST_CASE("Of the seeds of one second, the first with a route decides", "[.routes]") {
+TEST_CASE("of the seeds resolved within one second, the first with a route determines the address",
+          "[.routes]") {
   enter_host_with_two_networks();
   auto own = bound_to("[::]");
   remember(own, "[fd02::7]", 0s, /*is_from_last_run=*/true);
@@ -94,7 +98,8 @@ TEST_CASE("Of the seeds of one second, the first with a route decides", "[.route
   CHECK(refreshed(own, 1s) == "10.1.0.1:7946, detected from the route to a seed");
 }
 
-TEST_CASE("An address that the host has lost is replaced at the next second", "[.routes]") {
+TEST_CASE("an advertised address that the host has lost is replaced within one second",
+          "[.routes]") {
   enter_host_with_two_networks();
   auto own = bound_to("0.0.0.0", "10.2.0.1");
   remember(own, "10.1.0.7", 0s);
@@ -109,14 +114,14 @@ TEST_CASE("An address that the host has lost is replaced at the next second", "[
   CHECK(refreshed(own, 3s) == "unchanged");
 }
 
-TEST_CASE("The route to the members ranks above that to a seed", "[.routes]") {
+TEST_CASE("the route to the members takes precedence over the route to a seed", "[.routes]") {
   enter_host_with_two_networks();
   auto own = bound_to("0.0.0.0");
   remember(own, "10.1.0.7", 0s);
   refreshed(own, 0s);
   faked_member test;
-  // Members on this host are passed over, and so are up to three without a route. The first of
-  // those is the faked member itself.
+  // Members on this host are skipped, and so are up to three without a route. The first of those is
+  // the faked member itself.
   add_members(test.driver(), {"127.0.0.1:1", "10.1.0.1:1", "10.9.0.1", "10.9.0.2"});
   const bool has_fourth_without_route = GENERATE(false, true);
   if (has_fourth_without_route) add_members(test.driver(), {"10.9.0.3"});
@@ -136,12 +141,12 @@ TEST_CASE("The route to the members ranks above that to a seed", "[.routes]") {
   CHECK(refreshed(own, 2s, &joined.driver().protocol()) == "unchanged");
 }
 
-TEST_CASE("The driver advertises the address that leads to its seed, and logs a change",
+TEST_CASE("the driver advertises the address of the route to its seed, and logs a change",
           "[.routes]") {
   enter_host_with_two_networks();
   ip("route add default via 10.1.0.9");
   asio::io_context context;
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   auto options = quick_options("one", "0.0.0.0:7946");
   options.first_seed = "10.2.0.7";
   options.log = base::logger(log.sink(), log_level::info);
@@ -154,8 +159,8 @@ TEST_CASE("The driver advertises the address that leads to its seed, and logs a 
   CHECK(advertises("10.2.0.1"));
   ip("address delete 10.2.0.1/24 dev two");
   CHECK(run_until(context, [&] { return advertises("10.1.0.1"); }));
-  CHECK(
-      log.says("Advertised address changed to 10.1.0.1:7946 (detected from the route to a seed)"));
+  CHECK(log.contains(
+      "Advertised address changed to 10.1.0.1:7946 (detected from the route to a seed)"));
 
   // With these options no timer refreshes the address, so the lookup of the seed must do it.
   ip("address add 10.2.0.1/24 dev two");
@@ -167,7 +172,7 @@ TEST_CASE("The driver advertises the address that leads to its seed, and logs a 
   CHECK(slow.driver().protocol().self()->address == address_of("10.2.0.1:1"));
 }
 
-TEST_CASE("While the send buffer fills up, only hosts with a connection get replies", "[.routes]") {
+TEST_CASE("while the send buffer fills up, only hosts with a connection get replies", "[.routes]") {
   enter_host_with_two_networks();
   // A datagram for an address that nobody has stays in the send buffer until ARP gives up.
   ip("ntable change name arp_cache dev one retrans 600000");
@@ -216,7 +221,7 @@ TEST_CASE("While the send buffer fills up, only hosts with a connection get repl
   CHECK(count.datagrams_sent >= messages);
 }
 
-TEST_CASE("A host that doesn't answer ARP is counted as unreachable", "[.routes]") {
+TEST_CASE("a host that does not respond to ARP is counted as unreachable", "[.routes]") {
   enter_host_with_two_networks();
   ip("ntable change name arp_cache dev one retrans 10");
   asio::io_context context;
@@ -226,7 +231,7 @@ TEST_CASE("A host that doesn't answer ARP is counted as unreachable", "[.routes]
   add_members(member.driver(), {"10.1.0.7"});
   member.send("10.1.0.7", "text", false);
   CHECK(run_until(context, [&] { return member.driver().count().unreachable > 0; }));
-  CHECK(member.driver().count().refused == 0);
+  CHECK(member.driver().count().port_closed == 0);
 }
 
 }  // namespace

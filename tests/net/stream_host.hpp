@@ -34,16 +34,18 @@ class stream_host final : public stream_handler, public datagram_handler {
                        base::duration incoming_timeout = std::chrono::seconds(20),
                        std::size_t max_per_source = 1000)
       : context_(context), pending_(asio::make_strand(context)) {
-    const carrier::settings with{asio::make_strand(context),
-                                 pending_,
-                                 count,
-                                 this,
-                                 [this](std::unique_ptr<connection> made, const endpoint& from) {
-                                   streams->accept(std::move(made), from);
-                                 },
-                                 [this](std::error_code error) { accept_failed = error; },
-                                 1400};
-    REQUIRE_FALSE(open_sockets(*endpoint::parse("127.0.0.1:0"), "bind", with, carrier_));
+    const carrier::settings carrier_settings{
+        asio::make_strand(context),
+        pending_,
+        count,
+        this,
+        [this](std::unique_ptr<connection> incoming, const endpoint& from) {
+          streams->accept(std::move(incoming), from);
+        },
+        [this](std::error_code error) { accept_failed = error; },
+        1400};
+    REQUIRE_FALSE(
+        open_sockets(*endpoint::parse("127.0.0.1:0"), "bind", carrier_settings, carrier_));
     address = carrier_->local();
     streams.emplace(asio::make_strand(context),
                     stream_set::settings{max_streams, max_per_source, incoming_timeout}, *carrier_,
@@ -77,7 +79,7 @@ class stream_host final : public stream_handler, public datagram_handler {
     frames.emplace_back(content.payload.begin(), content.payload.end());
     if (on_frame) on_frame();
   }
-  void frame_refused(stream& on, wire::decode_error error, wire::bytes_view) override {
+  void frame_rejected(stream& on, wire::decode_error error, wire::bytes_view) override {
     junk.push_back(error);
     on.drop();
   }
@@ -87,7 +89,7 @@ class stream_host final : public stream_handler, public datagram_handler {
   bool has_member_at(const endpoint&) override { return callers_are_members; }
   void batch_ended() override {}
   void datagram_received(const endpoint&, wire::bytes_view) override {}
-  void datagram_refused(const endpoint&, std::optional<wire::bytes_view>) override {}
+  void peer_port_closed(const endpoint&, std::optional<wire::bytes_view>) override {}
   void datagram_failed(const endpoint&, std::error_code) override {}
 
   counters count;

@@ -19,23 +19,23 @@ using swim::stream_id;
 using test::run_until;
 using test::stream_host;
 
-TEST_CASE("One source has so many streams and no more, and another still has its own") {
+TEST_CASE("the per-source stream limit rejects further streams from that source only") {
   asio::io_context context;
   stream_host server(context, 16, 20s, 2);
   const auto call_from = [&](const char* address) {
-    asio::ip::tcp::socket made(context, asio::ip::tcp::v4());
-    made.bind(asio::ip::tcp::endpoint(asio::ip::make_address(address), 0));
-    made.connect(to_asio<asio::ip::tcp>(server.address, false));
-    return made;
+    asio::ip::tcp::socket socket(context, asio::ip::tcp::v4());
+    socket.bind(asio::ip::tcp::endpoint(asio::ip::make_address(address), 0));
+    socket.connect(to_asio<asio::ip::tcp>(server.address, false));
+    return socket;
   };
   auto first_caller = call_from("127.0.0.1");
   auto second_caller = call_from("127.0.0.1");
   auto third_caller = call_from("127.0.0.1");
-  REQUIRE(run_until(context, [&] { return server.count.streams_refused_source == 1; }));
+  REQUIRE(run_until(context, [&] { return server.count.streams_rejected_source == 1; }));
   CHECK(server.accepted.size() == 2);
   auto other = call_from("127.0.0.2");
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 3; }));
-  CHECK(server.count.streams_refused_source == 1);
+  CHECK(server.count.streams_rejected_source == 1);
   // A stream that ends makes room for another.
   first_caller.close();
   REQUIRE(run_until(context, [&] { return server.ended.size() == 1; }));
@@ -43,7 +43,7 @@ TEST_CASE("One source has so many streams and no more, and another still has its
   CHECK(run_until(context, [&] { return server.accepted.size() == 4; }));
 }
 
-TEST_CASE("The last sixth of incoming streams is reserved for members' hosts") {
+TEST_CASE("the last sixth of incoming streams is reserved for members' hosts") {
   asio::io_context context;
   stream_host server(context, 16);
   server.callers_are_members = false;
@@ -53,28 +53,28 @@ TEST_CASE("The last sixth of incoming streams is reserved for members' hosts") {
   };
   for (int i = 0; i < 12; ++i)
     call();
-  REQUIRE(run_until(context, [&] { return server.count.streams_refused_limit == 2; }));
+  REQUIRE(run_until(context, [&] { return server.count.streams_rejected_limit == 2; }));
   CHECK(server.accepted.size() == 10);
 
   server.callers_are_members = true;
   for (int i = 0; i < 3; ++i)
     call();
-  REQUIRE(run_until(context, [&] { return server.count.streams_refused_limit == 3; }));
+  REQUIRE(run_until(context, [&] { return server.count.streams_rejected_limit == 3; }));
   CHECK(server.accepted.size() == 12);
 }
 
-TEST_CASE("A quarter of the stream limit is reserved for outgoing streams, and the limit holds") {
+TEST_CASE("a quarter of the stream limit is reserved for outgoing streams, and the limit holds") {
   asio::io_context context;
   stream_host server(context, 4);
   std::vector<asio::ip::tcp::socket> crowd;
   for (int i = 0; i < 6; ++i) {
     crowd.emplace_back(context).connect(to_asio<asio::ip::tcp>(server.address, false));
   }
-  REQUIRE(run_until(context, [&] { return server.count.streams_refused_limit == 3; }));
+  REQUIRE(run_until(context, [&] { return server.count.streams_rejected_limit == 3; }));
   CHECK(server.accepted.size() == 3);
   CHECK(server.streams->size() == 3);
 
-  // Those turned away see their connection closed.
+  // The rejected callers see their connection closed.
   std::uint8_t byte = 0;
   std::error_code error;
   asio::read(crowd.back(), asio::buffer(&byte, 1), error);
@@ -117,7 +117,9 @@ class no_descriptors {
   rlimit before_{};
 };
 
-TEST_CASE("Without descriptors nobody is accepted and nothing connects, and then it goes on") {
+TEST_CASE(
+    "accept and connect fail while file descriptors are exhausted, and accepting resumes "
+    "afterwards") {
   asio::io_context context;
   stream_host server(context);
   asio::ip::tcp::socket caller(context, asio::ip::tcp::v4());
@@ -136,7 +138,7 @@ TEST_CASE("Without descriptors nobody is accepted and nothing connects, and then
 
 #endif
 
-TEST_CASE("Waiting connections are accepted in batches of limited size") {
+TEST_CASE("waiting connections are accepted in batches of limited size") {
   asio::io_context context;
   constexpr int batch_size = 64;
   stream_host server(context, 4 * batch_size);

@@ -22,7 +22,7 @@ using test::stream_host;
 
 constexpr stream_id first{1};
 
-TEST_CASE("Frames queued before a stream is connected arrive in order, answers too") {
+TEST_CASE("frames queued before a stream connects arrive in order, and the peer can respond") {
   asio::io_context context;
   stream_host client(context);
   stream_host server(context);
@@ -39,7 +39,7 @@ TEST_CASE("Frames queued before a stream is connected arrive in order, answers t
   CHECK(client.frames[0] == "three");
 }
 
-TEST_CASE("Closing sends what is queued first, and the peer hears a clean end") {
+TEST_CASE("closing a stream sends its queued frames first, and the peer sees a clean end") {
   asio::io_context context;
   stream_host client(context);
   stream_host server(context);
@@ -57,7 +57,7 @@ TEST_CASE("Closing sends what is queued first, and the peer hears a clean end") 
   CHECK(client.opened.empty());
 }
 
-TEST_CASE("A closed stream discards what it still receives") {
+TEST_CASE("a closed stream discards incoming data without resetting the connection") {
   asio::io_context context;
   stream_host client(context);
   stream_host server(context);
@@ -65,8 +65,8 @@ TEST_CASE("A closed stream discards what it still receives") {
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
   client.send(first, "bye");
   client.streams->find(first)->close();
-  // On the way when the other side closed: had the socket been closed over it, the connection would
-  // have been reset, and "bye" with it.
+  // This data is in flight when the client closes. Closing the socket with unread data would reset
+  // the connection, and lose "bye".
   server.send(server.accepted[0], std::string(1'000'000, 'y'));
   REQUIRE(run_until(context, [&] { return server.ended.size() == 1; }));
   CHECK(server.frames == std::vector<std::string>{"bye"});
@@ -74,7 +74,7 @@ TEST_CASE("A closed stream discards what it still receives") {
   CHECK(client.frames.empty());
 }
 
-TEST_CASE("A handler may close or drop the stream whose frame it is given") {
+TEST_CASE("a frame handler may close, drop or stop its own stream") {
   asio::io_context context;
   stream_host client(context);
   stream_host server(context);
@@ -95,8 +95,9 @@ TEST_CASE("A handler may close or drop the stream whose frame it is given") {
   CHECK(server.ended.empty());
 }
 
-TEST_CASE("A peer that is gone while we write raises no signal") {
-  // Caught, SIGPIPE comes where it would end the process by default; ignored, it never comes.
+TEST_CASE("writing to a peer that has closed its socket raises no SIGPIPE") {
+  // The handler detects a SIGPIPE that would terminate the process by default. Ignoring the signal
+  // would hide it.
   static volatile sig_atomic_t raised = 0;
   struct sigaction before {};
   struct sigaction caught {};
@@ -108,12 +109,12 @@ TEST_CASE("A peer that is gone while we write raises no signal") {
   client.streams->open(first, from_asio(listens.local_endpoint()), 20s);
   auto server = listens.accept();
   REQUIRE(run_until(context, [&] { return client.opened.size() == 1; }));
-  SECTION("the first frame brings the reset that the second meets") {
+  SECTION("the first frame triggers a reset, and the second write fails") {
     server.close();
     client.send(first, "one");
     client.send(first, "two");
   }
-  SECTION("in the midst of a frame") {
+  SECTION("the peer closes in the middle of a frame") {
     for (int i = 0; i < 10; ++i)
       client.send(first, std::string(1'000'000, 'x'));
     std::array<char, 1000> some{};
@@ -125,7 +126,7 @@ TEST_CASE("A peer that is gone while we write raises no signal") {
   CHECK(raised == 0);
 }
 
-TEST_CASE("A port that nobody listens on is unreachable") {
+TEST_CASE("a stream to a closed port fails as unreachable") {
   asio::io_context context;
   stream_host client(context);
   endpoint nobody;
@@ -144,7 +145,7 @@ bool is_unreachable(std::error_code error) {
   return error == errc::unreachable || error == std::errc::host_unreachable;
 }
 
-TEST_CASE("An address of the other family is unreachable, told from a later loop iteration") {
+TEST_CASE("a stream to the other address family fails as unreachable, in a later loop iteration") {
   asio::io_context context;
   stream_host client(context);
   client.streams->open(first, *endpoint::parse("[::1]:9"), 20s);
@@ -153,7 +154,9 @@ TEST_CASE("An address of the other family is unreachable, told from a later loop
   CHECK(is_unreachable(client.ended[0].second));
 }
 
-TEST_CASE("An address that loopback has no route to is unreachable, not an invalid argument") {
+TEST_CASE(
+    "a stream from loopback to an external address fails as unreachable, not as an invalid "
+    "argument") {
   asio::io_context context;
   stream_host client(context);
   client.streams->open(first, *endpoint::parse("203.0.113.1:7946"), 20s);
@@ -162,7 +165,7 @@ TEST_CASE("An address that loopback has no route to is unreachable, not an inval
   CHECK(is_unreachable(client.ended[0].second));
 }
 
-TEST_CASE("A peer that doesn't answer loses its stream at the deadline") {
+TEST_CASE("a stream to an unresponsive peer times out at its deadline") {
   asio::io_context context;
   stream_host client(context);
   stream_host server(context);
@@ -171,7 +174,7 @@ TEST_CASE("A peer that doesn't answer loses its stream at the deadline") {
   CHECK(client.ended[0] == std::pair{first, std::error_code(errc::timed_out)});
 }
 
-TEST_CASE("A peer that sends a byte now and then loses its stream at the same deadline") {
+TEST_CASE("a stream times out at its deadline even if the peer keeps sending single bytes") {
   asio::io_context context;
   stream_host server(context, 16, 300ms);
   asio::ip::tcp::socket slow(context);
@@ -195,11 +198,11 @@ TEST_CASE("A peer that sends a byte now and then loses its stream at the same de
   CHECK(server.streams->size() == 0);
 }
 
-TEST_CASE("A peer that never reads loses its stream too, and its queue is forgotten") {
+TEST_CASE("a closing stream is removed at its deadline even if the peer never reads") {
   asio::io_context context;
   stream_host server(context, 16, 300ms);
-  asio::ip::tcp::socket deaf(context);
-  deaf.connect(to_asio<asio::ip::tcp>(server.address, false));
+  asio::ip::tcp::socket non_reader(context);
+  non_reader.connect(to_asio<asio::ip::tcp>(server.address, false));
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
   // Ten times what stays in the sockets' buffers.
   for (int i = 0; i < 40; ++i)
@@ -209,11 +212,11 @@ TEST_CASE("A peer that never reads loses its stream too, and its queue is forgot
   CHECK(server.ended.empty());
 }
 
-TEST_CASE("Streams that together queue more than the bound fail instead of taking memory") {
+TEST_CASE("a stream fails if the total of queued bytes exceeds the limit") {
   asio::io_context context;
   stream_host server(context, 16, 10min);
-  asio::ip::tcp::socket deaf(context);
-  deaf.connect(to_asio<asio::ip::tcp>(server.address, false));
+  asio::ip::tcp::socket non_reader(context);
+  non_reader.connect(to_asio<asio::ip::tcp>(server.address, false));
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
   const std::string large(1'000'000, 'x');
   std::size_t sent = 0;
@@ -227,7 +230,7 @@ TEST_CASE("Streams that together queue more than the bound fail instead of takin
   CHECK(server.ended[0].second == std::errc::no_buffer_space);
 }
 
-TEST_CASE("Bytes that can't begin a frame are refused at once") {
+TEST_CASE("bytes that cannot start a frame are rejected immediately") {
   asio::io_context context;
   stream_host server(context);
   asio::ip::tcp::socket outsider(context);
@@ -238,7 +241,7 @@ TEST_CASE("Bytes that can't begin a frame are refused at once") {
   CHECK(server.streams->size() == 0);
 }
 
-TEST_CASE("A stream that is cut in the midst of a frame has failed, one cut between them has not") {
+TEST_CASE("a stream that ends within a frame fails, and one that ends between frames does not") {
   asio::io_context context;
   stream_host server(context);
   asio::ip::tcp::socket peer(context);
@@ -254,7 +257,7 @@ TEST_CASE("A stream that is cut in the midst of a frame has failed, one cut betw
   CHECK((server.ended[0].second == std::errc::connection_reset) == (extra != 0));
 }
 
-TEST_CASE("Stopping ends all streams, whatever they are doing, and says nothing") {
+TEST_CASE("stopping closes all streams in any state, without calling the handler") {
   asio::io_context context;
   stream_host client(context);
   stream_host server(context);

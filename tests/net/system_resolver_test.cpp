@@ -10,7 +10,8 @@
 namespace lifering::net {
 namespace {
 
-TEST_CASE("The hosts file and the search domains apply, unless a server is given", "[.system]") {
+TEST_CASE("the hosts file and the search domains apply, unless a name server is specified",
+          "[.system]") {
   lifering_test::name_server server(53);
   server.add_v4("seeds.svc.test", "10.0.0.1");
   server.add_service("_lifering._udp.seeds.svc.test", 0, 0, 7001, "seeds.svc.test");
@@ -22,8 +23,8 @@ TEST_CASE("The hosts file and the search domains apply, unless a server is given
   server.add_service("_lifering._udp.absolute.test", 0, 0, 7004, "stale.test");
   server.add_v4("stale.test.other.test", "10.6.6.6");
   using list = std::vector<std::string>;
-  const auto found = [](const char* name, const std::optional<endpoint>& asked = {}) {
-    name_lookup lookup(*seed::parse(name), {asked});
+  const auto found = [](const char* name, const std::optional<endpoint>& server_address = {}) {
+    name_lookup lookup(*seed::parse(name), {server_address});
     lookup.begin();
     const lookup_result result = lookup.wait(std::chrono::seconds(60)).value();
     list all;
@@ -33,7 +34,7 @@ TEST_CASE("The hosts file and the search domains apply, unless a server is given
     return all;
   };
   CHECK(found("in-hosts-file") == list{"10.9.9.9:7946", "[2001:db8::9]:7946"});
-  CHECK(server.questions() == 0);
+  CHECK(server.query_count() == 0);
   CHECK(found("seeds") == list{"10.0.0.1:7946"});
   CHECK(found("seeds.svc.test.") == list{"10.0.0.1:7946"});
   CHECK(found("_lifering._udp.seeds") ==
@@ -41,15 +42,17 @@ TEST_CASE("The hosts file and the search domains apply, unless a server is given
   CHECK(found("_lifering._udp.absolute.test.") == list{"10.0.0.2:7003"});
   CHECK(found("absent").empty());
 
-  const auto given = endpoint::parse(server.address());
-  CHECK(found("seeds.svc.test", given) == list{"10.0.0.1:7946"});
+  const auto explicit_server = endpoint::parse(server.address());
+  CHECK(found("seeds.svc.test", explicit_server) == list{"10.0.0.1:7946"});
   for (const char* name : {"in-hosts-file", "seeds", "_lifering._udp.seeds"})
-    CHECK(found(name, given).empty());
+    CHECK(found(name, explicit_server).empty());
 }
 
-TEST_CASE("A lookup that hangs in the system's resolver holds up nothing", "[.system]") {
+TEST_CASE(
+    "a lookup that hangs in the system resolver blocks neither other lookups nor its destructor",
+    "[.system]") {
   lifering_test::name_server server(53);
-  server.be_mute(true);
+  server.drop_unknown_names(true);
   std::optional<name_lookup> hanging(std::in_place, *seed::parse("silent"), lookup_settings{});
   hanging->begin();
   name_lookup good(*seed::parse("in-hosts-file"), {});

@@ -1,4 +1,4 @@
-// How a connection is made when the network loses what makes it.
+// How a connection is established when SYNs are lost.
 #include "net/sockets/tcp_connection.hpp"
 
 #include <netinet/tcp.h>
@@ -19,7 +19,7 @@ namespace {
 
 using test::run_until;
 
-/// How many sockets of this process wait for an answer to their SYN. Reading /proc/net/tcp instead
+/// How many sockets of this process wait for a response to their SYN. Reading /proc/net/tcp instead
 /// would hold the event loop up for too long on a busy machine.
 std::size_t open_attempts() {
   std::size_t found = 0;
@@ -33,10 +33,11 @@ std::size_t open_attempts() {
   return found;
 }
 
-/// Listens and accepts nobody by itself. As long as its queue is full, it takes no SYN, as if the
-/// network lost them.
-struct deaf_listener {
-  explicit deaf_listener(asio::io_context& context) : listening(context), first_in_queue(context) {
+/// A listener that doesn't accept automatically. While its queue is full, it drops SYNs, as if the
+/// network had lost them.
+struct saturated_listener {
+  explicit saturated_listener(asio::io_context& context)
+      : listening(context), first_in_queue(context) {
     listening.open(asio::ip::tcp::v4());
     listening.bind({asio::ip::address_v4::loopback(), 0});
     listening.listen(0);
@@ -56,22 +57,23 @@ class caller final : public connection_user {
   void write_completed(std::error_code, std::size_t) override {}
 
   std::vector<std::error_code> results;
-  std::unique_ptr<connection> made;
+  std::unique_ptr<connection> outgoing;
 };
 
 void connect_to(std::uint16_t port, asio::io_context& context, pending_operations& pending,
                 const std::shared_ptr<caller>& user) {
   const auto address = endpoint::v4({127, 0, 0, 1}, port);
   std::error_code error;
-  user->made = tcp_connection::open(asio::make_strand(context), address, address, pending, error);
+  user->outgoing =
+      tcp_connection::open(asio::make_strand(context), address, address, pending, error);
   REQUIRE_FALSE(error);
-  user->made->connect(user);
+  user->outgoing->connect(user);
 }
 
-struct bench {
-  bench() : pending(asio::make_strand(context)) {}
-  ~bench() {
-    if (user->made) user->made->close();
+struct connect_fixture {
+  connect_fixture() : pending(asio::make_strand(context)) {}
+  ~connect_fixture() {
+    if (user->outgoing) user->outgoing->close();
     run_until(context, [this] { return pending.count() == 0; });
   }
 
@@ -84,9 +86,9 @@ struct bench {
 
 }  // namespace
 
-TEST_CASE("While a SYN gets no answer, further attempts are made, up to four") {
-  bench on;
-  deaf_listener peer(on.context);
+TEST_CASE("while a SYN gets no response, up to four parallel connect attempts are made") {
+  connect_fixture on;
+  saturated_listener peer(on.context);
   on.connect(peer.port());
   std::size_t most = 0;
   const auto attempts = [&] {
@@ -96,7 +98,7 @@ TEST_CASE("While a SYN gets no answer, further attempts are made, up to four") {
   REQUIRE(attempts() == 1);
   REQUIRE(run_until(on.context, [&] { return attempts() == tcp_connection::max_attempts; }));
 
-  // The first that comes through is the connection, and the others end.
+  // The first attempt that succeeds becomes the connection, and the others are canceled.
   std::vector<asio::ip::tcp::socket> accepted;
   peer.listening.non_blocking(true);
   const auto accept = [&] {
@@ -113,23 +115,23 @@ TEST_CASE("While a SYN gets no answer, further attempts are made, up to four") {
   CHECK(most == tcp_connection::max_attempts);
 }
 
-TEST_CASE("A connection that is closed while it is being made makes no further attempt") {
-  bench on;
-  deaf_listener peer(on.context);
+TEST_CASE("closing a pending connection cancels all of its connect attempts") {
+  connect_fixture on;
+  saturated_listener peer(on.context);
   on.connect(peer.port());
   REQUIRE(run_until(on.context, [&] { return open_attempts() == 2; }));
-  on.user->made->close();
+  on.user->outgoing->close();
   REQUIRE(run_until(on.context, [&] { return on.pending.count() == 0; }));
   CHECK(open_attempts() == 0);
 }
 
-TEST_CASE("An io_context that goes away takes all attempts with it") {
+TEST_CASE("shutting down the io_context cancels all connect attempts") {
   // Destroys the handlers as the destructor would, while the context stays valid for its strands.
   struct ending_context : asio::io_context {
     void end() { shutdown(); }
   };
   asio::io_context listens;
-  deaf_listener peer(listens);
+  saturated_listener peer(listens);
   ending_context on;
   pending_operations pending(asio::make_strand(on));
   auto user = std::make_shared<caller>();
@@ -143,11 +145,11 @@ TEST_CASE("An io_context that goes away takes all attempts with it") {
   CHECK(open_attempts() == 0);
 }
 
-TEST_CASE("A stalled event loop repeats no attempt that has succeeded meanwhile") {
-  // More than the system tells of in one turn, and it tells of time first: so that some hear of
-  // their timer before their success.
+TEST_CASE("a stalled event loop does not retry a connect attempt that has already succeeded") {
+  // More completions than the reactor reports in one iteration. It reports timers first, so some
+  // connections see their retry timer before their success.
   constexpr std::size_t count = 300;
-  bench on;
+  connect_fixture on;
   asio::steady_timer due_already(on.context, std::chrono::milliseconds(0));
   due_already.async_wait([](std::error_code) {});
   asio::ip::tcp::acceptor listening(on.context, {asio::ip::address_v4::loopback(), 0});
@@ -164,7 +166,7 @@ TEST_CASE("A stalled event loop repeats no attempt that has succeeded meanwhile"
   }));
   for (const auto& each : callers) {
     CHECK(each->results == std::vector<std::error_code>{{}});
-    each->made->close();
+    each->outgoing->close();
   }
   std::size_t accepted = 0;
   listening.non_blocking(true);
@@ -173,10 +175,10 @@ TEST_CASE("A stalled event loop repeats no attempt that has succeeded meanwhile"
   CHECK(accepted == count);
 }
 
-TEST_CASE("A refusal ends all attempts at once") {
-  bench on;
+TEST_CASE("a refused connection ends all connect attempts immediately") {
+  connect_fixture on;
   {
-    deaf_listener peer(on.context);
+    saturated_listener peer(on.context);
     on.connect(peer.port());
     REQUIRE(run_until(on.context, [&] { return open_attempts() == 2; }));
   }

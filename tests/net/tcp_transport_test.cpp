@@ -4,7 +4,7 @@
 
 #include "net/address.hpp"
 #include "net/peer.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "wire/keys.hpp"
 
 namespace lifering::net::tcp_transport_test {
@@ -26,7 +26,7 @@ struct running_peer : peer {
   }
 };
 
-TEST_CASE("Members join, exchange datagrams and detect a closed port over TCP alone") {
+TEST_CASE("members join, exchange datagrams and detect a closed port over TCP alone") {
   const bool is_encrypted = GENERATE(false, true);
   asio::io_context context;
   auto first = over_tcp("one");
@@ -38,18 +38,18 @@ TEST_CASE("Members join, exchange datagrams and detect a closed port over TCP al
   running_peer two(context, second);
   const auto* joined = two.completion(two.join({one.address()}));
   REQUIRE((joined && !joined->error));
-  REQUIRE(one.hears(event_kind::joined, "two"));
+  REQUIRE(one.wait_for_event(event_kind::joined, "two"));
   CHECK(run_until(context, [&] {
     if (one.messages.empty()) two.send("one", "datagram", /*reliable=*/false);
     return !one.messages.empty();
   }));
 
   two.kill();
-  CHECK(one.hears(event_kind::failed, "two"));
-  CHECK(run_until(context, [&] { return one.driver().count().refused > 0; }));
+  CHECK(one.wait_for_event(event_kind::failed, "two"));
+  CHECK(run_until(context, [&] { return one.driver().count().port_closed > 0; }));
 }
 
-TEST_CASE("A pooled connection outlives its stall timeout while pings are acknowledged") {
+TEST_CASE("a pooled connection outlives its stall timeout while pings are acknowledged") {
   asio::io_context context;
   auto first = over_tcp("one");
   auto second = over_tcp("two");
@@ -71,7 +71,7 @@ TEST_CASE("A pooled connection outlives its stall timeout while pings are acknow
   }));
 }
 
-TEST_CASE("The TCP transport doesn't bind the UDP port") {
+TEST_CASE("the TCP transport doesn't bind the UDP port") {
   asio::io_context context;
   const asio::ip::udp::socket taken(context, {asio::ip::address_v4::loopback(), 0});
   peer member(context, over_tcp("one", from_asio(taken.local_endpoint()).to_string()));
@@ -80,16 +80,16 @@ TEST_CASE("The TCP transport doesn't bind the UDP port") {
   CHECK((!found || found->text.find("UDP") == std::string::npos));
 }
 
-TEST_CASE("Members with different transports reject each other, and both log the remedy") {
+TEST_CASE("members with different transports reject each other, and both log the remedy") {
   const bool seed_uses_tcp = GENERATE(false, true);
   const bool is_encrypted = GENERATE(false, true);
-  lifering_test::log_memory seed_log, newcomer_log;
-  const auto options = [&](const char* name, bool uses_tcp, lifering_test::log_memory& log) {
-    auto made = uses_tcp ? over_tcp(name) : quick_options(name, "127.0.0.1:0");
-    made.protocol.expects_join = name == std::string_view("newcomer");
-    made.log = base::logger(log.sink(), log_level::warning);
-    if (is_encrypted) made.keys = wire::testing::test_keyring(encryption_mode::require, {1});
-    return made;
+  lifering_test::log_recorder seed_log, newcomer_log;
+  const auto options = [&](const char* name, bool uses_tcp, lifering_test::log_recorder& log) {
+    auto result = uses_tcp ? over_tcp(name) : quick_options(name, "127.0.0.1:0");
+    result.protocol.expects_join = name == std::string_view("newcomer");
+    result.log = base::logger(log.sink(), log_level::warning);
+    if (is_encrypted) result.keys = wire::testing::test_keyring(encryption_mode::require, {1});
+    return result;
   };
   asio::io_context context;
   running_peer seed(context, options("seed", seed_uses_tcp, seed_log));
@@ -100,15 +100,14 @@ TEST_CASE("Members with different transports reject each other, and both log the
   CHECK(newcomer.driver().protocol().rejection() == errc::wrong_transport);
   CHECK(seed.present() == 1);
   CHECK((seed_uses_tcp ? seed_log : newcomer_log)
-            .says("the peer uses the default transport, but this"));
-  CHECK(
-      (seed_uses_tcp ? newcomer_log : seed_log).says("the peer uses the TCP transport, but this"));
-  CHECK(seed_log.says("set the same --transport"));
+            .contains("the peer uses the default transport, but this"));
+  CHECK((seed_uses_tcp ? newcomer_log : seed_log)
+            .contains("the peer uses the TCP transport, but this"));
+  CHECK(seed_log.contains("set the same --transport"));
 }
 
 TEST_CASE(
-    "A serving member doesn't become the newcomer when it meets a newer seed of another "
-    "transport") {
+    "a serving member does not count itself as rejected by a newer seed with another transport") {
   const bool older_uses_tcp = GENERATE(false, true);
   const auto options = [](const char* name, bool uses_tcp) {
     return uses_tcp ? over_tcp(name) : quick_options(name, "127.0.0.1:0");
@@ -123,7 +122,7 @@ TEST_CASE(
   CHECK_FALSE(older.driver().protocol().rejection());
 }
 
-TEST_CASE("The TCP transport reports an attempt to wrap it") {
+TEST_CASE("opening the TCP transport directly, as a wrapper would, fails with invalid_option") {
   CHECK(tcp_transport()->open({}, nullptr).error == errc::invalid_option);
 }
 

@@ -1,5 +1,4 @@
-// What the driver does with each report of the network, shown with a transport that the test
-// drives.
+// How the driver handles each network event, shown with a transport that the test drives.
 #include <asio/executor_work_guard.hpp>
 
 #include "net/fake_transport.hpp"
@@ -20,15 +19,15 @@ std::shared_ptr<keyring> required_key(char digit) {
   return keys;
 }
 
-TEST_CASE("A packet that can't be accepted is counted by its reason, and a mismatch is logged") {
-  struct row {
+TEST_CASE("a packet that can't be accepted is counted by its reason, and a mismatch is logged") {
+  struct bad_packet {
     std::string sender;
     std::string datagram_counters;
     std::string stream_counters;
     std::string stream_calls;
     std::error_code rejection{};
   };
-  const row rows[] = {
+  const bad_packet cases[] = {
       {"another cluster", " wrong_cluster=1", " streams_failed=1 wrong_cluster=1",
        " read write read", errc::wrong_cluster},
       {"another version", " wrong_version=1", " streams_failed=1 wrong_version=1",
@@ -44,7 +43,7 @@ TEST_CASE("A packet that can't be accepted is counted by its reason, and a misma
       {"a challenge", " unverified=1 challenges_sent=1", " challenges_sent=1", " read write read"},
   };
   const bool is_stream = GENERATE(false, true);
-  for (const row& each : rows) {
+  for (const bad_packet& each : cases) {
     CAPTURE(each.sender, is_stream);
     auto options = slow_options();
     options.keys = required_key('a');
@@ -76,7 +75,7 @@ TEST_CASE("A packet that can't be accepted is counted by its reason, and a misma
       expected += " datagrams_received=1" + each.datagram_counters;
     }
     CHECK(nonzero_counters(test.driver().count()) == expected);
-    CHECK(test.log.says("Dropped a packet from 10.0.0.2:5: ") == bool(each.rejection));
+    CHECK(test.log.contains("Dropped a packet from 10.0.0.2:5: ") == bool(each.rejection));
     const auto& rejected = test.driver().rejections().entries();
     REQUIRE(rejected.size() == (each.rejection ? 1 : 0));
     if (!each.rejection) continue;
@@ -85,7 +84,7 @@ TEST_CASE("A packet that can't be accepted is counted by its reason, and a misma
   }
 }
 
-TEST_CASE("A transport may listen on a wildcard address") {
+TEST_CASE("a transport may listen on a wildcard address") {
   asio::io_context context;
   const auto network = std::make_shared<fake_transport>();
   network->address = address_of("[::]:7000");
@@ -97,13 +96,13 @@ TEST_CASE("A transport may listen on a wildcard address") {
   CHECK(member.driver().protocol().self()->address.port == 7000);
 }
 
-TEST_CASE("Only a transport that authenticates peers silences the warning about a missing key") {
+TEST_CASE("only a transport that authenticates peers silences the warning about a missing key") {
   const bool authenticates = GENERATE(false, true);
   faked_member test(slow_options(), {.authenticates_peers = authenticates});
-  CHECK(test.log.says("without an encryption key") != authenticates);
+  CHECK(test.log.contains("without an encryption key") != authenticates);
 }
 
-TEST_CASE("A component never bypasses an authenticating transport with plain sockets") {
+TEST_CASE("a component never bypasses an authenticating transport with plain sockets") {
   asio::io_context context;
   const auto network = std::make_shared<fake_transport>();
   const lifering::options member{.transport = network};
@@ -113,7 +112,7 @@ TEST_CASE("A component never bypasses an authenticating transport with plain soc
   CHECK_THROWS_AS(open(), std::system_error);
 }
 
-TEST_CASE("A stream that the transport rejects fails the join, and both ends log the reason") {
+TEST_CASE("a stream that the transport rejects fails the join, and both ends log the reason") {
   const bool is_outgoing = GENERATE(false, true);
   auto options = slow_options();
   options.protocol.expects_join = true;
@@ -133,7 +132,7 @@ TEST_CASE("A stream that the transport rejects fails the join, and both ends log
   stream->reads.at(0)(ends_cleanly ? std::error_code() : make_error_code(std::errc::protocol_error),
                       0);
   run_ready(test.context);
-  CHECK(test.log.says("the connection was rejected: certificate has expired"));
+  CHECK(test.log.contains("the connection was rejected: certificate has expired"));
   CHECK(test.driver().rejections().entries().at(0).reason == errc::wrong_transport);
   CHECK(test.driver().rejections().entries().at(0).is_over_tcp);  // So `status` can find a split.
   CHECK((test.driver().protocol().rejection() == errc::wrong_transport) == is_outgoing);
@@ -142,7 +141,7 @@ TEST_CASE("A stream that the transport rejects fails the join, and both ends log
   CHECK(test.driver().protocol().seed_reports().back().why.ends_with("certificate has expired"));
 }
 
-TEST_CASE("An ack is sent and flushed in the batch of its ping, unless the sender isn't allowed") {
+TEST_CASE("an ack is sent and flushed in the batch of its ping, unless the sender isn't allowed") {
   auto options = slow_options();
   options.allow = base::allow_list({"10.0.0.0/24"});
   faked_member test(options);
@@ -156,10 +155,11 @@ TEST_CASE("An ack is sent and flushed in the batch of its ping, unless the sende
   CHECK(test.driver().count().dropped_not_allowed == 1);
 }
 
-TEST_CASE("A flood gets one batch per turn of the event loop, however many timers were late") {
+TEST_CASE(
+    "a flood is handled in one batch per event loop iteration, even after several late timers") {
   struct idle_handler final : datagram_handler {
     void datagram_received(const endpoint&, std::span<const std::uint8_t>) override {}
-    void datagram_refused(const endpoint&, std::optional<std::span<const std::uint8_t>>) override {}
+    void peer_port_closed(const endpoint&, std::optional<std::span<const std::uint8_t>>) override {}
     void datagram_failed(const endpoint&, std::error_code) override {}
     void batch_ended() override { ++batches; }
     int batches = 0;
@@ -184,11 +184,11 @@ TEST_CASE("A flood gets one batch per turn of the event loop, however many timer
   CHECK(count.datagrams_received == 1000);
 }
 
-TEST_CASE("A failed send is logged with its address and its error") {
+TEST_CASE("a failed send is logged with its address and its error") {
   using enum std::errc;
-  const std::pair<std::string, std::errc> rows[] = {{"10.0.0.2:1", network_unreachable},
-                                                    {"[2001:db8::2]:1", no_buffer_space}};
-  for (const auto& [to, error] : rows) {
+  const std::pair<std::string, std::errc> cases[] = {{"10.0.0.2:1", network_unreachable},
+                                                     {"[2001:db8::2]:1", no_buffer_space}};
+  for (const auto& [to, error] : cases) {
     faked_member test;
     add_members(test.driver(), {to});
     test.network->send_error = make_error_code(error);
@@ -208,7 +208,7 @@ void inspect(faked_member& test, std::string_view address, std::optional<inspect
   test.driver().command(swim::inspect_command{swim::command_id{1}, address_of(address)});
 }
 
-TEST_CASE("The protocol learns of a closed port, and of what has become of its stream") {
+TEST_CASE("the driver reports a closed port and the result of a stream to the protocol") {
   std::optional<inspection> found;
   faked_member test;
   inspect(test, "10.0.0.2", found);
@@ -228,7 +228,7 @@ TEST_CASE("The protocol learns of a closed port, and of what has become of its s
   CHECK(found->tcp_connected == has_route);
 }
 
-TEST_CASE("Nothing is sent to an address outside of the allowed networks") {
+TEST_CASE("nothing is sent to an address outside of the allowed networks") {
   auto options = quick_options("one", "127.0.0.1:0");
   options.allow = base::allow_list({"10.0.0.0/24"});
   std::optional<inspection> found;
@@ -239,7 +239,7 @@ TEST_CASE("Nothing is sent to an address outside of the allowed networks") {
   CHECK(test.network->sent_to.size() + test.network->connects.size() == 0);
 }
 
-TEST_CASE("The last incoming streams are accepted only from the hosts of members") {
+TEST_CASE("the last incoming stream slots are reserved for the hosts of members") {
   auto options = slow_options();
   options.protocol.limits.streams = 8;
   faked_member test(options);
@@ -253,7 +253,7 @@ TEST_CASE("The last incoming streams are accepted only from the hosts of members
   CHECK(of_member->calls == " read");
 }
 
-TEST_CASE("A join also tries the peers of the last run") {
+TEST_CASE("a join also tries the peers of the last run") {
   auto options = slow_options();
   options.peers = {address_of("10.0.0.2")};
   faked_member test(options);
@@ -262,7 +262,7 @@ TEST_CASE("A join also tries the peers of the last run") {
   CHECK(test.network->connected_to == options.peers);
 }
 
-TEST_CASE("A seed that loses its address is logged again") {
+TEST_CASE("a seed is logged again each time it stops resolving") {
   lifering_test::name_server server;
   auto options = slow_options();
   options.name_server = endpoint::parse(server.address());
@@ -281,7 +281,7 @@ TEST_CASE("A seed that loses its address is logged again") {
   CHECK(test.log.lines().size() == 2);
 }
 
-TEST_CASE("A stop waits for no pending transport operation, and late completions are dropped") {
+TEST_CASE("a stop waits for no pending transport operation, and late completions are dropped") {
   faked_member test;
   fake_transport& network = *test.network;
   test.member->join({"10.0.0.2:7946", "10.0.0.3:7946"});

@@ -42,16 +42,16 @@ class listener final : public datagram_handler {
     socket->send(to, std::vector<std::uint8_t>(text.begin(), text.end()));
   }
 
-  bool has_heard(std::size_t arrived) {
+  bool wait_for_datagrams(std::size_t arrived) {
     return run_until(context_, [&] { return arrivals.size() >= arrived; });
   }
 
   void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) override {
     arrivals.push_back({from, std::string(bytes.begin(), bytes.end())});
   }
-  void datagram_refused(const endpoint& peer,
+  void peer_port_closed(const endpoint& peer,
                         std::optional<std::span<const std::uint8_t>>) override {
-    refused.push_back(peer);
+    closed_ports.push_back(peer);
   }
   void datagram_failed(const endpoint& to, std::error_code error) override {
     failed.emplace_back(to, error);
@@ -62,7 +62,7 @@ class listener final : public datagram_handler {
   endpoint address;
   std::optional<udp_socket> socket;
   std::vector<arrival> arrivals;
-  std::vector<endpoint> refused;
+  std::vector<endpoint> closed_ports;
   std::vector<std::pair<endpoint, std::error_code>> failed;
   int batches = 0;
 
@@ -72,13 +72,13 @@ class listener final : public datagram_handler {
   const carrier::settings settings_;
 };
 
-TEST_CASE("A datagram arrives with its sender's address") {
+TEST_CASE("a datagram arrives with its sender's address") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0");
   one.send(other.address, "hello");
   one.socket->flush();
-  REQUIRE(other.has_heard(1));
+  REQUIRE(other.wait_for_datagrams(1));
   CHECK(other.arrivals[0].from == one.address);
   CHECK(other.arrivals[0].text == "hello");
   CHECK(one.count.datagrams_sent == 1);
@@ -87,7 +87,7 @@ TEST_CASE("A datagram arrives with its sender's address") {
   CHECK(other.count.bytes_received == 5);
 }
 
-TEST_CASE("Nothing is sent before the batch is flushed, and then all of it in order") {
+TEST_CASE("datagrams are sent only when the batch is flushed, and in order") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0");
@@ -97,74 +97,76 @@ TEST_CASE("Nothing is sent before the batch is flushed, and then all of it in or
   CHECK(one.count.datagrams_sent == 0);
   one.socket->flush();
   CHECK(one.count.datagrams_sent == many);
-  REQUIRE(other.has_heard(many));
+  REQUIRE(other.wait_for_datagrams(many));
   for (std::size_t i = 0; i < many; ++i)
     CHECK(other.arrivals[i].text == std::to_string(i));
 }
 
-TEST_CASE("An empty datagram is a datagram") {
+TEST_CASE("an empty datagram is delivered") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0");
   one.send(other.address, "");
   one.socket->flush();
-  REQUIRE(other.has_heard(1));
+  REQUIRE(other.wait_for_datagrams(1));
   CHECK(other.arrivals[0].text.empty());
 }
 
-TEST_CASE("A datagram over the limit is dropped and counted, one at the limit is not") {
+TEST_CASE("a datagram over the limit is dropped and counted, one at the limit is not") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0", 1000);
   one.send(other.address, std::string(1001, 'x'));
   one.send(other.address, std::string(1000, 'y'));
   one.socket->flush();
-  REQUIRE(other.has_heard(1));
+  REQUIRE(other.wait_for_datagrams(1));
   CHECK(other.arrivals[0].text == std::string(1000, 'y'));
   CHECK(other.count.dropped_too_large == 1);
 }
 
-TEST_CASE("Datagrams of all sizes arrive whole, many at once") {
+TEST_CASE("a batch of datagrams of different sizes arrives intact") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0", 30'000);
   constexpr std::array<std::size_t, 8> sizes{1, 1400, 1535, 1536, 1537, 9000, 1600, 20'000};
   const auto text = [](std::size_t size) {
-    std::string made(size, ' ');
+    std::string result(size, ' ');
     for (std::size_t i = 0; i < size; ++i)
-      made[i] = static_cast<char>('a' + (i * 7 + size) % 26);
-    return made;
+      result[i] = static_cast<char>('a' + (i * 7 + size) % 26);
+    return result;
   };
   for (const auto size : sizes)
     one.send(other.address, text(size));
   one.socket->flush();
-  REQUIRE(other.has_heard(sizes.size()));
+  REQUIRE(other.wait_for_datagrams(sizes.size()));
   for (std::size_t i = 0; i < sizes.size(); ++i)
     CHECK(other.arrivals[i].text == text(sizes[i]));
   CHECK(other.count.dropped_too_large == 0);
 }
 
-TEST_CASE("An IPv4 peer of a dual-stack socket has its IPv4 address") {
+TEST_CASE("a dual-stack socket reports an IPv4 peer by its IPv4 address") {
   asio::io_context context;
   listener both(context, "[::]:0");
   listener v4(context, "127.0.0.1:0");
   listener v6(context, "[::1]:0");
   v4.send(endpoint::v4({127, 0, 0, 1}, both.address.port), "four");
   v4.socket->flush();
-  REQUIRE(both.has_heard(1));
+  REQUIRE(both.wait_for_datagrams(1));
   CHECK(both.arrivals[0].from == v4.address);
   CHECK(both.arrivals[0].from.to_string() == v4.address.to_string());
 
   both.send(v4.address, "to four");
   both.send(v6.address, "to six");
   both.socket->flush();
-  REQUIRE(v4.has_heard(1));
-  REQUIRE(v6.has_heard(1));
+  REQUIRE(v4.wait_for_datagrams(1));
+  REQUIRE(v6.wait_for_datagrams(1));
   CHECK(v4.arrivals[0].from == endpoint::v4({127, 0, 0, 1}, both.address.port));
   CHECK(v6.arrivals[0].text == "to six");
 }
 
-TEST_CASE("What can't be sent is counted, told if our host is to blame, and stops nothing else") {
+TEST_CASE(
+    "a failed send is counted, is reported if the fault is local, and does not affect other "
+    "sends") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0");
@@ -175,17 +177,17 @@ TEST_CASE("What can't be sent is counted, told if our host is to blame, and stop
   one.send(other.address, std::string(65508, 'x'));  // One more than IPv4 can carry.
   one.send(other.address, "last");
   one.socket->flush();
-  REQUIRE(other.has_heard(2));
+  REQUIRE(other.wait_for_datagrams(2));
   CHECK(other.arrivals[0].text == "first");
   CHECK(other.arrivals[1].text == "last");
   CHECK(one.count.send_errors == 3);
   REQUIRE(one.failed.size() == 1);
   CHECK(one.failed[0].first == forbidden);
   CHECK(one.failed[0].second == std::errc::permission_denied);
-  CHECK(one.refused.empty());
+  CHECK(one.closed_ports.empty());
 }
 
-TEST_CASE("Closing ends every operation") {
+TEST_CASE("closing a UDP socket cancels all pending operations") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   one.send(one.address, "never sent");
@@ -195,7 +197,7 @@ TEST_CASE("Closing ends every operation") {
   CHECK(one.arrivals.empty());
 }
 
-TEST_CASE("The buffers that the system granted are known") {
+TEST_CASE("a UDP socket reports the buffer sizes that the system granted") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   asio::ip::udp::socket plain(context, asio::ip::udp::v4());
@@ -209,13 +211,13 @@ TEST_CASE("The buffers that the system granted are known") {
   CHECK(one.socket->send_buffer() == send.value());
 }
 
-TEST_CASE("One batch has at most 256 datagrams, and the handler is told of its end") {
+TEST_CASE("a batch has at most 256 datagrams, and the handler is notified when it ends") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   for (int i = 0; i < 300; ++i)
     one.send(one.address, "x");
   one.socket->flush();
-  REQUIRE(one.has_heard(1));
+  REQUIRE(one.wait_for_datagrams(1));
   CHECK(one.arrivals.size() <= 256);
   CHECK(one.batches >= 1);
 }
@@ -226,7 +228,7 @@ endpoint closed_port(asio::io_context& context, const std::string& host) {
   return gone.address;
 }
 
-TEST_CASE("A refused port is told as that peer's, whoever else was sent to") {
+TEST_CASE("a closed port is attributed to the correct peer when a batch has several recipients") {
   asio::io_context context;
   const auto [host, bind] =
       GENERATE(table<std::string, std::string>({{"127.0.0.1:0", "127.0.0.1:0"},
@@ -239,15 +241,15 @@ TEST_CASE("A refused port is told as that peer's, whoever else was sent to") {
   one.send(dead, "nobody");
   one.send(live.address, "somebody");
   one.socket->flush();
-  REQUIRE(live.has_heard(1));
-  REQUIRE(run_until(context, [&] { return !one.refused.empty(); }));
-  CHECK(one.refused == std::vector{dead});
+  REQUIRE(live.wait_for_datagrams(1));
+  REQUIRE(run_until(context, [&] { return !one.closed_ports.empty(); }));
+  CHECK(one.closed_ports == std::vector{dead});
   CHECK(one.failed.empty());
-  CHECK(one.count.refused == 1);
+  CHECK(one.count.port_closed == 1);
   CHECK(one.count.datagrams_sent == 2);
 }
 
-TEST_CASE("No refusal takes a datagram from another peer, however many come") {
+TEST_CASE("repeated errors from a closed port lose no datagram to or from another peer") {
   asio::io_context context;
   const auto dead = closed_port(context, "127.0.0.1:0");
   listener live(context, "127.0.0.1:0");
@@ -260,18 +262,18 @@ TEST_CASE("No refusal takes a datagram from another peer, however many come") {
     one.socket->flush();
     live.send(one.address, "back");
     live.socket->flush();
-    REQUIRE(live.has_heard(i + 1));
-    REQUIRE(one.has_heard(i + 1));
+    REQUIRE(live.wait_for_datagrams(i + 1));
+    REQUIRE(one.wait_for_datagrams(i + 1));
   }
   CHECK(one.failed.empty());
   for (std::size_t i = 0; i < rounds; ++i)
     CHECK(live.arrivals[i].text == std::to_string(i));
-  CHECK(one.count.refused > 0);
-  for (const auto& peer : one.refused)
+  CHECK(one.count.port_closed > 0);
+  for (const auto& peer : one.closed_ports)
     CHECK(peer == dead);
 }
 
-TEST_CASE("Datagrams that the system can't take yet follow when it can, up to a bound") {
+TEST_CASE("datagrams are queued up to the backlog limit, and the excess is reported as failed") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   std::optional<listener> other(std::in_place, context, "127.0.0.1:0", 65507);

@@ -12,7 +12,7 @@ set(python ${LIFERING_PYTHON} -B)
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
 set(may_be_skipped LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
-# The lock keeps this test and ownership.kubernetes.servers from installing the servers into one folder at the same time.
+# The lock keeps this test and ownership.kubernetes.servers from installing the servers into one directory at the same time.
 lifering_add_test(operations.manifests COMMAND ${python} ${here}/manifests_test.py ${PROJECT_BINARY_DIR}/kubernetes
   ${may_be_skipped} RESOURCE_LOCK kubernetes)
 
@@ -27,8 +27,8 @@ if(TARGET tenant_service)
   pods_test(tenant_service kubernetes-tenant-service.yaml tenant_service)
 endif()
 
-lifering_program(all_parts SOURCES all_components.cpp LINKS lifering::balancer lifering::control lifering::tenants lifering::cache)
-set(programs $<TARGET_FILE:all_parts> $<TARGET_FILE:lifering-cache-server>)
+lifering_program(all_components SOURCES all_components.cpp LINKS lifering::balancer lifering::control lifering::tenants lifering::cache)
+set(programs $<TARGET_FILE:all_components> $<TARGET_FILE:lifering-cache-server>)
 lifering_add_test(operations.monitoring COMMAND ${python} ${here}/monitoring_test.py ${programs} ${may_be_skipped})
 add_custom_target(metrics_page COMMAND ${python} ${here}/metrics_page.py ${programs} COMMENT "Renewing examples/guide/metrics.md")
 

@@ -1,7 +1,7 @@
-// Two members that use every part of lifering, and keep doing what makes each metric appear, until
-// the process is killed. The timeouts are long, because the machine may be busy.
+// Two members that use every component of lifering, and keep doing what makes each metric appear,
+// until the process is killed. The timeouts are long, because the machine may be busy.
 //
-//   all_parts CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B
+//   all_components CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B
 #include <chrono>
 #include <iostream>
 #include <lifering/balancer.hpp>
@@ -58,7 +58,7 @@ void serve_for_a_while(instance& at) {
 
 int main(int argc, char** argv) {
   if (argc != 3) {
-    std::cerr << "usage: all_parts CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B\n";
+    std::cerr << "usage: all_components CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B\n";
     return 2;
   }
   const auto leases = std::make_shared<lifering::testing::memory_lease_store>();

@@ -1,6 +1,6 @@
 """The manifests of examples/deploy against a real kube-apiserver, in a namespace that enforces the standard `restricted`.
 
-    python3 manifests_test.py FOLDER_FOR_KUBERNETES
+    python3 manifests_test.py KUBERNETES_DIRECTORY
 
 No controller runs, so the test makes the pods that a StatefulSet would. pods_test.py runs their processes.
 """
@@ -60,7 +60,7 @@ class Manifests(unittest.TestCase):
         status, text = self.server.create(description, namespace)
         self.assertEqual(status, 201, text)
 
-    def test_all_are_accepted_side_by_side(self):
+    def test_all_manifests_are_accepted_in_one_namespace(self):
         self.make_namespace("all")
         for objects in self.objects.values():
             for each in objects:
@@ -68,7 +68,7 @@ class Manifests(unittest.TestCase):
         for name in WORKLOADS:
             self.create(first_pod(self.objects[name]), "all")
 
-    def test_the_server_refuses_a_lax_pod_and_a_misspelt_field(self):
+    def test_the_server_rejects_an_insecure_pod_and_a_misspelled_field(self):
         self.make_namespace("wrong")
         pod = first_pod(self.objects["kubernetes.yaml"])
         del pod["spec"]["securityContext"]["seccompProfile"]
@@ -77,7 +77,7 @@ class Manifests(unittest.TestCase):
         pod["spec"]["terminationGracePeriod"] = 10
         self.assertIn("unknown field", self.server.create(pod, "wrong")[1])
 
-    def test_each_selector_chooses_the_pods_of_its_own_manifest_and_no_others(self):
+    def test_each_selector_matches_only_the_pods_of_its_own_manifest(self):
         pods = {name: first_pod(self.objects[name]) for name in WORKLOADS}
         for name, pod in pods.items():
             objects = self.objects[name]
@@ -88,14 +88,14 @@ class Manifests(unittest.TestCase):
                              *(service["spec"]["selector"] for service in of_kind(objects, "Service"))]:
                 self.assertEqual([other for other in pods if selector.items() <= pods[other]["metadata"]["labels"].items()], [name])
 
-    def test_grace_period_outlasts_a_hand_over(self):
+    def test_grace_period_exceeds_the_longest_shutdown(self):
         for name in WORKLOADS:
             spec = first_pod(self.objects[name])["spec"]
             (container,) = spec["containers"]
             pre_stop = int(container["lifecycle"]["preStop"]["exec"]["command"][1]) if "lifecycle" in container else 0
             self.assertGreater(spec["terminationGracePeriodSeconds"], pre_stop + SECONDS_TO_STOP[container["command"][0]], name)
 
-    def test_the_ports_between_members_are_taken_out_of_a_mesh(self):
+    def test_traffic_between_members_bypasses_a_service_mesh(self):
         for name in WORKLOADS:
             pod = first_pod(self.objects[name])
             ports = [each["containerPort"] for each in pod["spec"]["containers"][0]["ports"] if each["name"] in ("gossip-tcp", "peers")]
@@ -112,13 +112,13 @@ class Manifests(unittest.TestCase):
         self.assertEqual(job.pop("kubernetes_sd_configs"), [{"role": "pod"}])
         job["scrape_interval"] = "1y"  # Nothing is to be scraped.
         job["static_configs"] = [target for name in WORKLOADS for target in discovered(first_pod(self.objects[name]))]
-        (self.server.folder / "prometheus.yml").write_text(json.dumps(settings))
+        (self.server.directory / "prometheus.yml").write_text(json.dumps(settings))
         servers.start(self.cleanup, ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error",
-                                     f"--web.listen-address={IP}:17953"], cwd=self.server.folder)
+                                     f"--web.listen-address={IP}:17953"], cwd=self.server.directory)
 
         def targets():
-            answer = get(f"http://{IP}:17953/api/v1/targets")
-            found = json.loads(answer)["data"]["activeTargets"] if answer else []
+            body = get(f"http://{IP}:17953/api/v1/targets")
+            found = json.loads(body)["data"]["activeTargets"] if body else []
             return sorted((each["labels"]["job"], each["labels"]["instance"], each["scrapeUrl"]) for each in found)
 
         servers.wait_until(lambda: len(targets()) >= 3, "Prometheus has found the pods")

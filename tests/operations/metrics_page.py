@@ -1,7 +1,7 @@
 """Writes examples/guide/metrics.md from what running members serve. The build's target `metrics_page` runs it.
 It then runs the Markdown formatter.
 
-    python3 metrics_page.py ALL_PARTS LIFERING_CACHE
+    python3 metrics_page.py ALL_COMPONENTS LIFERING_CACHE
 """
 import contextlib
 import dataclasses
@@ -23,7 +23,7 @@ PAGE = EXAMPLES / "guide/metrics.md"
 IP = "127.%d.%d.%d" % (128 + (os.getpid() >> 16), os.getpid() >> 8 & 255, os.getpid() & 255)
 SERVICE_TARGETS, CACHE_TARGET = [f"{IP}:17947", f"{IP}:17948"], f"{IP}:17949"
 
-# These have no series until something has happened, which all_parts brings about.
+# These have no series until something has happened, which all_components brings about.
 OCCASIONAL = {"lifering_balancer_tenant_load", "lifering_ownership_waiting_for", "lifering_routing_claim", "lifering_routing_dedicated",
               "lifering_routing_pin"}
 
@@ -89,10 +89,10 @@ class Metric:
 
 
 def get(url):
-    """Returns the body, or an empty text if there is no good answer."""
+    """Returns the body, or an empty string if the request fails."""
     try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30) as answer:
-            return answer.read().decode()
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30) as response:
+            return response.read().decode()
     except OSError:
         return ""
 
@@ -101,9 +101,9 @@ def label_names(series):
     return set(re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', series))
 
 
-def start_members(cleanup, all_parts, lifering_cache):
+def start_members(cleanup, all_components, lifering_cache):
     """Starts the programs, which serve SERVICE_TARGETS and CACHE_TARGET, and returns all metrics by their names."""
-    programs = [start(cleanup, [all_parts, *SERVICE_TARGETS]),
+    programs = [start(cleanup, [all_components, *SERVICE_TARGETS]),
                 start(cleanup, [lifering_cache, "--name=c", "--cluster=cache", f"--bind={IP}:17950", f"--peers={IP}:17951",
                                 f"--clients={IP}:17952", f"--control={CACHE_TARGET}", "--log=error"], stdout=subprocess.DEVNULL)]
     metrics = {}

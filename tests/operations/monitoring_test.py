@@ -1,6 +1,6 @@
 """The page of metrics, the alerts and the dashboard, against running members and a real Prometheus.
 
-    python3 monitoring_test.py ALL_PARTS LIFERING_CACHE
+    python3 monitoring_test.py ALL_COMPONENTS LIFERING_CACHE
 """
 import contextlib
 import json
@@ -28,8 +28,8 @@ if not shutil.which("prometheus"):
     sys.exit("SKIPPED: Prometheus is not installed")
 
 
-def ask_prometheus(path, **parameters):
-    """Returns None if Prometheus doesn't answer, or refuses the query."""
+def query_prometheus(path, **parameters):
+    """Returns None if Prometheus doesn't respond, or rejects the query."""
     return json.loads(get(f"http://{PROMETHEUS}/api/v1/{path}?{urllib.parse.urlencode(parameters)}") or "{}").get("data")
 
 
@@ -37,8 +37,8 @@ def graph(target, job):
     """The labels of the lines that Grafana would draw for one query of a panel."""
     query = target["expr"].replace("$job", job).replace("$__rate_interval", "1m")
     now = int(time.time())
-    answer = ask_prometheus("query_range", query=query, start=now - 300, end=now, step=1)
-    return [line["metric"] for line in answer["result"]] if answer else []
+    response = query_prometheus("query_range", query=query, start=now - 300, end=now, step=1)
+    return [line["metric"] for line in response["result"]] if response else []
 
 
 def targets_of(title):
@@ -52,16 +52,16 @@ class Monitoring(unittest.TestCase):
     def setUpClass(cls):
         cleanup = contextlib.ExitStack()
         cls.addClassCleanup(cleanup.close)
-        folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        directory = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         cls.metrics = metrics_page.start_members(cleanup, *PROGRAMS)
-        (folder / "prometheus.yml").write_text(json.dumps({
+        (directory / "prometheus.yml").write_text(json.dumps({
             "global": {"scrape_interval": "3s", "evaluation_interval": "3s"},
             "rule_files": [str(EXAMPLES / "deploy/alerts.yml")],
             "scrape_configs": [{"job_name": "service", "static_configs": [{"targets": SERVICE_TARGETS}]},
                                {"job_name": "cache", "static_configs": [{"targets": [CACHE_TARGET]}]}]}))
         start(cleanup, ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error",
-                        f"--web.listen-address={PROMETHEUS}"], cwd=folder)
-        wait_until(lambda: ask_prometheus("rules"), "Prometheus runs")
+                        f"--web.listen-address={PROMETHEUS}"], cwd=directory)
+        wait_until(lambda: query_prometheus("rules"), "Prometheus runs")
 
     def test_page_lists_the_metrics_that_members_serve(self):
         def words(page):  # The formatter wraps lines and escapes characters.
@@ -70,7 +70,7 @@ class Monitoring(unittest.TestCase):
         self.assertEqual(words(metrics_page.PAGE.read_text()), words(metrics_page.page_of(self.metrics)),
                          "To renew the page: cmake --build --preset dev --target metrics_page")
 
-    def test_alerts_and_their_tests_name_real_metrics_and_labels(self):
+    def test_alerts_and_their_tests_use_only_existing_metrics_and_labels(self):
         for name, labels in re.findall(r"\b(lifering_\w+)(\{[^}]*\})?", ALERTS + ALERTS_TEST):
             self.assertIn(name, self.metrics.keys())
             self.assertLessEqual(label_names(labels) - {"job", "instance"}, self.metrics[name].labels, name)
@@ -82,7 +82,7 @@ class Monitoring(unittest.TestCase):
 
     def test_prometheus_evaluates_each_alert(self):
         def health():
-            groups = (ask_prometheus("rules") or {"groups": []})["groups"]
+            groups = (query_prometheus("rules") or {"groups": []})["groups"]
             return [rule["health"] for group in groups for rule in group["rules"]]
 
         wait_until(lambda: graph(targets_of("Members")[0], "service"), "the members have been scraped")
@@ -91,9 +91,9 @@ class Monitoring(unittest.TestCase):
     def test_dashboard_offers_each_cluster(self):
         variable = next(each for each in DASHBOARD["templating"]["list"] if each["name"] == "job")
         metric, label = re.fullmatch(r"label_values\((\w+), (\w+)\)", variable["query"]).groups()
-        wait_until(lambda: ask_prometheus(f"label/{label}/values", **{"match[]": metric}) == ["cache", "service"], "both are offered")
+        wait_until(lambda: query_prometheus(f"label/{label}/values", **{"match[]": metric}) == ["cache", "service"], "both are offered")
 
-    def test_each_query_of_the_dashboard_draws_lines_that_its_legend_can_name(self):
+    def test_each_dashboard_query_returns_series_with_the_labels_that_its_legend_uses(self):
         for panel in PANELS:
             for target in panel["targets"]:
                 in_legend = set(re.findall(r"{{(\w+)}}", target["legendFormat"]))

@@ -15,17 +15,17 @@ test -f /usr/share/lifering/deploy/alerts.yml
 test -f /usr/share/lifering/proxies/lifering/haproxy.lua
 
 install /lifering/packages/liblifering-dev_*.deb g++ cmake make pkg-config
-mkdir /parts && cd /parts
+mkdir /components && cd /components
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.22)
-project(parts LANGUAGES CXX)
-set(parts balancer cache compat control etcd kubernetes ownership postgres sqlite tenants)
-find_package(lifering REQUIRED COMPONENTS ${parts})
-list(TRANSFORM parts PREPEND lifering::)
-add_executable(parts parts.cpp)
-target_link_libraries(parts PRIVATE ${parts})
+project(components LANGUAGES CXX)
+set(components balancer cache compat control etcd kubernetes ownership postgres sqlite tenants)
+find_package(lifering REQUIRED COMPONENTS ${components})
+list(TRANSFORM components PREPEND lifering::)
+add_executable(components components.cpp)
+target_link_libraries(components PRIVATE ${components})
 END
-cat >parts.cpp <<'END'
+cat >components.cpp <<'END'
 #include <lifering/cluster.hpp>
 #include <lifering/ownership/etcd.hpp>
 #include <lifering/ownership/kubernetes.hpp>
@@ -40,7 +40,7 @@ int main() {
 END
 cmake -B build
 cmake --build build
-build/parts
+build/components
 
 # The tutorial's project, with the one line changed that examples/guide/deploying.md names.
 install curl libcpp-httplib-dev iproute2 python3
@@ -48,8 +48,8 @@ cp -r /lifering/examples/services/greeter /greeter && cd /greeter
 sed -i 's/^add_subdirectory(lifering.*/find_package(lifering REQUIRED)/' CMakeLists.txt
 cmake -B build
 cmake --build build
-python3 -B /lifering/tests/guide/tutorial_test.py /greeter/build/greeter | tee said
-if grep -q SKIPPED said; then exit 1; fi
+python3 -B /lifering/tests/guide/tutorial_test.py /greeter/build/greeter | tee output.txt
+if grep -q SKIPPED output.txt; then exit 1; fi
 
 apt-get purge -qq lifering liblifering-dev >/dev/null
 if find /usr -name '*lifering*' | grep .; then

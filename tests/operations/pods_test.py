@@ -1,9 +1,9 @@
 """Runs the pods of a manifest of examples/deploy as processes, and replaces one as a rollout does.
 
-Each has the manifest's command, arguments, environment and user, a network of its own with the NetworkPolicy as its firewall, the key
+Each has the manifest's command, arguments, environment and user, a separate network with the NetworkPolicy as its firewall, the key
 behind a secret's symbolic links, and the kubelet's resolv.conf. It needs root.
 
-With --image, the machine is taken to be quiet. Then all pods are replaced, each must end well within its grace period, and what was
+With --image, the machine is taken to be quiet. Then all pods are replaced, each must exit successfully within its grace period, and what was
 written before must have survived.
 """
 import argparse
@@ -60,16 +60,16 @@ class Workload:
         resolver.unlink(missing_ok=True)
         resolver.write_text(f"search {NAMESPACE}.svc.cluster.local svc.cluster.local cluster.local\nnameserver {NODE}\noptions ndots:5\n")
         (mount,), (volume,) = self.container["volumeMounts"], self.spec["volumes"]
-        folder = pathlib.Path("/run" + mount["mountPath"])
-        shutil.rmtree(folder, ignore_errors=True)
-        (folder / "..1").mkdir(parents=True)
-        (folder / "..data").symlink_to("..1")
+        directory = pathlib.Path("/run" + mount["mountPath"])
+        shutil.rmtree(directory, ignore_errors=True)
+        (directory / "..1").mkdir(parents=True)
+        (directory / "..data").symlink_to("..1")
         for name in "cluster.key", "control-token", "read-token":
-            secret = folder / "..1" / name
+            secret = directory / "..1" / name
             secret.write_text(secrets.token_hex(32) + "\n")
             secret.chmod(volume["secret"]["defaultMode"])
             os.chown(secret, 0, self.spec["securityContext"]["fsGroup"])
-            (folder / name).symlink_to(f"..data/{name}")
+            (directory / name).symlink_to(f"..data/{name}")
         if self.root == "/":
             run("mount --bind /run/etc /etc")
         else:
@@ -146,17 +146,17 @@ class Pod:
 
 class CacheClient:
     @staticmethod
-    def ask(pod, request):
+    def send(pod, request):
         with contextlib.suppress(OSError), socket.create_connection((pod.ip, pod.workload.client_port()), 30) as connection:
             connection.sendall(request.encode() + b"\r\nquit\r\n")
             return connection.makefile().read()
         return ""
 
     def write(self, pod, key):
-        return "STORED" in self.ask(pod, f"set {key} 0 0 5\r\nanvil")
+        return "STORED" in self.send(pod, f"set {key} 0 0 5\r\nanvil")
 
     def has(self, pod, key):
-        return "anvil" in self.ask(pod, f"get {key}")
+        return "anvil" in self.send(pod, f"get {key}")
 
 
 class TenantClient:
@@ -178,24 +178,24 @@ class TenantClient:
 
 def start_database(cleanup):
     database = servers.Postgres(cleanup, "-h", NODE)
-    pathlib.Path(database.folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
+    pathlib.Path(database.directory, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
     database.query(f"ALTER ROLE test PASSWORD '{DATABASE['PGPASSWORD']}'; SELECT pg_reload_conf();"
                    + (servers.OPERATIONS.parent / "services/tenant_service/schema.sql").read_text())
 
 
-def wait_until_well(workload):
+def wait_until_healthy(workload):
     """Checks four times a second at most, since each check starts a process."""
     pods = list(workload.pods.values())
     wait_until(lambda: time.sleep(0.2) or all(pod.is_ready() for pod in pods), "all pods are ready")
     member_count = re.compile(rf"^lifering_members_alive {len(pods)}$", re.M)
     wait_until(lambda: time.sleep(0.2) or member_count.search(get(f"http://{pods[0].ip}:7947/metrics")), "they are one cluster")
-    wait_until(lambda: time.sleep(0.2) or pods[0].execute("lifering", "status") == 0, "lifering status is well")
+    wait_until(lambda: time.sleep(0.2) or pods[0].execute("lifering", "status") == 0, "lifering status reports a healthy cluster")
 
 
 def check(workload, client, is_quiet):
     for name in workload.names:
         Pod(workload, name)
-    wait_until_well(workload)
+    wait_until_healthy(workload)
 
     first = workload.pods[workload.names[0]]
     declared = ports_of(workload.container["ports"], "containerPort")
@@ -210,10 +210,10 @@ def check(workload, client, is_quiet):
     for name in reversed(workload.names if is_quiet else workload.names[-1:]):
         code, seconds = workload.pods[name].stop()
         print(f"{name} has ended with {code} after {seconds:.1f} s", flush=True)
-        assert code in (0, 1)  # On a busy machine, a hand-over may miss its deadline.
+        assert code in (0, 1)  # On a busy machine, a handoff may miss its deadline.
         assert not is_quiet or code == 0 and seconds < workload.spec["terminationGracePeriodSeconds"]
         Pod(workload, name)
-        wait_until_well(workload)
+        wait_until_healthy(workload)
     assert not is_quiet or all(client.has(workload.pods[workload.names[0]], key) for key in keys), "the rollout has lost data"
 
 
@@ -221,7 +221,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("manifest", help="the name of a file in examples/deploy")
     source = parser.add_mutually_exclusive_group(required=True)
-    source.add_argument("--image", metavar="FOLDER", help="the root folder of the image")
+    source.add_argument("--image", metavar="DIRECTORY", help="the root directory of the image")
     source.add_argument("--programs", nargs="+", default=[], help="the programs that the image would have")
     arguments = parser.parse_args()
     namespaces.isolate("nft", "curl")

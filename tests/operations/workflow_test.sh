@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Checks the workflows of .github with actionlint.
 #
-#   workflow_test.sh FOLDER
+#   workflow_test.sh DIRECTORY
 #
-# If actionlint isn't on the PATH, it is installed from conda-forge into FOLDER.
+# If actionlint isn't on the PATH, it is installed from conda-forge into DIRECTORY.
 set -euo pipefail
 
 PATH=$PATH:$1/bin

@@ -37,7 +37,7 @@ foreach(class Postgres Kubernetes Etcd)
     target_link_libraries(store_client PRIVATE lifering::${store})
     store_tests(${store} ${class} "")
     store_tests(${store} ${class}Timeouts .timeouts)
-    # The lock keeps two tests from installing the servers into one folder at the same time.
+    # The lock keeps two tests from installing the servers into one directory at the same time.
     store_tests(${store} ${class}Servers .servers RESOURCE_LOCK ${store})
   endif()
 endforeach()

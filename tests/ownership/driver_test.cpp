@@ -1,5 +1,5 @@
 // The I/O driver of lifering::ownership gives its state machines each input and option, and
-// performs each of their effects. The simulator has an I/O driver of its own, so it can't show
+// performs each of their effects. The simulator has a separate I/O driver, so it can't show
 // that.
 #include <atomic>
 #include <ctime>
@@ -13,17 +13,17 @@
 #include "support/catch.hpp"
 #include "support/thrown_by.hpp"
 
-namespace lifering_test::tenants::shell {
+namespace lifering_test::tenants::driver {
 namespace {
 
-bool comes_to_hold(test_member& member, const std::string& key) {
-  return eventually([&] { return bool(member.keys->enter(key).value.guard); }, patience);
+bool eventually_holds(test_member& member, const std::string& key) {
+  return eventually([&] { return bool(member.keys->enter(key).value.guard); }, long_timeout);
 }
 
 /// A ring is published a moment before its members, and a member without a lease is in neither.
-bool comes_to_pin(test_member& asker, const std::string& to) {
-  const lifering::routing pins(asker.member, "ownership");
-  return eventually([&] { return bool(pins.pin("key", to, patience)); }, patience);
+bool eventually_pins(test_member& requester, const std::string& to) {
+  const lifering::routing pins(requester.member, "ownership");
+  return eventually([&] { return bool(pins.pin("key", to, long_timeout)); }, long_timeout);
 }
 
 /// Adds services until the member has no room for another.
@@ -43,17 +43,20 @@ TEST_CASE("a new member waits for one lease, and its fencing tokens begin at the
   world here;
   const std::uint64_t began = wall_clock();
   test_member a(here, "a", {}, {.lease = 700ms});
-  const std::uint64_t term = a.keys->enter("key", patience).or_throw().guard->fencing_token() >> 20;
+  const std::uint64_t term =
+      a.keys->enter("key", long_timeout).or_throw().guard->fencing_token() >> 20;
   CHECK(wall_clock() >= began + 700);
   CHECK(term >= began);
   CHECK(term <= wall_clock());
 }
 
-TEST_CASE("a key's job is stopped and its state is destroyed, however its tenure ends") {
+TEST_CASE(
+    "a key's job is stopped and its state is destroyed after deactivation, idleness, loss or a "
+    "leave") {
   const std::string end = GENERATE("deactivate", "idle", "loss", "leave");
   CAPTURE(end);
   world here;
-  std::atomic<int> running = 0, stopped_untold = 0;
+  std::atomic<int> running = 0, stopped_without_request = 0;
   std::atomic<bool> is_destroyed = false;
   std::optional<test_member> a;
   const auto acquire = [&](const tenure& held) {
@@ -63,37 +66,37 @@ TEST_CASE("a key's job is stopped and its state is destroyed, however its tenure
     });
   };
   const auto stop = [&](const tenure& held) {
-    stopped_untold += !held.stop_token().stop_requested();
+    stopped_without_request += !held.stop_token().stop_requested();
     --running;
   };
-  const auto link = here.store->connect();
-  here.store_of_next = link;
+  const auto connection = here.store->connect();
+  here.store_of_next = connection;
   a.emplace(
       here, "a", lifering::ownership_handlers{acquire, {}, [&](auto&) { ++running; }, stop},
       lifering::ownership_options{.lease = 500ms, .idle_timeout = end == "idle" ? 10ms : 0ms});
-  REQUIRE(a->keys->enter("key", patience));
+  REQUIRE(a->keys->enter("key", long_timeout));
   if (end == "deactivate") CHECK(a->keys->deactivate("key"));
-  if (end == "leave") static_cast<void>(a->member.leave(patience));
+  if (end == "leave") static_cast<void>(a->member.leave(long_timeout));
   if (end == "loss") {
-    link->stop();
+    connection->stop();
     here.store_of_next = here.store;
     test_member b(here, "b", {});
-    CHECK(comes_to_hold(b, "key"));
-    link->start();
+    CHECK(eventually_holds(b, "key"));
+    connection->start();
   }
-  CHECK(eventually([&] { return is_destroyed.load(); }, patience));
+  CHECK(eventually([&] { return is_destroyed.load(); }, long_timeout));
   CHECK(running == 0);
-  CHECK(stopped_untold == 0);
+  CHECK(stopped_without_request == 0);
   CHECK((a->metric("lost_total") > 0) == (end == "loss"));
 }
 
-TEST_CASE("an outage leaves the member ready, keeps its keys, and stops their jobs meanwhile") {
+TEST_CASE("during a store outage a member stays ready and keeps its keys, but stops their jobs") {
   world here;
   auto handlers = here.handlers_of("a");
   handlers.start = [&](const tenure&) { here.journal.sink()(0, "start"); };
   handlers.stop = [&](const tenure&) { here.journal.sink()(0, "stop"); };
   test_member a(here, "a", handlers);
-  const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
+  const lifering::guard guard = a.keys->enter("key", long_timeout).or_throw().guard;
   const std::stop_token first = guard->stop_token();
   REQUIRE(eventually([&] { return a.report().available; }));
   here.store->stop();
@@ -103,7 +106,7 @@ TEST_CASE("an outage leaves the member ready, keeps its keys, and stops their jo
   CHECK(eventually([&] { return a.metric("serving") == 0 && first.stop_requested(); }));
   CHECK(a.report().available);
   here.store->start();
-  const lifering::guard later = a.keys->enter("key", patience).or_throw().guard;
+  const lifering::guard later = a.keys->enter("key", long_timeout).or_throw().guard;
   CHECK(later->fencing_token() == guard->fencing_token());
   CHECK(eventually([&] { return guard->valid() && !guard->stop_token().stop_requested(); }));
   CHECK(a.metric("lost_total") == 0);
@@ -112,7 +115,7 @@ TEST_CASE("an outage leaves the member ready, keeps its keys, and stops their jo
   CHECK(called == lines{"a acquire", "start", "stop", "start"});
 }
 
-TEST_CASE("a member is degraded while a job doesn't start") {
+TEST_CASE("a member is degraded while the `start` handler of a job fails") {
   world here;
   std::atomic<bool> fails = true;
   const auto start = [&](const tenure&) {
@@ -143,9 +146,9 @@ TEST_CASE("a handler's error reaches the caller with its code, however it is rep
   };
   test_member a(here, "a", {.acquire = acquire});
   for (const char* key : {"code", "result", "late"})
-    CHECK(a.keys->enter(key, patience).error == full);
+    CHECK(a.keys->enter(key, long_timeout).error == full);
   for (const char* key : {"no code", "number"})
-    CHECK(a.keys->enter(key, patience).error == std::errc::io_error);
+    CHECK(a.keys->enter(key, long_timeout).error == std::errc::io_error);
   CHECK(a.keys->status().acquired == 0);
 }
 
@@ -156,19 +159,19 @@ TEST_CASE("`release` is not called if the lease has ended while the job was bein
     auto handlers = here.handlers_of("a");
     handlers.stop = [&](const tenure& held) {
       here.store->stop();
-      static_cast<void>(eventually([&] { return !held.valid(); }, patience));
+      static_cast<void>(eventually([&] { return !held.valid(); }, long_timeout));
     };
     test_member a(here, "a", handlers);
-    REQUIRE(a.keys->enter("key", patience));
+    REQUIRE(a.keys->enter("key", long_timeout));
     const std::error_code error = a.member.leave(2s).error;
     CHECK((error == errc::keys_lost || error == errc::timed_out));
-    CHECK(!here.journal.says("a release"));
+    CHECK(!here.journal.contains("a release"));
     here.store->start();
     return error == errc::keys_lost;
   }));
 }
 
-TEST_CASE("a guard that outlasts release_timeout is invalid before `release` is called") {
+TEST_CASE("a guard that exceeds release_timeout is invalid before `release` is called") {
   world here;
   lifering::guard late;
   std::atomic<bool> was_valid = false, could_write = false;
@@ -177,16 +180,16 @@ TEST_CASE("a guard that outlasts release_timeout is invalid before `release` is 
     could_write = held.valid();
   };
   test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 200ms});
-  late = a.keys->enter("key", patience).or_throw().guard;
+  late = a.keys->enter("key", long_timeout).or_throw().guard;
   CHECK(a.keys->deactivate("key"));
-  CHECK(eventually([&] { return a.keys->status().active_keys == 0; }, patience));
+  CHECK(eventually([&] { return a.keys->status().active_keys == 0; }, long_timeout));
   CHECK(!was_valid);
   CHECK(late->stop_token().stop_requested());
   // A stall may invalidate the tenure of any one `release`.
   CHECK(eventually([&] { return a.keys->enter("k") && a.keys->deactivate("k") && could_write; }));
 }
 
-TEST_CASE("max_threads calls of `acquire` run at once") {
+TEST_CASE("at most max_threads calls of `acquire` run concurrently") {
   world here;
   std::atomic<int> calls = 0;
   std::promise<void> unblock;
@@ -198,22 +201,22 @@ TEST_CASE("max_threads calls of `acquire` run at once") {
                 {.lease = 500ms, .handler_timeout = 1h, .max_threads = 2});
   for (const char* key : {"1", "2", "3", "4"})
     CHECK(a.keys->keep_active(key));
-  CHECK(eventually([&] { return calls >= 2; }, patience));
+  CHECK(eventually([&] { return calls >= 2; }, long_timeout));
   CHECK(!a.keys->enter("5", 50ms));
   CHECK(calls == 2);
   unblock.set_value();
 }
 
-TEST_CASE("a handler that misses handler_timeout is named, and told to stop") {
+TEST_CASE("a handler that exceeds handler_timeout is reported as stuck, and gets a stop request") {
   world here;
   std::promise<void> unblock;
   const auto acquire = [blocker = unblock.get_future().share()](const tenure& held) {
     blocker.wait();
-    static_cast<void>(eventually([&] { return held.stop_token().stop_requested(); }, patience));
+    static_cast<void>(eventually([&] { return held.stop_token().stop_requested(); }, long_timeout));
   };
   test_member a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 100ms});
   CHECK(a.keys->keep_active("key"));
-  CHECK(eventually([&] { return here.log.says("\"key\" is stuck"); }, 20s));
+  CHECK(eventually([&] { return here.log.contains("\"key\" is stuck"); }, 20s));
   CHECK(eventually([&] {
     const lifering::component_report report = a.report();
     return !report.settled_in && a.metric("stuck_keys") == 1 &&
@@ -223,48 +226,49 @@ TEST_CASE("a handler that misses handler_timeout is named, and told to stop") {
   CHECK(eventually([&] { return a.keys->status().stuck_keys == 0; }, 20s));
 }
 
-TEST_CASE("a key follows pins, weights and phases, and leaves a member that has lost the store") {
+TEST_CASE("a key moves after a pin, a drain, a weight change, and its holder's loss of the store") {
   world here;
   const lifering::ownership_options settings{.shard_bits = 4, .lease = 1500ms};
-  const auto link_of_a = here.store->connect();
+  const auto connection_of_a = here.store->connect();
   std::atomic<int> notifications = 0;
   test_member b(here, "b", {}, settings);
-  here.store_of_next = link_of_a;
+  here.store_of_next = connection_of_a;
   test_member a(here, "a", {}, settings);
   lifering::messenger(b.member).on_query("lifering.leases.ownership",
                                          [&](auto&) { ++notifications; });
-  REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
+  REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, long_timeout));
   const auto moves = [&](test_member& from, test_member& to) {
-    return comes_to_hold(to, "key") && eventually([&] {
+    return eventually_holds(to, "key") && eventually([&] {
              const auto holder = from.keys->enter("key").value.holder;
              return holder && holder->name == to.member.name();
            });
   };
-  REQUIRE(comes_to_pin(a, "b"));
+  REQUIRE(eventually_pins(a, "b"));
   CHECK(moves(a, b));
-  REQUIRE(comes_to_pin(a, "a"));
+  REQUIRE(eventually_pins(a, "a"));
   CHECK(moves(b, a));
   a.member.drain();
   CHECK(moves(a, b));
   CHECK(eventually([&] { return a.report().settled_in == lifering::member_phase::draining; }));
   CHECK(eventually([&] { return notifications > 0; }));
   a.member.serve();
-  REQUIRE(lifering::routing(a.member, "ownership").unpin("key", patience));
+  REQUIRE(lifering::routing(a.member, "ownership").unpin("key", long_timeout));
   b.member.update({.weight = 0});
-  CHECK(eventually([&] { return a.keys->status().shards == 16; }, patience));
+  CHECK(eventually([&] { return a.keys->status().shards == 16; }, long_timeout));
   CHECK(eventually([&] { return b.keys->status().serving && !b.report().holds_lease; }));
 
-  const lifering::guard last = a.keys->enter("key", patience).or_throw().guard;
-  link_of_a->stop();
+  const lifering::guard last = a.keys->enter("key", long_timeout).or_throw().guard;
+  connection_of_a->stop();
   b.member.update({.weight = 1});
-  CHECK(comes_to_hold(b, "key"));
+  CHECK(eventually_holds(b, "key"));
   CHECK(!last->valid());
   CHECK(eventually([&] { return b.keys->status().members == 1; }));
-  CHECK(eventually([&] { return here.log.says("info ownership: Revoked the expired lease of"); }));
-  link_of_a->start();
+  CHECK(eventually(
+      [&] { return here.log.contains("info ownership: Revoked the expired lease of"); }));
+  connection_of_a->start();
 }
 
-TEST_CASE("a notification makes a member read the store at once") {
+TEST_CASE("a notification makes a member read the store immediately") {
   world here;
   test_member a(here, "a", {}, {.lease = 1min});
   CHECK(eventually([&] {
@@ -273,7 +277,7 @@ TEST_CASE("a notification makes a member read the store at once") {
   }));
 }
 
-TEST_CASE("a member that can't reach a holder by gossip is degraded, and names it") {
+TEST_CASE("a member that can't reach a holder by gossip is degraded, and reports that holder") {
   world here, there;
   there.store_of_next = here.store;
   test_member a(here, "a", {});
@@ -286,7 +290,9 @@ TEST_CASE("a member that can't reach a holder by gossip is degraded, and names i
   CHECK(eventually([&] { return !a.report().degraded; }));
 }
 
-TEST_CASE("a key whose release fails in a drain is named, and so is the member that it waits for") {
+TEST_CASE(
+    "if `release` fails during a drain, the holder reports the key, and its peer reports the "
+    "holder") {
   world here;
   std::atomic<bool> fails = true;
   const auto release = [&](const tenure&) {
@@ -294,9 +300,9 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   };
   const lifering::ownership_options settings{.lease = long_lease, .release_timeout = 100ms};
   test_member a(here, "a", {.release = release}, settings), b(here, "b", {}, settings);
-  REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
-  REQUIRE(comes_to_pin(a, "a"));
-  REQUIRE(comes_to_hold(a, "key"));
+  REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, long_timeout));
+  REQUIRE(eventually_pins(a, "a"));
+  REQUIRE(eventually_holds(a, "key"));
   a.member.drain();
   CHECK(eventually(
       [&] { return a.report().summary.ends_with("release handler failed for \"key\""); }));
@@ -313,45 +319,46 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   fails = false;
 }
 
-TEST_CASE("a member on a copy of the store learns that from the answers of the holder") {
+TEST_CASE("a member that uses a copy of the store detects that by querying the holder") {
   world here;
   test_member a(here, "a", {});
-  REQUIRE(comes_to_hold(a, "key"));
-  const auto head = here.store->get(group_in_store, {"head"}, patience);
+  REQUIRE(eventually_holds(a, "key"));
+  const auto head = here.store->get(group_in_store, {"head"}, long_timeout);
   REQUIRE(head.value.size() == 1);
   here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
-  REQUIRE(here.store_of_next->write(group_in_store, {"head", "", head.value[0].value}, patience));
+  REQUIRE(
+      here.store_of_next->write(group_in_store, {"head", "", head.value[0].value}, long_timeout));
   test_member b(here, "b", {});
   CHECK(eventually(
       [&] { return b.keys->status().error_message.find("different copies") != std::string::npos; },
-      patience));
+      long_timeout));
 }
 
-TEST_CASE("a member gives way three probe intervals after the outage that gossip tolerates",
+TEST_CASE("an isolated member hands off its shards three probe intervals after tolerated_outage",
           "[long]") {
-  const auto time_to_give_way = [] {
-    world here;  // A member knows that it is isolated after 12 s of silence.
+  const auto time_to_hand_off = [] {
+    world here;  // A member knows that it is isolated after 12 s without a packet.
     here.protocol.probe_interval = 4s;
     here.protocol.probe_timeout = 2s;
     here.protocol.tolerated_outage = 12s;
     here.protocol.suspicion_multiplier = 1;
     here.protocol.suspicion_max_timeout_multiplier = 1;
     test_member a(here, "a", {}, {}), b(here, "b", {}, {}), c(here, "c", {}, {});
-    REQUIRE(eventually([&] { return c.keys->status().members == 3; }, patience));
-    REQUIRE(c.keys->wait_balanced(patience));
+    REQUIRE(eventually([&] { return c.keys->status().members == 3; }, long_timeout));
+    REQUIRE(c.keys->wait_balanced(long_timeout));
     here.network.partition({"c"});
     const auto began = std::chrono::steady_clock::now();
-    CHECK(eventually([&] { return !c.report().available; }, patience));
+    CHECK(eventually([&] { return !c.report().available; }, long_timeout));
     const auto took = std::chrono::steady_clock::now() - began;
     CHECK(c.keys->status().shards == 0);
-    CHECK(took > 17s);  // The 24 s count from the last packet that it has heard.
+    CHECK(took > 17s);  // The 24 s count from the last packet that it has received.
     return took;
   };
-  // After the 24 s, the hand-over through the store takes up to one lease of 4 s.
-  CHECK(is_once_quicker_than(29s, time_to_give_way));
+  // After the 24 s, the handoff through the store takes up to one lease of 4 s.
+  CHECK(best_time_is_below(29s, time_to_hand_off));
 }
 
-TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
+TEST_CASE("the destructor waits for the callbacks of the pending calls that it fails") {
   world here;
   here.store->stop();
   std::atomic<bool> has_returned = false;
@@ -364,7 +371,9 @@ TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
   CHECK(has_returned);
 }
 
-TEST_CASE("an object that is destroyed or can't be announced leaves nothing in its member") {
+TEST_CASE(
+    "an object that is destroyed or fails to construct leaves no metrics or reports in its "
+    "member") {
   world here;
   test_member a(here, "a", {});
   a.keys.reset();
@@ -377,18 +386,18 @@ TEST_CASE("an object that is destroyed or can't be announced leaves nothing in i
   CHECK(host.component_reports().empty());
 }
 
-TEST_CASE("an announcement that has outgrown the member's services is logged") {
+TEST_CASE("an error is logged if the announcement doesn't fit into the member's services") {
   world here;
   here.store->stop();
   test_member a(here, "a", {});
   fill_services(a.member);
   here.store->start();
   CHECK(eventually(
-      [&] { return here.log.says("error ownership: Failed to advertise this member"); }));
+      [&] { return here.log.contains("error ownership: Failed to advertise this member"); }));
 }
 
 // The driver also polls four times a second. If it waited for that, ten steps would take 2.5 s.
-TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sleep") {
+TEST_CASE("the threads wake immediately for a deadline or a change, and otherwise sleep") {
   world here;
   here.placement.segments = 10;  // Under a sanitizer, a full-size ring takes a step's whole time.
   test_member a(here, "a", {}, {.shard_bits = 2, .lease = 2s});
@@ -407,8 +416,8 @@ TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sl
     CHECK(eventually([&] { return a.keys->status().shards == (drains ? 0U : 4U); }));
   };
   CHECK(eventually([&] { return time_of_ten(time_out) < 1s; }));
-  REQUIRE(a.keys->wait_balanced(patience));
-  CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, patience));
+  REQUIRE(a.keys->wait_balanced(long_timeout));
+  CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, long_timeout));
   CHECK(eventually([] {
     const std::clock_t before = std::clock();
     std::this_thread::sleep_for(300ms);
@@ -416,14 +425,14 @@ TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sl
   }));
 }
 
-TEST_CASE("the metrics are the counters of the status") {
+TEST_CASE("the metrics match the counters in the status") {
   world here;
   const auto acquire = [](const tenure& held) {
     if (held.key().starts_with("bad")) throw std::runtime_error("no such key");
   };
   test_member a(here, "a", {.acquire = acquire}, {.shard_bits = 4, .lease = 500ms});
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "bad 1", "bad 2", "bad 3"})
-    static_cast<void>(a.keys->enter(key, patience));
+    static_cast<void>(a.keys->enter(key, long_timeout));
   for (const char* key : {"1", "2"})
     CHECK(a.keys->deactivate(key));
   CHECK(eventually([&] {
@@ -438,4 +447,4 @@ TEST_CASE("the metrics are the counters of the status") {
 }
 
 }  // namespace
-}  // namespace lifering_test::tenants::shell
+}  // namespace lifering_test::tenants::driver

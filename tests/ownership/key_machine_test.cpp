@@ -12,32 +12,31 @@ namespace {
 const std::vector<std::string> no_errors;
 
 /// Makes one handler of one key behave differently.
-void misbehave(simulator& world, handler_kind kind, const std::string& key,
-               handler_behaviour does) {
+void misbehave(simulator& world, handler_kind kind, const std::string& key, handler_behavior does) {
   const bool is_of_job = kind == handler_kind::start || kind == handler_kind::stop;
   (is_of_job ? world.job_control : world.application) = [=](handler_kind called, const auto& with) {
-    return called == kind && with == key ? does : handler_behaviour{};
+    return called == kind && with == key ? does : handler_behavior{};
   };
 }
 
 /// Each call of `release` takes that long on one of so many connections, in the order of the calls.
-/// Only the changed keys are stored. For the others it returns at once.
+/// Only the changed keys are stored. For the others it returns immediately.
 void store_through_pool(simulator& world, std::size_t connections, duration each,
                         unsigned changed_percent = 100) {
   world.application = [=, &world, free_at = std::vector<duration>(connections),
                        next = std::size_t{0}](handler_kind kind, const std::string&) mutable {
-    if (kind != handler_kind::release) return handler_behaviour{};
-    if (!world.random.chance(changed_percent, 100)) return handler_behaviour{100us};
+    if (kind != handler_kind::release) return handler_behavior{};
+    if (!world.random.chance(changed_percent, 100)) return handler_behavior{100us};
     duration& end = free_at[next++ % free_at.size()];
     end = std::max(end, world.now()) + each;
-    return handler_behaviour{end - world.now()};
+    return handler_behavior{end - world.now()};
   };
 }
 
-/// The `release` of each key does what `of` says for the key's number.
-void release_as(simulator& world, std::function<handler_behaviour(int)> of) {
+/// The `release` of each key does what `of` returns for the key's number.
+void release_as(simulator& world, std::function<handler_behavior(int)> of) {
   world.application = [of](handler_kind kind, const std::string& key) {
-    return kind == handler_kind::release ? of(std::stoi(key.substr(4))) : handler_behaviour{};
+    return kind == handler_kind::release ? of(std::stoi(key.substr(4))) : handler_behavior{};
   };
 }
 
@@ -47,8 +46,9 @@ duration time_to_leave(simulator& world, simulator::process& leaver,
   return world.run_until([&] { return leaver.shards.has_left(); });
 }
 
-TEST_CASE("a leave with many keys takes the time of the database, and a key waits only briefly",
-          "[long]") {
+TEST_CASE(
+    "a leave with many keys takes only as long as the database needs, and requests wait briefly",
+    "[long]") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 6'000 : 30'000);
   simulator::process& leaver = *world.start_group(2, {.shard_bits = 9}).front();
@@ -62,7 +62,7 @@ TEST_CASE("a leave with many keys takes the time of the database, and a key wait
   CHECK(world.clients.longest_wait < 300ms);
 }
 
-TEST_CASE("a move keeps a slow database busy, but lets no long queue form there") {
+TEST_CASE("a handoff keeps a slow database busy without building a long queue") {
   const bool leaves = GENERATE(true, false);
   const int changed_percent = GENERATE(100, 20);
   CAPTURE(leaves, changed_percent);
@@ -85,7 +85,9 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
   CHECK(world.clients.longest_wait < (leaves ? 4s : 2500ms));
 }
 
-TEST_CASE("a leave loses no key whose release waits for its turn for longer than release_timeout") {
+TEST_CASE(
+    "a leave loses no key even if `release` queues in the database for longer than "
+    "release_timeout") {
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   store_through_pool(world, 1, 1s);
@@ -93,7 +95,8 @@ TEST_CASE("a leave loses no key whose release waits for its turn for longer than
   CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
-TEST_CASE("a leave makes many calls at once if each takes long, but none waits for another") {
+TEST_CASE(
+    "a leave runs many `release` calls concurrently if they are slow but don't delay each other") {
   const int changed_percent = GENERATE(100, 50);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
@@ -102,7 +105,8 @@ TEST_CASE("a leave makes many calls at once if each takes long, but none waits f
   CHECK(time_to_leave(world, only) < 13s);
 }
 
-TEST_CASE("when a leave floods a slow database, the warning about stuck keys names max_threads") {
+TEST_CASE(
+    "when a leave overloads a slow database, the warning about stuck keys mentions max_threads") {
   const std::size_t keys = GENERATE(1U, 1000U);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", static_cast<int>(keys));
@@ -116,11 +120,11 @@ TEST_CASE("when a leave floods a slow database, the warning about stuck keys nam
         (keys > 1));
 }
 
-TEST_CASE("a leave makes max_threads calls at once, however uneven they are") {
+TEST_CASE("a leave runs max_threads `release` calls concurrently, even if their durations vary") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 1000);
   simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();
-  release_as(world, [](int key) { return handler_behaviour{30ms * (2 + key * 7919 % 197)}; });
+  release_as(world, [](int key) { return handler_behavior{30ms * (2 + key * 7919 % 197)}; });
   std::size_t most = 0;
   world.leave(only);
   world.run_until([&] {
@@ -131,7 +135,7 @@ TEST_CASE("a leave makes max_threads calls at once, however uneven they are") {
   CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
-TEST_CASE("a leave stores every key whose database has the time for it, whatever the others do",
+TEST_CASE("a leave releases every healthy key, even if `release` fails or hangs for other keys",
           "[long]") {
   with_seeds(12, [](simulator& world) {
     const auto any_of = [&](auto... choices) {
@@ -139,14 +143,14 @@ TEST_CASE("a leave stores every key whose database has the time for it, whatever
     };
     const int keys = any_of(40, 400, is_sanitized ? 1000 : 4000);
     const int one_in = any_of(2, 4, 50);
-    const handler_behaviour sick =
-        any_of(handler_behaviour{2ms, false}, handler_behaviour{3s, false}, handler_behaviour{1h});
+    const handler_behavior faulty =
+        any_of(handler_behavior{2ms, false}, handler_behavior{3s, false}, handler_behavior{1h});
     const duration healthy = any_of(1ms, 20ms, 100ms);
     const std::size_t max_calls = any_of(healthy < 100ms ? 16U : 64U, 256U);
     world.jobs = simulator::numbered("job-", keys);
     auto& only = *world.start_group(1, {.shard_bits = 8, .max_calls = max_calls}).front();
-    release_as(world, [=](int key) { return key % one_in ? handler_behaviour{healthy} : sick; });
-    // Some keys can be tried only when the repeats of the sick ones are under way.
+    release_as(world, [=](int key) { return key % one_in ? handler_behavior{healthy} : faulty; });
+    // Some keys can be tried only when the retries of the faulty ones are under way.
     for (int key = 1; key < 40; key += 8) {
       world.request(only, "job-" + std::to_string(key),
                     [&](auto&, auto&, auto end) { world.after(6s, end); });
@@ -160,7 +164,8 @@ TEST_CASE("a leave stores every key whose database has the time for it, whatever
   });
 }
 
-TEST_CASE("a guard that goes on takes at most half of a short leave, so its key is still stored") {
+TEST_CASE(
+    "a guard that never ends takes at most half of a short leave, so its key is still released") {
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   world.request(only, "job-0", [](auto&, auto&, auto) {});
@@ -170,8 +175,9 @@ TEST_CASE("a guard that goes on takes at most half of a short leave, so its key 
   CHECK(world.lost() == 0);
 }
 
-TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard",
-          "[long]") {
+TEST_CASE(
+    "a leave waits for the slowly closing streams of all shards concurrently, not shard by shard",
+    "[long]") {
   const milliseconds closing = GENERATE(100ms, 2000ms);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 4'000 : 16'000);
@@ -190,7 +196,7 @@ TEST_CASE("streams that need time to close don't slow a leave down by that time 
   CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
-TEST_CASE("a stream is told that its key has to go, and one that ignores that becomes invalid") {
+TEST_CASE("a long-running request gets a stop request when its key must move") {
   traced_simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
@@ -206,23 +212,24 @@ TEST_CASE("a stream is told that its key has to go, and one that ignores that be
   world.run_for(100ms);
   CHECK(held->stop().stop_requested());
   CHECK(holder.shards.held().size() == 1);
-  SECTION("it ends") {
+  SECTION("if the request ends, the key moves immediately") {
     end_stream();
     CHECK(world.settle() < 200ms);
     CHECK(world.clients.errors == no_errors);
   }
-  SECTION("it goes on") {
+  SECTION("if the request continues, its guard becomes invalid after release_timeout") {
     world.run_for(7800ms);
     CHECK((held->are_guards_valid && held->is_live));
     world.run_for(300ms);
     CHECK(!held->are_guards_valid);
     CHECK(holder.shards.has_left());
-    CHECK(holder.has_noticed(notice::kind::guards_overdue));
+    CHECK(holder.has_notice(notice::kind::guards_overdue));
   }
   CHECK(world.lost() == 0);
 }
 
-TEST_CASE("tenants that call each other without a break don't wait for a timeout in a move") {
+TEST_CASE(
+    "a handoff doesn't deadlock if requests for different keys continuously call each other") {
   traced_simulator world(GENERATE(1U, 2U, 3U));
   world.jobs.clear();
   simulator::process& leaver = *world.start_group(3, {.shard_bits = 10}).front();
@@ -240,7 +247,8 @@ TEST_CASE("tenants that call each other without a break don't wait for a timeout
   CHECK(world.clients.longest_wait < 2s);
 }
 
-TEST_CASE("a request that gets in while its shard drains has the whole release_timeout too") {
+TEST_CASE(
+    "a request that is admitted while its shard drains still gets the whole release_timeout") {
   traced_simulator world(GENERATE(1U, 2U, 3U));
   world.start_group(2);
   simulator::process& leaver = *world.holder_of("job-0");
@@ -250,14 +258,14 @@ TEST_CASE("a request that gets in while its shard drains has the whole release_t
   world.run_for(3s);
   CHECK(time_to_leave(world, leaver) < 11s);
   CHECK(world.clients.errors == no_errors);
-  CHECK(!leaver.has_noticed(notice::kind::guards_overdue));
+  CHECK(!leaver.has_notice(notice::kind::guards_overdue));
 }
 
-TEST_CASE("a member that joins while the database is down makes nobody lose a key") {
+TEST_CASE("no key is lost if a member joins while the application's database is down") {
   traced_simulator world(1);
   world.start_group(3);
   world.application = [](handler_kind kind, const std::string&) {
-    return handler_behaviour{.succeeds = kind != handler_kind::release};
+    return handler_behavior{.succeeds = kind != handler_kind::release};
   };
   world.start_clients(world.jobs, 100ms);
   const auto released_before = world.calls(handler_kind::release);
@@ -274,15 +282,15 @@ TEST_CASE("a member that joins while the database is down makes nobody lose a ke
   CHECK(world.clients.longest_wait < 400ms);
 }
 
-TEST_CASE("the jobs of a move that was deferred and undone run again") {
+TEST_CASE("stopped jobs are restarted when a deferred move is canceled") {
   with_seeds(6, [](simulator& world) {
     world.jobs = simulator::numbered("job-", 200);
     world.start_group(3, {.shard_bits = 4});
-    // A guard makes its shard tell all jobs to stop, also those whose release is never tried.
+    // A guard makes its shard request all jobs to stop, also those whose release is never tried.
     world.start_clients(simulator::numbered("job-", 40), 10ms, [&](const std::string&) {
       return [&](auto&, auto&, auto end) { world.after(20ms, end); };
     });
-    release_as(world, [](int) { return handler_behaviour{.succeeds = false}; });
+    release_as(world, [](int) { return handler_behavior{.succeeds = false}; });
     simulator::process& late = world.start("late", {.shard_bits = 4});
     world.run_for(5s + duration(world.random.below(10'000'000'000)));
     world.leave(late);
@@ -292,7 +300,7 @@ TEST_CASE("the jobs of a move that was deferred and undone run again") {
   });
 }
 
-TEST_CASE("a deferred move makes at most three times the usual calls of the store") {
+TEST_CASE("a deferred move causes at most three times the usual number of store requests") {
   const bool drains = GENERATE(true, false);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100);
@@ -308,7 +316,7 @@ TEST_CASE("a deferred move makes at most three times the usual calls of the stor
     return std::ranges::max(calls);
   };
   const std::uint64_t usual = most_calls_in_20_s();
-  release_as(world, [](int) { return handler_behaviour{.succeeds = false}; });
+  release_as(world, [](int) { return handler_behavior{.succeeds = false}; });
   if (drains) group[0]->phase = lifering::member_phase::draining;
   if (!drains) world.start("late");
   world.gossip_soon();
@@ -318,14 +326,14 @@ TEST_CASE("a deferred move makes at most three times the usual calls of the stor
   CHECK(world.clients.errors == no_errors);
 }
 
-TEST_CASE("a release that is slower than release_timeout counts, and its shard moves") {
+TEST_CASE("a `release` that succeeds after release_timeout still lets its shard move") {
   const auto [keys, is_even] = GENERATE(table<int, bool>({{4, true}, {60, true}, {24, false}}));
   CAPTURE(keys, is_even);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", keys);
   simulator::process& source = *world.start_group(1, {.shard_bits = 3}).front();
   release_as(world, [is_even = is_even](int key) {
-    return handler_behaviour{8500ms + (is_even ? 1us * key : 3s * (key % 5))};
+    return handler_behavior{8500ms + (is_even ? 1us * key : 3s * (key % 5))};
   });
   world.start_clients(world.jobs, 200ms);
   source.phase = lifering::member_phase::draining;
@@ -335,7 +343,8 @@ TEST_CASE("a release that is slower than release_timeout counts, and its shard m
   if (is_even) CHECK(source.keys.statistics().acquired == world.jobs.size());
 }
 
-TEST_CASE("a key that can't be released doesn't make its neighbours move again and again") {
+TEST_CASE(
+    "a key that can't be released doesn't cause repeated releases of the other keys in its shard") {
   traced_simulator world(1);
   world.start_group(2, {.shard_bits = 1});
   simulator::process& source = *world.holder_of("job-0");
@@ -349,12 +358,12 @@ TEST_CASE("a key that can't be released doesn't make its neighbours move again a
   CHECK(std::ranges::all_of(world.jobs, [&](const auto& job) { return world.holder_of(job); }));
 }
 
-TEST_CASE("a move is deferred at once if each release takes long to fail") {
+TEST_CASE("a move is deferred without quick retries if each `release` is slow to fail") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   world.start_group(1, {.shard_bits = 3});
   world.application = [](handler_kind kind, const std::string&) {
-    return kind == handler_kind::release ? handler_behaviour{3s, false} : handler_behaviour{};
+    return kind == handler_kind::release ? handler_behavior{3s, false} : handler_behavior{};
   };
   world.start_clients(simulator::numbered("job-", 100), 1s);
   world.start("late", {.shard_bits = 3});
@@ -366,12 +375,12 @@ TEST_CASE("a move is deferred at once if each release takes long to fail") {
   CHECK(world.lost() == 0);
 }
 
-TEST_CASE("a database that hangs during a move holds up a few keys, and not more and more") {
+TEST_CASE("if the database hangs during a move, the number of stuck keys stays small") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   simulator::process& source = *world.start_group(1).front();
   world.application = [&](handler_kind kind, const std::string&) {
-    return kind == handler_kind::release ? handler_behaviour{120s, false} : handler_behaviour{};
+    return kind == handler_kind::release ? handler_behavior{120s, false} : handler_behavior{};
   };
   world.start("late");
   world.run_for(120s);
@@ -381,7 +390,8 @@ TEST_CASE("a database that hangs during a move holds up a few keys, and not more
   CHECK(world.lost() == 0);
 }
 
-TEST_CASE("a drain names a key that it can't release, and serves it with a new stop token") {
+TEST_CASE(
+    "a drain reports a key that it can't release, and keeps serving it with a new stop token") {
   traced_simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
@@ -405,21 +415,21 @@ TEST_CASE("a drain names a key that it can't release, and serves it with a new s
   CHECK(holder.keys.unreleased_keys() == std::vector<std::string>{"job-0"});
   CHECK(holder.keys.list_keys(1, world.clock_of(holder)).at(0).stage == "unreleased");
 
-  SECTION("the drain is undone") {
+  SECTION("canceling the drain clears the report") {
     holder.phase = lifering::member_phase::serving;
     world.gossip_soon();
     world.run_for(1s);
     CHECK(holder.keys.unreleased_keys().empty());
     CHECK(world.lost() == 0);
   }
-  SECTION("a leave gives the key up") {
+  SECTION("a leave abandons the key") {
     time_to_leave(world, holder);
-    CHECK(holder.has_noticed(notice::kind::keys_abandoned));
+    CHECK(holder.has_notice(notice::kind::keys_abandoned));
     CHECK(holder.keys.statistics().lost_in_leave == 1);
   }
 }
 
-TEST_CASE("a key that is deactivated is served until its release succeeds, and is not lost") {
+TEST_CASE("a deactivated key is served until its `release` succeeds, and is not lost") {
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
@@ -428,8 +438,8 @@ TEST_CASE("a key that is deactivated is served until its release succeeds, and i
   world.start_clients({"job-0"}, 100ms);
   world.run_for(100s);
   CHECK(only.keys.list_keys(1, world.clock_of(only)).at(0).stage == "unreleased");
-  CHECK(
-      only.keys.trouble(world.clock_of(only)).starts_with("release handler failed for \"job-0\""));
+  CHECK(only.keys.error_message(world.clock_of(only))
+            .starts_with("release handler failed for \"job-0\""));
   world.application = {};
   world.run_for(21s);
   CHECK(only.keys.statistics().released == 1);
@@ -439,7 +449,7 @@ TEST_CASE("a key that is deactivated is served until its release succeeds, and i
   CHECK(world.clients.longest_wait < 20ms);
 }
 
-TEST_CASE("a job whose start fails is stopped, named and started again, and keeps its state") {
+TEST_CASE("a job whose `start` fails is stopped, reported and retried, and keeps its state") {
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::start, "job-0", {.succeeds = false});
@@ -447,29 +457,29 @@ TEST_CASE("a job whose start fails is stopped, named and started again, and keep
   world.run_for(5s);
   world.stores[0].is_down = false;
   world.run_for(30s);
-  CHECK(only.keys.trouble(world.clock_of(only)) ==
+  CHECK(only.keys.error_message(world.clock_of(only)) ==
         "start handler failed for key \"job-0\": the database is down");
   world.request(only, "job-0");
   world.run_for(20ms);
   CHECK(world.clients.errors == std::vector<std::string>{"the database is down"});
-  SECTION("it starts in the end") {
+  SECTION("the job runs once `start` succeeds") {
     world.job_control = {};
     CHECK(world.settle() <= 2100ms);
     CHECK(only.keys.statistics().acquired == world.jobs.size());
   }
-  SECTION("a leave stores it") {
+  SECTION("a leave releases its key") {
     CHECK(time_to_leave(world, only) < 1s);
     CHECK(only.keys.statistics().released == world.jobs.size());
   }
 }
 
-TEST_CASE("a shard with many keys moves although some releases fail by chance") {
+TEST_CASE("a shard with many keys moves although some `release` calls fail randomly") {
   const duration fails_after = GENERATE(2ms, 350ms);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   simulator::process& source = *world.start_group(1, {.shard_bits = 2}).front();
   release_as(world, [&](int) {
-    return world.random.chance(1, 10) ? handler_behaviour{fails_after, false} : handler_behaviour{};
+    return world.random.chance(1, 10) ? handler_behavior{fails_after, false} : handler_behavior{};
   });
   source.phase = lifering::member_phase::draining;
   world.gossip_soon();
@@ -477,7 +487,7 @@ TEST_CASE("a shard with many keys moves although some releases fail by chance") 
   CHECK(source.keys.statistics().acquired < 2 * world.jobs.size());
 }
 
-TEST_CASE("calls of start or stop that hang don't keep other jobs running without a lease") {
+TEST_CASE("hung `start` or `stop` calls don't keep other jobs running after the lease expires") {
   const handler_kind hanging = GENERATE(handler_kind::start, handler_kind::stop);
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1, {.max_calls = 4}).front();
@@ -490,7 +500,7 @@ TEST_CASE("calls of start or stop that hang don't keep other jobs running withou
   world.job_control = [&](handler_kind kind, const std::string&) {
     const bool hangs =
         kind == hanging && (kind == handler_kind::start ? ++starts > 10 : ++stops < 9);
-    return hangs ? handler_behaviour{1h} : handler_behaviour{};
+    return hangs ? handler_behavior{1h} : handler_behavior{};
   };
   world.stores[0].is_down = false;
   world.run_for(2s);
@@ -499,7 +509,7 @@ TEST_CASE("calls of start or stop that hang don't keep other jobs running withou
   CHECK(std::ranges::includes(only.running_handlers, only.running_jobs));
 }
 
-TEST_CASE("a stop that hangs defers the move, and costs no state") {
+TEST_CASE("a hung `stop` defers the move, and no state is lost") {
   traced_simulator world(1);
   simulator::process& source = *world.start_group(1).front();
   misbehave(world, handler_kind::stop, "job-0", {100s});
@@ -512,7 +522,7 @@ TEST_CASE("a stop that hangs defers the move, and costs no state") {
   CHECK(world.lost() == 0);
 }
 
-TEST_CASE("a release that hangs in a drain is waited for, and the rest of its shard is served") {
+TEST_CASE("a drain waits for a hung `release`, and serves the other keys of its shard meanwhile") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 24);
   world.start_group(2, {.shard_bits = 1});
@@ -530,19 +540,19 @@ TEST_CASE("a release that hangs in a drain is waited for, and the rest of its sh
   CHECK(world.clients.longest_wait < 400ms);
 }
 
-TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
+TEST_CASE("during a leave, a failed `release` is retried until the deadline") {
   traced_simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
-  SECTION("all fail or hang until just before the deadline, as in a failover") {
-    const handler_behaviour does = GENERATE(handler_behaviour{5ms, false}, handler_behaviour{18s});
+  SECTION("no key is lost if the database recovers just before the deadline") {
+    const handler_behavior does = GENERATE(handler_behavior{5ms, false}, handler_behavior{18s});
     release_as(world, [=](int) { return does; });
     world.after(18s, [&] { world.application = {}; });
     CHECK(time_to_leave(world, holder) < 18600ms);
     CHECK(holder.keys.statistics().lost_in_leave == 0);
   }
-  SECTION("the database stays down") {
+  SECTION("the key is lost at the deadline if the database stays down") {
     const duration time_limit = GENERATE(2s, 40s);
     const duration took = time_to_leave(world, holder, time_limit);
     CHECK((took >= time_limit && took < time_limit + 600ms));
@@ -557,7 +567,7 @@ TEST_CASE("a leave ends at its deadline if nothing can be released") {
   const std::size_t keys = leaver.keys.statistics().active;
   if (GENERATE(true, false)) {
     world.application = [](handler_kind kind, const std::string&) {
-      return handler_behaviour{.succeeds = kind != handler_kind::release};
+      return handler_behavior{.succeeds = kind != handler_kind::release};
     };
   } else {
     world.stores[0].is_down = true;
@@ -588,7 +598,7 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
   CHECK(only.keys.statistics().lost == 0);
 }
 
-TEST_CASE("a release that an outage overtakes counts if it succeeds, and else the key is served") {
+TEST_CASE("a `release` that ends during a store outage releases the key only if it succeeds") {
   traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.idle_timeout = 1s}).front();
@@ -609,11 +619,11 @@ TEST_CASE("a release that an outage overtakes counts if it succeeds, and else th
   CHECK(only.keys.statistics().lost == 0);
 }
 
-TEST_CASE("any number of hung calls of acquire don't block release, and leave no backlog") {
+TEST_CASE("hung `acquire` calls are limited, don't block `release`, and leave no backlog") {
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   world.application = [](handler_kind, const std::string& key) {
-    return handler_behaviour{key.starts_with("hung") ? duration(300s) : 5ms};
+    return handler_behavior{key.starts_with("hung") ? duration(300s) : 5ms};
   };
   for (int round = 0; round < 8; ++round) {
     for (const std::string& key : simulator::numbered("hung-" + std::to_string(round) + '-', 400))
@@ -626,7 +636,7 @@ TEST_CASE("any number of hung calls of acquire don't block release, and leave no
   CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
-TEST_CASE("after a failed acquire callers get its error, for a pause of at most 2 s") {
+TEST_CASE("after a failed `acquire`, requests get its error until a retry at most 2 s later") {
   traced_simulator world(1);
   world.jobs.clear();
   const simulator::process& only = *world.start_group(1).front();
@@ -637,14 +647,14 @@ TEST_CASE("after a failed acquire callers get its error, for a pause of at most 
   CHECK(world.clients.errors.back() == "the database is down");
   CHECK(world.calls(handler_kind::acquire) <= 16);
   CHECK(world.clients.longest_wait < 10ms);
-  CHECK(only.keys.trouble(world.clock_of(only)).ends_with(": the database is down"));
-  CHECK(only.keys.trouble(world.clock_of(only) + 10s).empty());
+  CHECK(only.keys.error_message(world.clock_of(only)).ends_with(": the database is down"));
+  CHECK(only.keys.error_message(world.clock_of(only) + 10s).empty());
   world.application = {};
   CHECK(world.run_until([&] { return world.clients.served > 0; }) <= 2050ms);
-  CHECK(only.keys.trouble(world.clock_of(only)).empty());
+  CHECK(only.keys.error_message(world.clock_of(only)).empty());
 }
 
-TEST_CASE("a handler that hangs is named after its deadline, and holds up no other key") {
+TEST_CASE("a hung handler is reported as stuck after its deadline, and requests for its key fail") {
   traced_simulator world(1);
   world.start_group(2);
   misbehave(world, handler_kind::acquire, "hung", {.takes = 100s});
@@ -660,7 +670,7 @@ TEST_CASE("a handler that hangs is named after its deadline, and holds up no oth
   world.run_for(10ms);
   CHECK_THAT(world.clients.errors.back(), Catch::Matchers::ContainsSubstring("\"hung\" is stuck"));
 
-  SECTION("it ends after all") {
+  SECTION("the key is served once the handler returns") {
     world.application = {};
     world.run_for(70s);
     world.request(holder, "hung", [](auto&, const tenure_data_ptr& held, auto end) {
@@ -671,16 +681,16 @@ TEST_CASE("a handler that hangs is named after its deadline, and holds up no oth
     CHECK(world.clients.served == 1);
     CHECK(world.lost() == 0);
   }
-  SECTION("its member leaves") {
+  SECTION("a leave doesn't wait for the handler") {
     CHECK(time_to_leave(world, holder) < 1s);
     CHECK(holder.keys.statistics().lost_in_leave == 0);
   }
 }
 
-TEST_CASE("a request is served before a backlog of jobs") {
+TEST_CASE("a key with a waiting request is acquired before a backlog of background jobs") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 5000);
-  world.application = [](handler_kind, const std::string&) { return handler_behaviour{1s}; };
+  world.application = [](handler_kind, const std::string&) { return handler_behavior{1s}; };
   simulator::process& only = world.start("only");
   world.run_for(4500ms);
   world.request(only, "job-4999");
@@ -690,7 +700,7 @@ TEST_CASE("a request is served before a backlog of jobs") {
   CHECK(only.keys.statistics().acquired < 1000);
 }
 
-TEST_CASE("a pin and a claim move a held key, with release and acquire") {
+TEST_CASE("a pin or a claim moves a held key without losing it") {
   traced_simulator world(1);
   const auto group = world.start_group(3);
   for (simulator::process* target : group) {
@@ -706,7 +716,7 @@ TEST_CASE("a pin and a claim move a held key, with release and acquire") {
   CHECK(world.take_longest_gap() <= 100ms);
 }
 
-TEST_CASE("fencing tokens go on rising when a shard has used up its term") {
+TEST_CASE("fencing tokens keep increasing after a shard has used all tokens of its term") {
   traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.tenures_per_term = 3}).front();

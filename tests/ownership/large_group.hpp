@@ -11,7 +11,7 @@
 
 namespace lifering_test::holders {
 
-/// Servers with four cores: a quarter of the processor time that PostgreSQL 15, and kube-apiserver
+/// Servers with four cores: a quarter of the CPU time that PostgreSQL 15, and kube-apiserver
 /// 1.34 with its etcd, took for lists of 100 to 1,000 records.
 inline constexpr server_cost postgres_cost{25us, 175ns, 350ns};
 inline constexpr server_cost kubernetes_cost{875us, 8us, 7us};

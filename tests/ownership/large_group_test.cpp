@@ -13,7 +13,7 @@ namespace large_group_test {
 using process = simulator::process;
 
 /// In a small group every poll may lead to a listing. With this, one in 16 does, as among 1,000.
-const member_options like_a_thousand{.shard_bits = 5, .max_unaffected_listings = 2};
+const member_options large_group_options{.shard_bits = 5, .max_unaffected_listings = 2};
 constexpr int group_size = 30;
 
 process& member_with_shards(simulator& world) {
@@ -22,11 +22,11 @@ process& member_with_shards(simulator& world) {
   return *all.at(world.random.below(all.size()));
 }
 
-void require_no_complaint(simulator& world) {
+void require_no_errors(simulator& world) {
   for (const process* each : world.running()) {
     if (!each->shards.may_take(world.clock_of(*each))) continue;
-    const std::string trouble = each->shards.trouble(world.clock_of(*each));
-    if (!trouble.empty() || each->shards.is_degraded()) FAIL(each->name << ": " << trouble);
+    const std::string error = each->shards.error_message(world.clock_of(*each));
+    if (!error.empty() || each->shards.is_degraded()) FAIL(each->name << ": " << error);
   }
 }
 
@@ -43,15 +43,15 @@ double lists_in_a_rollout(int members, unsigned shard_bits) {
   return static_cast<double>(world.stores[0].load.lists) / 8;
 }
 
-TEST_CASE("the lists for a rollout don't grow with the group", "[long]") {
+TEST_CASE("the number of store listings during a rollout doesn't grow with the group", "[long]") {
   const double small = lists_in_a_rollout(16, 5);
   CHECK(small < 30);
   CHECK(lists_in_a_rollout(64, 7) < 1.5 * small);
 }
 
-TEST_CASE("the unaffected members take turns after every change, and don't fall into step") {
+TEST_CASE("after a change, unaffected members list the store at staggered times") {
   traced_simulator world(1);
-  large_group group(world, group_size, like_a_thousand);
+  large_group group(world, group_size, large_group_options);
   for (int change = 0; change < 2; ++change) {
     world.leave(member_with_shards(world));
     world.run_for(2s);
@@ -63,30 +63,30 @@ TEST_CASE("the unaffected members take turns after every change, and don't fall 
   }
 }
 
-TEST_CASE("in a rollout, outdated lists fail no request and cause no complaint") {
+TEST_CASE("during a rollout, outdated listings fail no request and cause no error report") {
   with_seeds(2, [](simulator& world) {
-    large_group group(world, group_size, like_a_thousand);
+    large_group group(world, group_size, large_group_options);
     world.start_clients(world.jobs, 50ms);
     for (int step = 0; step < 200; ++step) {
       if (step % 10 == 0) group.replace_one();
       group.run_for(100ms);
-      require_no_complaint(world);
+      require_no_errors(world);
     }
     CHECK(group.longest_gap() <= 50ms);
     CHECK(world.clients.errors == std::vector<std::string>{});
     CHECK(world.clients.longest_wait < 300ms);
     world.settle();
-    // The published ring consists of those that say so.
+    // The published ring consists of the members that report being in it.
     for (const process* each : world.running())
       CHECK(each->shards.is_in_ring());
   });
 }
 
-TEST_CASE("while a move is deferred, the requests at unaffected members cause no lists") {
+TEST_CASE("while a move is deferred, requests at unaffected members cause few store listings") {
   traced_simulator world(1);
-  large_group group(world, group_size, like_a_thousand);
+  large_group group(world, group_size, large_group_options);
   world.application = [](handler_kind kind, const std::string&) {
-    return handler_behaviour{5ms, kind != handler_kind::release};
+    return handler_behavior{5ms, kind != handler_kind::release};
   };
   world.holder_of("job-0")->phase = lifering::member_phase::draining;
   world.gossip_soon();
@@ -99,27 +99,30 @@ TEST_CASE("while a move is deferred, the requests at unaffected members cause no
   CHECK(world.stores[0].load.lists <= 8);
 }
 
-TEST_CASE("a crash in a large group is healed in one and a half leases, and then forgotten") {
+TEST_CASE(
+    "a large group recovers from a crash within one and a half leases, and reports no error") {
   with_seeds(3, [](simulator& world) {
-    large_group group(world, group_size, like_a_thousand);
+    large_group group(world, group_size, large_group_options);
     world.start_clients(world.jobs, 200ms);
     world.kill(member_with_shards(world));
     group.run_for(500ms);
-    world.clients = {};  // Gossip has told everybody by now.
+    world.clients = {};  // Gossip has reached all members by now.
     group.run_for(7s);
     CHECK(group.longest_gap() < 6s);
     CHECK(world.clients.errors == std::vector<std::string>{});
-    require_no_complaint(world);
+    require_no_errors(world);
   });
 }
 
-TEST_CASE("a newcomer is watched as soon as it has shards") {
+TEST_CASE(
+    "a new member that loses the store just after acquiring shards has its lease revoked "
+    "promptly") {
   with_seeds(3, [](simulator& world) {
-    large_group group(world, group_size, like_a_thousand);
+    large_group group(world, group_size, large_group_options);
     process& newcomer = group.start();
     newcomer.claims.segments = {0};
     world.run_until([&] { return !newcomer.shards.held().empty(); });
-    newcomer.reaches_store = false;  // Gossip says nothing about that.
+    newcomer.reaches_store = false;  // Gossip doesn't detect that.
     const auto has_record = [&](const auto& each) {
       return each.second.value.find(newcomer.name) != std::string::npos &&
              each.first != group_record_name;
@@ -129,55 +132,57 @@ TEST_CASE("a newcomer is watched as soon as it has shards") {
   });
 }
 
-TEST_CASE("if a leaver's notifications are lost, the others soon notify its successors") {
+TEST_CASE("if a leaving member's notifications are lost, its peers soon notify its successors") {
   with_seeds(3, [](simulator& world) {
-    large_group group(world, group_size, like_a_thousand);
+    large_group group(world, group_size, large_group_options);
     process& leaver = member_with_shards(world);
     leaver.side = 1;
     world.leave(leaver);
     group.run_for(5s);
     CHECK(group.longest_gap() < 2s);
-    CHECK(world.is_whole());
+    CHECK(world.is_converged());
   });
 }
 
-TEST_CASE("a member that leaves before it has its first shard leaves none without a holder") {
+TEST_CASE("if a member leaves before it acquires its first shard, every shard soon has a holder") {
   with_seeds(3, [](simulator& world) {
-    large_group group(world, group_size, like_a_thousand);
-    world.application = [](handler_kind, const std::string&) { return handler_behaviour{200ms}; };
+    large_group group(world, group_size, large_group_options);
+    world.application = [](handler_kind, const std::string&) { return handler_behavior{200ms}; };
     process& newcomer = group.start();
-    newcomer.claims.segments = {shard_of("job-0", like_a_thousand.shard_bits)};
+    newcomer.claims.segments = {shard_of("job-0", large_group_options.shard_bits)};
     newcomer.weight = *lifering::weight::from_thousandths(10);
     world.run_until([&] { return newcomer.shards.is_in_ring(); });
     group.run_for(100ms);
     REQUIRE(newcomer.shards.held().empty());
     world.leave(newcomer);
     world.run_for(150ms);
-    CHECK(world.run_until([&] { return world.is_whole(); }) < 400ms);
+    CHECK(world.run_until([&] { return world.is_converged(); }) < 400ms);
   });
 }
 
-TEST_CASE("a member that can't list is given no shards, although no change had affected it") {
+TEST_CASE("if a shard's successor can't list the store, the shard moves to another member") {
   with_seeds(3, [](simulator& world) {
-    large_group group(world, group_size, like_a_thousand);
+    large_group group(world, group_size, large_group_options);
     process& leaver = member_with_shards(world);
     shard_id id = 0;
     leaver.shards.held().for_each([&](shard_id each) { id = each; });
     const std::string successor = leaver.shards.sessions().preference_list(id).at(1)->record.member;
     for (process* each : world.running())
-      each->hears_lists = each->name != successor;
+      each->receives_lists = each->name != successor;
     world.leave(leaver);
     group.run_for(20s);
     CHECK(group.longest_gap() < 12s);
   });
 }
 
-TEST_CASE("unaffected members give way in three leases if the oldest member moves to a copy") {
+TEST_CASE(
+    "if the oldest member switches to a copy of the store, the rest release their shards in 3 "
+    "leases") {
   with_seeds(3, [](simulator& world) {
-    process& oldest = world.start("oldest", like_a_thousand);
+    process& oldest = world.start("oldest", large_group_options);
     oldest.claims.segments = {0};
     world.run_for(1s);
-    large_group group(world, group_size, like_a_thousand);
+    large_group group(world, group_size, large_group_options);
     world.stores[1].records = world.stores[0].records;
     oldest.store = 1;
     world.tolerates_two_holders_until = duration::max();
@@ -192,7 +197,7 @@ TEST_CASE("unaffected members give way in three leases if the oldest member move
   });
 }
 
-// The faults are those that a group must outlast without a conflict, however large it is.
+// The faults are those that a group must survive without a conflict, however large it is.
 void inject_faults_into_a_rollout(simulator& world, int size, member_options options) {
   const auto any = [&](std::uint64_t bound) { return static_cast<int>(world.random.below(bound)); };
   large_group group(world, size, options);
@@ -216,9 +221,9 @@ void inject_faults_into_a_rollout(simulator& world, int size, member_options opt
         [&] { world.kill(some); },
         [&] { world.freeze(some, 100ms * any(80)); },
         [&] { for_a_while(some.reaches_store, false); },
-        [&] { for_a_while(some.hears_store, false); },
-        [&] { for_a_while(some.hears_lists, false); },
-        [&] { for_a_while(some.hears_notifications, false); },
+        [&] { for_a_while(some.receives_responses, false); },
+        [&] { for_a_while(some.receives_lists, false); },
+        [&] { for_a_while(some.receives_notifications, false); },
         [&] { for_a_while(some.side, 1); },
         [&] { some.weight = 1 + any(3); },
         [&] { world.pin_some_job(some); },
@@ -233,23 +238,23 @@ void inject_faults_into_a_rollout(simulator& world, int size, member_options opt
   world.settle();
   group.run_until_idle();
   group.run_for(5s);
-  CHECK(world.is_whole());
+  CHECK(world.is_converged());
   CHECK(world.clients.errors == std::vector<std::string>{});
-  require_no_complaint(world);
+  require_no_errors(world);
   for (const process* each : world.running()) {
     CHECK(each->shards.is_in_ring());
-    CHECK(!each->has_noticed(notice::kind::conflict));
-    CHECK(!each->has_noticed(notice::kind::store_lost_writes));
+    CHECK(!each->has_notice(notice::kind::conflict));
+    CHECK(!each->has_notice(notice::kind::store_lost_writes));
   }
 }
 
 TEST_CASE("no key has two holders under random faults in a rollout of a large group", "[long]") {
   with_seeds(20, [](simulator& world) {
-    inject_faults_into_a_rollout(world, group_size, like_a_thousand);
+    inject_faults_into_a_rollout(world, group_size, large_group_options);
   });
 }
 
-TEST_CASE("no key has two holders under random faults in a rollout of 130", "[long]") {
+TEST_CASE("no key has two holders under random faults in a rollout of 130 members", "[long]") {
   if (is_sanitized) return;  // It would take minutes, and the smaller group runs the same code.
   with_seeds(
       1, [](simulator& world) { inject_faults_into_a_rollout(world, 130, {.shard_bits = 10}); });

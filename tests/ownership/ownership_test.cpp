@@ -28,38 +28,39 @@ TEST_CASE("leave() and await_agreement() wait for a key's guards and its release
                a.keys->status().shards + b.keys->status().shards == 1024 &&
                b.member.ring("ownership").size() == 2;
       },
-      patience));
+      long_timeout));
   CHECK(lifering::extension(b.member).default_ring() == "ownership");
   std::string key = "k";
   while (!b.member.ring("ownership").owns("a", key))
     key += 'k';
-  CHECK(b.keys->enter(key, patience).or_throw().holder->name == "a");
+  CHECK(b.keys->enter(key, long_timeout).or_throw().holder->name == "a");
 
-  auto entered = a.keys->enter(key, patience).or_throw();
+  auto entered = a.keys->enter(key, long_timeout).or_throw();
   const tenure held = *entered.guard;
   auto gone = std::async(std::launch::async, [&] {
-    if (leaves) return a.member.leave(patience).error;
+    if (leaves) return a.member.leave(long_timeout).error;
     a.member.drain();
-    return a.member.await_agreement(patience).error;
+    return a.member.await_agreement(long_timeout).error;
   });
-  CHECK(eventually([&] { return held.stop_token().stop_requested(); }, patience));
-  CHECK(eventually([&] { return a.keys->status().shards == 1; }, patience));
+  CHECK(eventually([&] { return held.stop_token().stop_requested(); }, long_timeout));
+  CHECK(eventually([&] { return a.keys->status().shards == 1; }, long_timeout));
   CHECK(eventually([&] { return a.keys->status().waiting_for == lifering::member_names{"a"}; },
-                   patience));
+                   long_timeout));
   CHECK(gone.wait_for(50ms) == std::future_status::timeout);
   CHECK(held.valid());
   entered.guard = {};
   CHECK(!gone.get());
   CHECK(!held.valid());
-  CHECK(a.keys->enter(key, patience).or_throw().holder->name == "b");
+  CHECK(a.keys->enter(key, long_timeout).or_throw().holder->name == "b");
   lifering::guard taken;
   CHECK(eventually([&] { return bool(taken = std::move(b.keys->enter(key).value.guard)); },
-                   patience));
+                   long_timeout));
   CHECK(taken->fencing_token() > held.fencing_token());
   CHECK(here.journal.lines() == lines{"a acquire", "a release", "b acquire"});
 }
 
-TEST_CASE("a member is ready once it may take shards, and releases its keys however it ends") {
+TEST_CASE(
+    "a member is ready once it may acquire shards, and releases its keys however it shuts down") {
   world here;
   here.store->stop();
   test_member a(here, "a", here.handlers_of("a"));
@@ -69,19 +70,19 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
   CHECK(timed_out.starts_with("timed out waiting for shards to rebalance"));
   CHECK(timed_out.find(". This member is not serving: ") != std::string::npos);
   here.store->start();
-  REQUIRE(a.keys->wait_balanced(patience));
+  REQUIRE(a.keys->wait_balanced(long_timeout));
   CHECK(a.report().available);
-  REQUIRE(a.keys->enter("key", patience));
+  REQUIRE(a.keys->enter("key", long_timeout));
   SECTION("by leave()") {
-    CHECK(a.member.leave(patience));
-    CHECK(a.keys->enter("key", patience).error == errc::stopped);
-    CHECK(a.keys->wait_balanced(patience).error == errc::stopped);
+    CHECK(a.member.leave(long_timeout));
+    CHECK(a.keys->enter("key", long_timeout).error == errc::stopped);
+    CHECK(a.keys->wait_balanced(long_timeout).error == errc::stopped);
   }
   SECTION("by stop()") {
     a.member.stop();
     CHECK(eventually([&] { return a.keys->status().released == 1; }));
-    lifering::ownership late(a.member, here.store, {}, {.name = "late"});  // It has left at once.
-    CHECK(late.enter("key", patience).error == errc::stopped);
+    lifering::ownership late(a.member, here.store, {}, {.name = "late"});  // It leaves immediately.
+    CHECK(late.enter("key", long_timeout).error == errc::stopped);
     CHECK(lifering::extension(a.member).component_reports().at("late").available);
   }
   SECTION("by the destructor") {
@@ -91,7 +92,7 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
   CHECK(here.journal.lines() == lines{"a acquire", "a release"});
 }
 
-TEST_CASE("the last survivor is ready while it has its lease, although it must not serve alone") {
+TEST_CASE("the last surviving member is ready while it has a lease, even if serve_alone is off") {
   world here;
   auto options = here.network.options("a");
   options.serve_alone = false;
@@ -100,10 +101,11 @@ TEST_CASE("the last survivor is ready while it has its lease, although it must n
   lifering::ownership keys(survivor, here.store, {}, {.lease = 500ms});
   lifering::cluster other(here.network.options("b"));
   other.start();
-  REQUIRE(eventually([&] { return survivor.members().size() == 2; }, patience));
-  REQUIRE(eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, patience));
+  REQUIRE(eventually([&] { return survivor.members().size() == 2; }, long_timeout));
+  REQUIRE(
+      eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, long_timeout));
   here.network.partition({"b"});  // After a crash, the closed port would keep it ready anyway.
-  REQUIRE(eventually([&] { return survivor.members().size() == 1; }, patience));
+  REQUIRE(eventually([&] { return survivor.members().size() == 1; }, long_timeout));
   CHECK(eventually([&] { return survivor.readiness().ready; }));
   here.store->stop();
   CHECK(eventually([&] { return survivor.readiness().reason == "this member is alone"; }));
@@ -125,16 +127,16 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   test_member a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
   for (int i = 0; i < 20; ++i)
     CHECK(a.keys->keep_active("blocks " + std::to_string(i)));
-  CHECK(a.keys->enter("quick", patience));
-  CHECK(a.keys->enter("throws", patience).message == "no database");
-  CHECK(a.keys->enter("forgets", patience).error == errc::canceled);
+  CHECK(a.keys->enter("quick", long_timeout));
+  CHECK(a.keys->enter("throws", long_timeout).message == "no database");
+  CHECK(a.keys->enter("forgets", long_timeout).error == errc::canceled);
   CHECK(a.keys->keep_active("later"));
   const auto done = deferred.get_future().get();
   CHECK(!a.keys->enter("later", 10ms));
   done();
-  CHECK(a.keys->enter("later", patience));
+  CHECK(a.keys->enter("later", long_timeout));
   unblock.set_value();
-  CHECK(eventually([&] { return a.keys->status().acquired == 22; }, patience));
+  CHECK(eventually([&] { return a.keys->status().acquired == 22; }, long_timeout));
   CHECK_THAT(lifering::to_prometheus(lifering::monitor(a.member).stats()),
              Catch::Matchers::ContainsSubstring("ownership_active_keys{group=\"ownership\"} 22"));
   const lifering::held_keys listed = lifering::extension(a.member).list_held_keys(5).at(0);
@@ -144,13 +146,13 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
 using entry_result = lifering::result<lifering::entry>;
 
 /// A callback that can't be copied, and the error that it will get.
-auto noting_error(std::future<std::error_code>& ended) {
+auto recording_error(std::future<std::error_code>& ended) {
   std::promise<std::error_code> promise;
   ended = promise.get_future();
   return [promise = std::move(promise)](auto got) mutable { promise.set_value(got.error); };
 }
 
-bool has_come(const std::future<std::error_code>& ended, std::chrono::milliseconds within) {
+bool is_ready(const std::future<std::error_code>& ended, std::chrono::milliseconds within) {
   return ended.wait_for(within) == std::future_status::ready;
 }
 
@@ -159,10 +161,10 @@ TEST_CASE("the callback for a held key runs inside the call, which allocates not
   test_member a(here, "a", {});
   const std::string key(100, 'k');
   const std::array<char, 200> large_capture{};
-  // A stall that outlasts the lease pauses the key, and the call then has to wait.
-  const bool was_at_once = eventually(
+  // A stall that exceeds the lease pauses the key, and the call then has to wait.
+  const bool ran_inline = eventually(
       [&] {
-        REQUIRE(a.keys->enter(key, patience));
+        REQUIRE(a.keys->enter(key, long_timeout));
         const auto ran_on = std::make_shared<std::atomic<std::thread::id>>();
         const std::size_t before = lifering_test::allocations;
         a.keys->enter(key, [ran_on, large_capture](entry_result got) {
@@ -170,11 +172,11 @@ TEST_CASE("the callback for a held key runs inside the call, which allocates not
         });
         return lifering_test::allocations == before && *ran_on == std::this_thread::get_id();
       },
-      patience);
-  CHECK(was_at_once);
+      long_timeout);
+  CHECK(ran_inline);
 }
 
-TEST_CASE("each callback may enter again, a million times in a row") {
+TEST_CASE("a callback may call enter() again, a million times in a row") {
   world here;
   std::promise<int> ended;
   int left = is_sanitized ? 50'000 : 1'000'000;
@@ -182,13 +184,13 @@ TEST_CASE("each callback may enter again, a million times in a row") {
   test_member a(here, "a", {});
   again = [&](entry_result got) {
     if (!got || --left == 0) return ended.set_value(left);
-    a.keys->enter("key", patience, again);
+    a.keys->enter("key", long_timeout, again);
   };
-  a.keys->enter("key", patience, again);
+  a.keys->enter("key", long_timeout, again);
   CHECK(ended.get_future().get() == 0);
 }
 
-TEST_CASE("a canceled call frees its place among the waiting ones") {
+TEST_CASE("a canceled call no longer counts against the limit of waiting calls") {
   world here;
   here.store->stop();
   std::atomic<int> canceled = 0;
@@ -206,7 +208,7 @@ TEST_CASE("a canceled call frees its place among the waiting ones") {
   CHECK(canceled == 1);
 }
 
-TEST_CASE("neither a stuck handler nor a slow listener holds up a callback") {
+TEST_CASE("neither a stuck handler nor a slow listener delays a callback") {
   world here;
   std::promise<void> unblock;
   std::atomic<int> blocked = 0;
@@ -222,28 +224,29 @@ TEST_CASE("neither a stuck handler nor a slow listener holds up a callback") {
   };
   test_member a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
   CHECK(a.keys->keep_active("stuck"));
-  CHECK(eventually([&] { return blocked == 1; }, patience));
+  CHECK(eventually([&] { return blocked == 1; }, long_timeout));
   a.member.on_event([&](const lifering::event&) { block(); });
   a.member.update({.weight = 2});
-  CHECK(eventually([&] { return blocked == 2; }, patience));
+  CHECK(eventually([&] { return blocked == 2; }, long_timeout));
 
   std::future<std::error_code> ended;
-  a.keys->enter("later", 1h, noting_error(ended));
+  a.keys->enter("later", 1h, recording_error(ended));
   deferred.get_future().get()();
-  CHECK(has_come(ended, patience));
+  CHECK(is_ready(ended, long_timeout));
   unblock.set_value();
   CHECK(!ended.get());
 }
 
-TEST_CASE("a waiting call ends by its timeout, by cancel(), by its answer or with the object") {
+TEST_CASE(
+    "a waiting call ends on a timeout, on cancel(), on success, or when the object is destroyed") {
   const bool enters = GENERATE(true, false);
   world here;
   here.store->stop();
   test_member a(here, "a", {});
   std::future<std::error_code> ended;
   const auto call = [&](std::chrono::milliseconds timeout) {
-    return enters ? a.keys->enter("key", timeout, noting_error(ended))
-                  : a.keys->wait_balanced(timeout, noting_error(ended));
+    return enters ? a.keys->enter("key", timeout, recording_error(ended))
+                  : a.keys->wait_balanced(timeout, recording_error(ended));
   };
   call(20ms);
   CHECK(ended.get() == (enters ? errc::unreachable : errc::timed_out));
@@ -255,13 +258,14 @@ TEST_CASE("a waiting call ends by its timeout, by cancel(), by its answer or wit
     CHECK(!ended.get());
   } else {
     a.keys.reset();
-    REQUIRE(has_come(ended, 0ms));
+    REQUIRE(is_ready(ended, 0ms));
     CHECK(ended.get() == errc::stopped);
   }
   last.cancel();
 }
 
-TEST_CASE("a stuck release is named and fails the leave, and the destructor doesn't wait for it") {
+TEST_CASE(
+    "a stuck `release` is reported and fails the leave, and the destructor doesn't wait for it") {
   // leave(2s) waits only 250 ms for the report of lost keys, so a stall can make it time out.
   CHECK(eventually([] {
     world here;
@@ -272,12 +276,13 @@ TEST_CASE("a stuck release is named and fails the leave, and the destructor does
       *has_ended = true;
     };
     test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
-    REQUIRE(a.keys->enter("acme", patience));
+    REQUIRE(a.keys->enter("acme", long_timeout));
     CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
     const std::error_code error = a.member.leave(2s).error;
     CHECK((error == errc::keys_lost || error == errc::timed_out));
-    const bool is_stuck = eventually(
-        [&] { return a.keys->status().active_keys == 0 || here.log.says("\"acme\" is stuck"); });
+    const bool is_stuck = eventually([&] {
+      return a.keys->status().active_keys == 0 || here.log.contains("\"acme\" is stuck");
+    });
     CHECK(is_stuck);
     const bool has_begun = a.keys->status().stuck_keys == 1;  // Unless the machine has stalled.
     a.keys.reset();
@@ -287,12 +292,12 @@ TEST_CASE("a stuck release is named and fails the leave, and the destructor does
   }));
 }
 
-TEST_CASE("thousands of keys are acquired from several threads at once", "[long]") {
+TEST_CASE("thousands of keys are acquired from several threads concurrently", "[long]") {
   world here;
   test_member a(here, "a", {});
   const auto enter_all = [&] {
     for (int key = 0; key < 3000; ++key)
-      a.keys->enter(std::to_string(key), patience).or_throw();
+      a.keys->enter(std::to_string(key), long_timeout).or_throw();
   };
   auto other = std::async(std::launch::async, enter_all);
   enter_all();
@@ -304,7 +309,7 @@ TEST_CASE("a forked child can destroy the object") {
   if (is_sanitized) return;  // The sanitizers' own locks don't survive a fork with threads.
   world here;
   test_member a(here, "a", {});
-  REQUIRE(a.keys->enter("key", patience));
+  REQUIRE(a.keys->enter("key", long_timeout));
   const pid_t child = ::fork();
   if (child == 0) {
     ::alarm(60);
@@ -316,7 +321,7 @@ TEST_CASE("a forked child can destroy the object") {
   CHECK(status == 0);
 }
 
-TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
+TEST_CASE("the constructor throws for invalid arguments, and leaves the member unchanged") {
   world here;
   test_member a(here, "a", {});
   const auto constructing = [&](auto store, lifering::ownership_options settings) {
@@ -336,7 +341,7 @@ TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
   CHECK(a.member.self().services.at("lifering.default-ring") == "ownership");
 }
 
-TEST_CASE("the options have the ranges that the header names") {
+TEST_CASE("validate() enforces the documented range of each option") {
   using options = lifering::ownership_options;
   const auto has_range = [](auto option, auto least, auto most) {
     const auto is_valid = [&](auto value) {
@@ -357,7 +362,7 @@ TEST_CASE("the options have the ranges that the header names") {
   CHECK(to_string(options{}) == "\"ownership\" with 2^10 shards and a lease of 4000 ms");
 }
 
-TEST_CASE("a bad key is returned as an error, since it comes from a client") {
+TEST_CASE("an invalid key returns an error instead of throwing, since it comes from a client") {
   const auto [size, code] =
       GENERATE(table<std::size_t, errc>({{0, errc::empty_key}, {65536, errc::message_too_large}}));
   const std::string key(size, 'k');

@@ -18,9 +18,9 @@ class random_run {
   void run() {
     world_.jobs = simulator::numbered("job-", one_of({1, 6, 6, 40}));
     world_.application = world_.job_control = [this](handler_kind kind, const std::string&) {
-      const sickness& state = sicknesses_.at(static_cast<std::size_t>(kind));
+      const handler_fault& state = handler_faults_.at(static_cast<std::size_t>(kind));
       return world_.random.chance(state.percent, 100) ? state.does
-                                                      : handler_behaviour{one_of({1ms, 5ms, 50ms})};
+                                                      : handler_behavior{one_of({1ms, 5ms, 50ms})};
     };
     const auto keep_guard = [this](const std::string&) -> simulator::work {
       return [this](auto&, auto&, auto end) {
@@ -56,9 +56,9 @@ class random_run {
   using fault = std::function<void(process&)>;
 
   /// How many calls of a handler misbehave, and how.
-  struct sickness {
+  struct handler_fault {
     unsigned percent = 0;
-    handler_behaviour does{};
+    handler_behavior does{};
   };
 
   template <class Value>
@@ -98,10 +98,11 @@ class random_run {
     causes[world_.random.below(std::size(causes))]();
   }
 
-  void make_sick(handler_kind kind) {
-    const sickness state{one_of({10U, 50U, 100U}),
-                         {one_of({1ms, 300ms, 1000ms, 3000ms, 20'000ms}), one_of({true, false})}};
-    for_a_while(sicknesses_.at(static_cast<std::size_t>(kind)), state);
+  void inject_handler_fault(handler_kind kind) {
+    const handler_fault state{
+        one_of({10U, 50U, 100U}),
+        {one_of({1ms, 300ms, 1000ms, 3000ms, 20'000ms}), one_of({true, false})}};
+    for_a_while(handler_faults_.at(static_cast<std::size_t>(kind)), state);
   }
 
   /// After such a fault, only the order of each member's handlers is guaranteed.
@@ -119,7 +120,7 @@ class random_run {
   }
 
   void crash(process& member) {
-    if (world_.random.chance(1, 4)) for_a_while(member.seems_to_live, true);
+    if (world_.random.chance(1, 4)) for_a_while(member.appears_alive, true);
     world_.kill(member);
     if (world_.random.chance(2, 3)) world_.start(member.name, member.options);
   }
@@ -162,27 +163,27 @@ class random_run {
               for_a_while(member.side, one_of({1, 2}));
             },
             [this](process& member) { for_a_while(member.reaches_store, false, true); },
-            [this](process& member) { for_a_while(member.hears_store, false, true); },
-            [this](process& member) { for_a_while(member.hears_lists, false, true); },
-            [this](process& member) { for_a_while(member.hears_notifications, false, true); },
+            [this](process& member) { for_a_while(member.receives_responses, false, true); },
+            [this](process& member) { for_a_while(member.receives_lists, false, true); },
+            [this](process& member) { for_a_while(member.receives_notifications, false, true); },
             [this](process& member) {
               for_a_while(member.store_latency, duration(one_of({99ms, 999ms})));
             },
             [this](process& member) {
-              member.unanswered_writes = one_of({1, 2});
+              member.writes_without_response = one_of({1, 2});
             },
             [this](process& member) { change_activity(member); },
             [this](process& member) { move_to_copy(member); },
             [this](process&) { restore_backup_later(); },
             [this](process&) { store_unreadable_record(); },
             [this](process&) { start_misconfigured(); },
-            [this](process&) { make_sick(handler_kind::acquire); },
-            [this](process&) { make_sick(handler_kind::start); },
-            [this](process&) { make_sick(handler_kind::stop); },
-            [this](process&) { make_sick(handler_kind::release); },
-            [this](process&) { make_sick(handler_kind::release); },
+            [this](process&) { inject_handler_fault(handler_kind::acquire); },
+            [this](process&) { inject_handler_fault(handler_kind::start); },
+            [this](process&) { inject_handler_fault(handler_kind::stop); },
+            [this](process&) { inject_handler_fault(handler_kind::release); },
+            [this](process&) { inject_handler_fault(handler_kind::release); },
             [this, &store](process&) { for_a_while(store.is_down, true); },
-            [this, &store](process&) { for_a_while(store.refuses_writes, true); },
+            [this, &store](process&) { for_a_while(store.rejects_writes, true); },
             [this, &store](process&) { for_a_while(store.locked_key, group_record_name); },
             [this, &store](process&) { for_a_while(store.lost_percent, 30U); },
             [this, &store](process&) {
@@ -199,9 +200,9 @@ class random_run {
                                        .max_unaffected_listings = one_of({1U, 64U}),
                                        .release_timeout = one_of({300ms, 1000ms, 3000ms}),
                                        .handler_timeout = one_of({1s, 3s}),
-                                       .cut_off_after = one_of({1s, 3s})};
+                                       .partition_timeout = one_of({1s, 3s})};
   const milliseconds guard_time_ = one_of({0ms, 100ms, 1000ms, 5000ms});
-  std::array<sickness, 4> sicknesses_{};  ///< By handler_kind.
+  std::array<handler_fault, 4> handler_faults_{};  ///< By handler_kind.
 };
 
 void run_seeds(std::uint64_t first, std::uint64_t last) {

@@ -18,7 +18,7 @@ const std::string recorded_session =
     "shard_bits=4 reach=2 weight=1500 pins=a%3ab:9,c:0 segments=0,15 dedicated=1 claims_only=1 "
     "cut_off=1 probation=1 claims=3C8";
 
-TEST_CASE("recorded records are read, and written again in the same way") {
+TEST_CASE("the recorded formats are decoded, and encode to the same text") {
   const auto session = decode_session(recorded_session + " later_field=1");
   REQUIRE(session);
   CHECK(session->member == "app \xc3\xbc");
@@ -35,7 +35,7 @@ TEST_CASE("recorded records are read, and written again in the same way") {
   CHECK(encode(decode_announcement(announced + " z=1").value()) == announced);
 }
 
-TEST_CASE("a record grows with the shards that it claims, and never beyond a bit for each") {
+TEST_CASE("a record's size grows with the requested shards, up to one bit for each shard") {
   session_record record = decode_session(recorded_session).value();
   record.shard_bits = max_shard_bits;
   const auto claims_of_every = [&](shard_id step) {
@@ -54,7 +54,7 @@ TEST_CASE("a record grows with the shards that it claims, and never beyond a bit
 
 // With another name for the group, two versions would not see each other's leases. With another
 // digest, they would overwrite each other's group record for as long as both run.
-TEST_CASE("the name of a group, the key of a session and the digest are as recorded") {
+TEST_CASE("the group name, the session name and the digest match their recorded values") {
   CHECK(store_group("shop", "ownership") == "shop-ownership-0665bc0a");
   CHECK(group_record_name == "head");
   CHECK(session_name(0x1a2b3c4d5e6, 0xab) == "s1a2b3c4d5e6-00000000000000ab");
@@ -63,7 +63,7 @@ TEST_CASE("the name of a group, the key of a session and the digest are as recor
   CHECK(sessions.digest() == 0x9b110e9043be5fa6);
 }
 
-TEST_CASE("a record that is malformed or out of range is not read") {
+TEST_CASE("a record that is malformed or out of range is rejected") {
   for (const char* field :
        {"format=2", "member=", "member=%4", "lease_ms=60001", "lease_ms=0", "shard_bits=17",
         "shard_bits=3", "weight=5", "pins=a", "pins=:1", "segments=2,1", "segments=16", "claims=E1",
@@ -75,7 +75,7 @@ TEST_CASE("a record that is malformed or out of range is not read") {
   CHECK(!decode_announcement("10.0.0.1:8946"));
 }
 
-TEST_CASE("any cluster and name give a group of their own that every store accepts") {
+TEST_CASE("any cluster and group name produce a distinct name that is valid in every store") {
   CHECK(store_group("a", "b-c") != store_group("a-b", "c"));
   for (const std::string& odd : {std::string("___"), std::string(64, '\xff'), std::string("A")}) {
     const std::string group = store_group(odd, odd);
@@ -84,7 +84,7 @@ TEST_CASE("any cluster and name give a group of their own that every store accep
   }
 }
 
-TEST_CASE("a record may have exactly the values of its limits, and any bytes in a name") {
+TEST_CASE("a record accepts values exactly at its limits, and any bytes in a name") {
   session_record record = decode_session(recorded_session).value();
   record.lease = max_lease;
   record.member.clear();
@@ -119,7 +119,7 @@ lifering::lease_record stored_group(std::uint64_t store_id, std::uint64_t term) 
   return {group_record_name, "v", encode(group_record{store_id, 4, term})};
 }
 
-TEST_CASE("the group record shows a wipe or a rollback, and the highest term is kept") {
+TEST_CASE("a wipe or a rollback is detected from the group record, and the highest term is kept") {
   const auto evidence_in = [](const std::vector<lifering::lease_record>& later) {
     group_state group;
     group.read({stored_group(1, 10)});
@@ -135,7 +135,8 @@ TEST_CASE("the group record shows a wipe or a rollback, and the highest term is 
   CHECK(evidence_in({}) == "the store was wiped or replaced 10");
 }
 
-TEST_CASE("a new term is the wall clock, unless that is behind or absurd") {
+TEST_CASE(
+    "a new term is the wall clock time, unless the clock is behind or implausibly far ahead") {
   constexpr wall_time absurd = wall_time{1} << 42;
   const std::pair<wall_time, std::uint64_t> cases[] = {
       {5, 11}, {99, 99}, {absurd - 1, absurd - 1}, {absurd, 11}};
@@ -167,7 +168,7 @@ TEST_CASE("the group record counts each crash once, for 15 minutes and for 32 me
   CHECK(group.record()->crashes.size() == 32);
 }
 
-TEST_CASE("a session that has ended is recognised for a day, and only among the last 4096") {
+TEST_CASE("an ended session that reappears is detected for a day, and only among the last 4096") {
   using namespace std::chrono_literals;
   const auto shows_rollback = [](int ended, duration later) {
     std::vector<lifering::lease_record> records;

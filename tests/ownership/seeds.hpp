@@ -1,4 +1,4 @@
-// Runs a story of the simulator with several seeds.
+// Runs a scenario of the simulator with several seeds.
 #pragma once
 
 #include <cstdint>
@@ -22,8 +22,8 @@ class traced_simulator : public simulator {
   const std::uint64_t seed_;
 };
 
-/// LIFERING_SEED replays one run, and LIFERING_RUNS asks for more.
-inline void with_seeds(std::uint64_t runs, void (*story)(simulator&)) {
+/// LIFERING_SEED replays one run, and LIFERING_RUNS sets the number of runs.
+inline void with_seeds(std::uint64_t runs, void (*scenario)(simulator&)) {
   std::uint64_t first = 1;
   if (is_sanitized) runs = 1 + runs / 20;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
@@ -31,7 +31,7 @@ inline void with_seeds(std::uint64_t runs, void (*story)(simulator&)) {
   for (std::uint64_t seed = first; seed < first + runs; ++seed) {
     INFO("LIFERING_SEED=" << seed);
     traced_simulator world(seed);
-    REQUIRE_NOTHROW(story(world));
+    REQUIRE_NOTHROW(scenario(world));
   }
 }
 

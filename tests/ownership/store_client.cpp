@@ -2,21 +2,21 @@
 //
 //     store_client STORE          STORE is as tests/support/named_store.hpp reads it
 //
-// It reads one command a line, and answers each with a line that is "ok" or an error message.
-//     check    runs the conformance test. It may say "freeze" or "thaw", and then waits for a line
-//     write    creates a record, with a timeout of one second
-//     count    lists the records that `write` has created, and answers with their number
-//     enter    lets a member that stays enter a key, and answers with the fencing token
-//     hold     lets one member hold a key and leave, and another take it over
+// It reads one command a line, and responds to each with a line that is "ok" or an error message.
+//     check    runs the conformance test. It may print "freeze" or "thaw", and then waits for a
+//     line write    creates a record, with a timeout of one second count    lists the records that
+//     `write` has created, and prints their number enter    lets a member that stays enter a key,
+//     and prints the fencing token hold     lets one member hold a key and leave, and another take
+//     it over
 //
 // These commands make one call. "-" stands for the empty version.
 //     list     get KEY...     put KEY VERSION VALUE     erase KEY VERSION
-// Their timeout is a minute, or as many seconds as the variable CALL_TIMEOUT says.
+// Their timeout is a minute, or as many seconds as the variable CALL_TIMEOUT specifies.
 //
-// The command `code` answers with the text of the error code of the last `write` or of these calls.
+// The command `code` prints the text of the error code of the last `write` or of these calls.
 //
 // It replaces the system's resolver, also for libpq and libcurl, so that there are these names:
-//     silent.test    gets no answer
+//     hung.test      gets no response
 //     unknown.test   doesn't exist
 //     slow.test      is 127.0.0.1, after 1.5 s
 //     late.test      is 127.0.0.1, and the lookup puts this program's steady clock forward an hour
@@ -77,11 +77,11 @@ lifering::result<std::string> call(lifering::lease_store& store, const std::stri
   const std::chrono::seconds timeout(std::stoi(lifering_test::variable("CALL_TIMEOUT", "60")));
   if (command == "put") {
     const auto written = store.write("test", {words.at(0), words.at(1), words.at(2)}, timeout);
-    return {written, written.value.value_or("refused")};
+    return {written, written.value.value_or("rejected")};
   }
   if (command == "erase") {
     const auto erased = store.erase("test", words.at(0), words.at(1), timeout);
-    return {erased, erased.value ? "erased" : "refused"};
+    return {erased, erased.value ? "erased" : "rejected"};
   }
   const auto found =
       command == "get" ? store.get("test", words, timeout) : store.list("test", timeout);
@@ -99,26 +99,26 @@ void freeze(bool is_frozen) {
 }  // namespace
 
 extern "C" int clock_gettime(clockid_t clock, timespec* time) noexcept {
-  static const auto ask =
+  static const auto original =
       reinterpret_cast<int (*)(clockid_t, timespec*)>(::dlsym(RTLD_NEXT, "clock_gettime"));
-  const int status = ask(clock, time);
+  const int status = original(clock, time);
   if (clock == CLOCK_MONOTONIC) time->tv_sec += skipped_seconds;
   return status;
 }
 
 extern "C" int getaddrinfo(const char* host, const char* port, const addrinfo* hints,
                            addrinfo** found) {
-  const auto ask = reinterpret_cast<decltype(&getaddrinfo)>(::dlsym(RTLD_NEXT, "getaddrinfo"));
+  const auto original = reinterpret_cast<decltype(&getaddrinfo)>(::dlsym(RTLD_NEXT, "getaddrinfo"));
   const std::string_view name = host != nullptr ? host : "";
   if (!name.ends_with(".test") || (hints != nullptr && (hints->ai_flags & AI_NUMERICHOST) != 0))
-    return ask(host, port, hints, found);
+    return original(host, port, hints, found);
   if (name == "unknown.test") return EAI_NONAME;
-  if (name == "silent.test") std::this_thread::sleep_for(1h);
+  if (name == "hung.test") std::this_thread::sleep_for(1h);
   if (name == "slow.test") std::this_thread::sleep_for(1500ms);
   if (name == "late.test") skipped_seconds += 3600;
-  const int status = ask("127.0.0.1", port, hints, found);
+  const int status = original("127.0.0.1", port, hints, found);
   if (status != 0 || name != "twins.test") return status;
-  return ask("127.0.0.2", port, hints, &(*found)->ai_next);
+  return original("127.0.0.2", port, hints, &(*found)->ai_next);
 }
 
 int main(int argc, char** argv) try {
@@ -132,7 +132,7 @@ int main(int argc, char** argv) try {
     } else if (command == "write") {
       const auto now = std::chrono::steady_clock::now().time_since_epoch().count();
       const auto written = store->write("test", {std::to_string(now), "", "value"}, 1s);
-      std::cout << (written && !written.value ? "refused" : to_string(written));
+      std::cout << (written && !written.value ? "rejected" : to_string(written));
       code = written.error;
     } else if (command == "code") {
       std::cout << code.message();

@@ -19,7 +19,15 @@ using lifering::testing::check_lease_store;
 using lifering::testing::memory_lease_store;
 using std::chrono::milliseconds;
 
-enum class flaw { none, lies, double_create, old_version, split_erase, one_page, torn_list };
+enum class flaw {
+  none,
+  wrong_results,
+  double_create,
+  old_version,
+  split_erase,
+  one_page,
+  torn_list
+};
 
 /// A store in memory with one of the mistakes that real stores invite.
 struct flawed_store final : lifering::lease_store {
@@ -32,52 +40,52 @@ struct flawed_store final : lifering::lease_store {
     records all = inner.list(group, timeout);
     if (has == flaw::one_page && all.value.size() > 100) all.value.resize(100);
     if (has == flaw::torn_list && all.value.size() == 3) all.value[0].value = "-1";
-    if (has == flaw::lies) all.value.emplace_back();
+    if (has == flaw::wrong_results) all.value.emplace_back();
     return all;
   }
   records get(const std::string& group, const std::vector<std::string>& keys,
               milliseconds timeout) override {
     before(group, timeout);
     records found = inner.get(group, keys, timeout);
-    if (has == flaw::lies) found.value.emplace_back();
+    if (has == flaw::wrong_results) found.value.emplace_back();
     return found;
   }
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
                                            milliseconds timeout) override {
     before(group, timeout);
-    if (refuses_writes) return {};
+    if (rejects_writes) return {};
     if (has == flaw::split_erase) std::this_thread::sleep_for(round_trip);
     auto written = inner.write(group, record, timeout);
     const bool creates = record.version.empty();
     if (has == flaw::old_version && !creates) written.value = record.version;
-    if (has == flaw::lies && written.value) return {};
-    if (has == flaw::lies || (has == flaw::double_create && creates && !written.value))
+    if (has == flaw::wrong_results && written.value) return {};
+    if (has == flaw::wrong_results || (has == flaw::double_create && creates && !written.value))
       written.value.emplace("made up");
     return written;
   }
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
                      milliseconds timeout) override {
     before(group, timeout);
-    if (refuses_next_erase.exchange(false)) return {};
+    if (rejects_next_erase.exchange(false)) return {};
     const records now = inner.get(group, {key}, timeout);
     if (has == flaw::split_erase && !now.value.empty() && now.value[0].version == version) {
       std::this_thread::sleep_for(round_trip);
       const records later = inner.get(group, {key}, timeout);
       if (!later.value.empty()) return inner.erase(group, key, later.value[0].version, timeout);
     }
-    return {{}, inner.erase(group, key, version, timeout).value != (has == flaw::lies)};
+    return {{}, inner.erase(group, key, version, timeout).value != (has == flaw::wrong_results)};
   }
 
   static constexpr std::chrono::microseconds round_trip{200};
 
   memory_lease_store inner;
   flaw has;
-  std::atomic<bool> refuses_writes = false, refuses_next_erase = false;
+  std::atomic<bool> rejects_writes = false, rejects_next_erase = false;
   /// Sees each call first, and may throw or block.
   std::function<void(const std::string&, milliseconds)> before = [](auto&&...) {};
 };
 
-TEST_CASE("the store in memory passes the conformance test, and flawed ones don't") {
+TEST_CASE("the in-memory store passes the conformance test, and flawed stores fail it") {
   const auto store = std::make_shared<memory_lease_store>();
   CHECK(check_lease_store([&] { return store->connect(); }).empty());
   for (const auto& [with, fault] :
@@ -91,19 +99,19 @@ TEST_CASE("the store in memory passes the conformance test, and flawed ones don'
   }
   store->stop();
   CHECK(check_lease_store([&] { return store->connect(); }).at(0).ends_with("is stopped"));
-  CHECK(store->list("group", patience).error == errc::unreachable);
+  CHECK(store->list("group", long_timeout).error == errc::unreachable);
 }
 
-TEST_CASE("the conformance test believes none of the answers that a store gives it") {
+TEST_CASE("the conformance test detects a wrong result from any single store call") {
   const auto check = GENERATE(
       table<std::string, int>({{"reading", 11}, {"conditions", 11}, {"groups", 5}, {"sizes", 2}}));
   const auto name = std::get<0>(check);
-  for (int lie = 1; lie <= std::get<1>(check); ++lie) {
-    CAPTURE(name, lie);
+  for (int wrong_call = 1; wrong_call <= std::get<1>(check); ++wrong_call) {
+    CAPTURE(name, wrong_call);
     const auto store = std::make_shared<flawed_store>();
     store->before = [&, calls = 0](const std::string& group, milliseconds) mutable {
       if (!group.starts_with("check-" + name)) throw std::runtime_error("left out");
-      store->has = ++calls == lie ? flaw::lies : flaw::none;
+      store->has = ++calls == wrong_call ? flaw::wrong_results : flaw::none;
     };
     CHECK(std::ranges::any_of(check_lease_store([&] { return store; }),
                               [&](const std::string& fault) { return fault.starts_with(name); }));
@@ -135,67 +143,72 @@ TEST_CASE("the conformance test finds a call that ignores its timeout", "[long]"
   CHECK(faults[0].ends_with(": list() get() write() erase()"));
 }
 
-TEST_CASE("the store in a file passes the conformance test, and leaves no old files", "[long]") {
+TEST_CASE("the file store passes the conformance test, and leaves no old files", "[long]") {
   namespace fs = std::filesystem;
-  const scratch_folder folder;
-  const std::string path = folder / "not/there/yet";
+  const scratch_directory directory;
+  const std::string path = directory / "not/there/yet";
   CHECK(check_lease_store([&] { return lifering::file_lease_store(path); }) == lines{});
   for (const auto& group : fs::directory_iterator(path)) {
     CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
-    CHECK(lifering::file_lease_store(path)->list(group.path().filename(), patience).value.empty());
+    CHECK(lifering::file_lease_store(path)
+              ->list(group.path().filename(), long_timeout)
+              .value.empty());
   }
   CHECK(thrown_by([] { return lifering::file_lease_store(""); }) == errc::invalid_option);
-  const auto refused = lifering::file_lease_store("/dev/null/leases")->list("g", 1s);
-  CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring("cannot use /dev/null/leases"));
+  const auto failed = lifering::file_lease_store("/dev/null/leases")->list("g", 1s);
+  CHECK_THAT(failed.message, Catch::Matchers::ContainsSubstring("cannot use /dev/null/leases"));
 }
 
-TEST_CASE("the store in a file removes the drafts of crashed writers, and doesn't guess") {
+TEST_CASE(
+    "the file store removes the files of crashed writers, and fails if two files are current") {
   namespace fs = std::filesystem;
-  const scratch_folder folder;
-  const auto store = lifering::file_lease_store(folder.path);
-  REQUIRE(store->write("group", {"a", "", "value"}, patience).or_throw());
-  const fs::path group = *fs::directory_iterator(folder.path);
+  const scratch_directory directory;
+  const auto store = lifering::file_lease_store(directory.path);
+  REQUIRE(store->write("group", {"a", "", "value"}, long_timeout).or_throw());
+  const fs::path group = *fs::directory_iterator(directory.path);
   std::ofstream(group / "records.2.crashed") << "half a rec";
-  REQUIRE(store->write("group", {"b", "", "value"}, patience).or_throw());
+  REQUIRE(store->write("group", {"b", "", "value"}, long_timeout).or_throw());
   CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
-  CHECK(lifering::file_lease_store(folder.path)->list("group", patience).or_throw().size() == 2);
+  CHECK(lifering::file_lease_store(directory.path)->list("group", long_timeout).or_throw().size() ==
+        2);
   std::ofstream(group / "current.9.second") << "";
   CHECK(store->list("group", 1ms).error == errc::timed_out);
 }
 
-TEST_CASE("the store in a file reports a folder that it can't read, and leaves no draft behind") {
+TEST_CASE("the file store reports an unreadable directory, and leaves no temporary files") {
   namespace fs = std::filesystem;
-  const scratch_folder folder;
-  const auto store = lifering::file_lease_store(folder.path);
+  const scratch_directory directory;
+  const auto store = lifering::file_lease_store(directory.path);
   const auto names_the_cause = [&](const char* group, std::errc cause) {
-    const auto listed = store->list(group, patience);
-    return listed.error == cause && listed.message.starts_with("cannot use " + (folder / group));
+    const auto listed = store->list(group, long_timeout);
+    return listed.error == cause && listed.message.starts_with("cannot use " + (directory / group));
   };
-  std::ofstream(folder / "file") << "";
+  std::ofstream(directory / "file") << "";
   CHECK(names_the_cause("file", std::errc::not_a_directory));
-  fs::create_directories(folder / "group/records.1.a");
+  fs::create_directories(directory / "group/records.1.a");
   CHECK(store->list("group", 1ms).error == errc::timed_out);
-  CHECK(std::distance(fs::directory_iterator(folder.path), {}) == 2);
-  std::ofstream(folder / "group/current.1.a") << "";
+  CHECK(std::distance(fs::directory_iterator(directory.path), {}) == 2);
+  std::ofstream(directory / "group/current.1.a") << "";
   CHECK(names_the_cause("group", std::errc::is_a_directory));
 }
 
-TEST_CASE("a store that always refuses is reported, and a refused erasure is repeated") {
+TEST_CASE("a store that rejects every write is reported, and a rejected erase is retried") {
   world here;
   const auto store = std::make_shared<flawed_store>();
-  store->refuses_writes = store->refuses_next_erase = true;
+  store->rejects_writes = store->rejects_next_erase = true;
   here.store_of_next = store;
   test_member a(here, "a", {});
-  CHECK(
-      eventually([&] { return here.log.says("failed: the store rejected a conditional write"); }));
-  store->refuses_writes = false;
-  REQUIRE(a.keys->wait_balanced(patience));
-  CHECK(a.member.leave(patience));
-  const auto left = store->inner.list(group_in_store, patience).or_throw();
+  CHECK(eventually(
+      [&] { return here.log.contains("failed: the store rejected a conditional write"); }));
+  store->rejects_writes = false;
+  REQUIRE(a.keys->wait_balanced(long_timeout));
+  CHECK(a.member.leave(long_timeout));
+  const auto left = store->inner.list(group_in_store, long_timeout).or_throw();
   CHECK((left.size() == 1 && left[0].key == "head"));
 }
 
-TEST_CASE("the name and shard_bits reach the ring and the store, which gets a timeout each time") {
+TEST_CASE(
+    "name and shard_bits apply to the ring and the store, and every store call has a timeout") {
   world here;
   const auto store = std::make_shared<flawed_store>();
   std::atomic<int> calls = 0, wrong_calls = 0;
@@ -207,19 +220,20 @@ TEST_CASE("the name and shard_bits reach the ring and the store, which gets a ti
   here.store_of_next = store;
   test_member a(here, "a", {},
                 {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
-  CHECK(eventually([&] { return a.keys->status().shards == 8; }, patience));
-  CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, patience));
+  CHECK(eventually([&] { return a.keys->status().shards == 8; }, long_timeout));
+  CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, long_timeout));
   CHECK(lifering::extension(a.member).default_ring().empty());
   CHECK(a.metric("store_errors_total") == 2);
   for (const char* line :
        {"warning jobs: Lease store request failed: thrown by the store",
         "info jobs: The lease store is available again", "info jobs: Lease acquired"})
-    CHECK(eventually([&] { return here.log.says(line); }));
+    CHECK(eventually([&] { return here.log.contains(line); }));
 
   store->inner.wipe();
-  CHECK(eventually([&] { return here.log.says("error jobs: The lease store lost"); }, patience));
+  CHECK(eventually([&] { return here.log.contains("error jobs: The lease store lost"); },
+                   long_timeout));
   CHECK(a.metric("store_rollbacks_total") > 0);
-  CHECK(a.keys->enter("key", patience));
+  CHECK(a.keys->enter("key", long_timeout));
   a.keys.reset();
   CHECK(wrong_calls == 0);
 }
@@ -231,7 +245,7 @@ TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
   const auto store = std::make_shared<flawed_store>();
   store->before = [&, blocker = unblock.get_future().share()](auto&&...) {
     ++begun;
-    blocker.wait_for(patience);
+    blocker.wait_for(long_timeout);
     ++returned;
   };
   here.store_of_next = store;

@@ -1,14 +1,14 @@
 // Members with lifering::ownership, on a network and a store in memory.
 //
 // A busy machine can stall a member for longer than its lease. So where another member could take
-// over, the lease outlasts any likely stall.
+// over, the lease is longer than any likely stall.
 #pragma once
 
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace lifering_test::tenants {
 
@@ -18,7 +18,7 @@ using lifering::tenure;
 using lifering::testing::eventually;
 using lines = std::vector<std::string>;
 
-constexpr std::chrono::milliseconds patience = 60s;
+constexpr std::chrono::milliseconds long_timeout = 60s;
 constexpr std::chrono::milliseconds long_lease = 8s;
 /// What store_group() returns for the default names.
 constexpr const char* group_in_store = "test-ownership-9d4fa54b";
@@ -40,8 +40,8 @@ struct world {
   std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next member.
   lifering::protocol_options protocol = lifering::options::local().protocol;
   lifering::placement_options placement = lifering::options::local().placement;
-  log_memory journal;
-  log_memory log;
+  log_recorder journal;
+  log_recorder log;
 };
 
 struct test_member {

@@ -7,12 +7,12 @@ set(scratch ${CMAKE_CURRENT_BINARY_DIR})
 
 # --- The source tree ---
 
-lifering_add_test(package.includes_follow_the_plan
+lifering_add_test(package.includes_follow_the_layering_rules
   COMMAND ${CMAKE_COMMAND} -D ROOT=${PROJECT_SOURCE_DIR} -P ${checks}/check_includes.cmake)
 lifering_add_test(package.include_check_can_fail LABELS long
   COMMAND ${CMAKE_COMMAND} -D CHECK=${checks}/check_includes.cmake -D SCRATCH=${scratch}/includes
     -P ${here}/check_includes_test.cmake)
-lifering_add_test(package.recipes_follow_the_tree LABELS long COMMAND python3 -B ${here}/recipes_test.py)
+lifering_add_test(package.recipes_match_the_source_tree LABELS long COMMAND python3 -B ${here}/recipes_test.py)
 
 # --- The installed copy, static and shared ---
 #
@@ -81,10 +81,10 @@ consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
   LABELS release)
 
-lifering_add_test(package.parents_libraries_are_taken LABELS release
+lifering_add_test(package.parent_project_libraries_are_used LABELS release
   COMMAND bash ${here}/parents_libraries.sh ${PROJECT_SOURCE_DIR} ${scratch}/parents_libraries)
 
-lifering_add_test(package.cross_build_runs_the_named_protoc LABELS release
+lifering_add_test(package.cross_build_runs_the_specified_protoc LABELS release
   COMMAND bash ${here}/cross_protoc.sh ${PROJECT_SOURCE_DIR} ${scratch}/cross_protoc)
 
 lifering_add_test(package.from_cpp17 LABELS release
@@ -101,7 +101,7 @@ lifering_add_test(package.newest_versions LABELS release TIMEOUT 2400
   PROPERTIES SKIP_RETURN_CODE 77 RESOURCE_LOCK newest_versions)
 
 if(LIFERING_CACHE)
-  lifering_add_test(package.missing_component_leaves_the_core LABELS release
+  lifering_add_test(package.core_is_found_if_a_component_is_missing LABELS release
     COMMAND bash ${here}/missing_component.sh ${scratch}/static/prefix ${scratch}/missing_component
     PROPERTIES FIXTURES_REQUIRED installed_static)
 endif()
@@ -112,9 +112,9 @@ lifering_add_test(package.other_protobuf_is_rejected LABELS long
   COMMAND bash ${here}/other_protobuf.sh ${scratch}/static/prefix ${scratch}/other_protobuf ${LIFERING_PROTOBUF_INCLUDE_DIR}
   PROPERTIES FIXTURES_REQUIRED installed_static)
 
-# Until 1.0 the next minor version is another interface, so asking for it must not find this one.
+# Until 1.0 the next minor version has a different ABI, so a request for it must not find this one.
 math(EXPR next_minor "${PROJECT_VERSION_MINOR} + 1")
-lifering_add_test(package.next_minor_version_is_refused LABELS release
+lifering_add_test(package.next_minor_version_is_rejected LABELS release
   COMMAND ${CMAKE_COMMAND} -S ${here}/consumer -B ${scratch}/next_minor -G ${CMAKE_GENERATOR}
     -D CMAKE_PREFIX_PATH=${scratch}/static/prefix -D LIFERING_VERSION=${PROJECT_VERSION_MAJOR}.${next_minor}
   PROPERTIES
@@ -123,12 +123,12 @@ lifering_add_test(package.next_minor_version_is_refused LABELS release
 
 # --- Programs with other flags and other headers than the library ---
 
-# program_test(<name> <kind> <source> ARGUMENTS <argument of the compiler>... [SAYS <regular expression>])
+# program_test(<name> <kind> <source> ARGUMENTS <argument of the compiler>... [EXPECT_OUTPUT <regular expression>])
 function(program_test name kind source)
-  cmake_parse_arguments(PARSE_ARGV 3 arg "" "SAYS" "ARGUMENTS")
+  cmake_parse_arguments(PARSE_ARGV 3 arg "" "EXPECT_OUTPUT" "ARGUMENTS")
   set(properties FIXTURES_REQUIRED installed_${kind})
-  if(arg_SAYS)
-    list(APPEND properties PASS_REGULAR_EXPRESSION "${arg_SAYS}")
+  if(arg_EXPECT_OUTPUT)
+    list(APPEND properties PASS_REGULAR_EXPRESSION "${arg_EXPECT_OUTPUT}")
   endif()
   lifering_add_test(package.${name}_${kind} LABELS release
     COMMAND bash ${here}/pkg_config.sh ${scratch}/${kind}/prefix ${CMAKE_CXX_COMPILER} ${here}/${source} ${scratch}
@@ -137,13 +137,13 @@ function(program_test name kind source)
 endfunction()
 
 foreach(kind static shared)
-  program_test(another_layout_is_refused ${kind} without_exceptions.cpp ARGUMENTS -D_GLIBCXX_DEBUG
-    SAYS "undefined reference to .lifering::needs_a_lifering::built_with_GLIBCXX_DEBUG")
+  program_test(incompatible_abi_is_rejected ${kind} without_exceptions.cpp ARGUMENTS -D_GLIBCXX_DEBUG
+    EXPECT_OUTPUT "undefined reference to .lifering::needs_a_lifering::built_with_GLIBCXX_DEBUG")
 endforeach()
 program_test(without_exceptions static without_exceptions.cpp ARGUMENTS -fno-exceptions -fno-rtti
-  SAYS "terminate called.*what\\(\\): .*nowhere:x")
+  EXPECT_OUTPUT "terminate called.*what\\(\\): .*nowhere:x")
 
-# Boost.Asio can't share a file with standalone Asio, so no header may include that by itself.
+# Boost.Asio can't share a file with standalone Asio, so no header may include standalone Asio unconditionally.
 find_path(LIFERING_BEAST_INCLUDE_DIR boost/beast.hpp)
 mark_as_advanced(LIFERING_BEAST_INCLUDE_DIR)
 if(LIFERING_BEAST_INCLUDE_DIR)
@@ -156,19 +156,19 @@ endif()
 
 if(TARGET lifering-agent)
   set(version_test bash ${here}/version_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_VERSION} $<TARGET_FILE:lifering-agent>)
-  lifering_add_test(package.version_is_one LABELS long COMMAND ${version_test})
-  lifering_add_test(package.soname_is_of_the_version LABELS release
+  lifering_add_test(package.version_is_consistent LABELS long COMMAND ${version_test})
+  lifering_add_test(package.soname_matches_the_version LABELS release
     COMMAND ${version_test} ${scratch}/shared/prefix
     PROPERTIES FIXTURES_REQUIRED installed_shared)
 endif()
 
 # --- The symbols ---
 
-lifering_add_test(package.archives_have_no_symbol_of_asio LABELS release
+lifering_add_test(package.archives_define_no_asio_symbols LABELS release
   COMMAND bash ${here}/check_private_asio.sh ${scratch}/static/prefix
   PROPERTIES FIXTURES_REQUIRED installed_static)
 
-lifering_add_test(package.symbols_are_the_public_ones LABELS release
+lifering_add_test(package.only_public_symbols_are_exported LABELS release
   COMMAND bash ${here}/check_symbols.sh ${scratch}/shared/prefix/${CMAKE_INSTALL_LIBDIR}/liblifering.so
   PROPERTIES FIXTURES_REQUIRED installed_shared)
 

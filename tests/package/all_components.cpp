@@ -1,4 +1,4 @@
-// A user's program that links every part. through.sh builds it with each package manager.
+// A user's program that links every component. through.sh builds it with each package manager.
 #include <iostream>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
@@ -13,7 +13,7 @@
 #include <lifering/tenants/sqlite.hpp>
 
 #if !defined(LIFERING_CACHE) || !defined(LIFERING_OWNERSHIP) || defined(ASIO_HEADER_ONLY)
-#error "A recipe must pass on the macros of the parts, and none of Asio."
+#error "A recipe must pass on the macros of the components, and none of Asio."
 #endif
 
 int main() {

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Cross-builds lifering-agent for ARM with Debian's libraries, and runs it under qemu in one cluster with native members.
 #
-#   arm_and_x86.sh WORK_FOLDER NATIVE_COMMAND...
+#   arm_and_x86.sh WORK_DIRECTORY NATIVE_COMMAND...
 #
-# The command starts a native lifering-agent. It runs in the current folder, to which the test writes the file `key`.
+# The command starts a native lifering-agent. It runs in the current directory, to which the test writes the file `key`.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)

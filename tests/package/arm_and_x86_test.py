@@ -1,8 +1,8 @@
-"""Two native and two emulated ARM members form an encrypted cluster, name the same owners, and find each other's crashes.
+"""Two native and two emulated ARM members form an encrypted cluster, compute the same owners, and detect each other's crashes.
 
-    arm_and_x86_test.py WORK_FOLDER NATIVE_COMMAND...
+    arm_and_x86_test.py WORK_DIRECTORY NATIVE_COMMAND...
 
-arm_and_x86.sh builds the ARM agent in that folder, and then runs this.
+arm_and_x86.sh builds the ARM agent in that directory, and then runs this.
 """
 import base64
 import contextlib
@@ -25,8 +25,8 @@ MEMBERS = [("x86-a", "1", NATIVE), ("árm-b", "2.337", [*ARM, "-d", "in_asm", "-
            ("x86-ü", "0.71", NATIVE), ("arm-d", "1.5", [*ARM, ARM_AGENT])]
 
 # The lengths lie around those at which the implementations of CRC-32 change their method.
-chance = random.Random(1)
-KEYS = ["".join(chance.choices("abcxyz0189:/-éß字", k=chance.choice([1, 3, 7, 8, 9, 15, 16, 17, 36, 64, 65, 200]))) for _ in range(5000)]
+rng = random.Random(1)
+KEYS = ["".join(rng.choices("abcxyz0189:/-éß字", k=rng.choice([1, 3, 7, 8, 9, 15, 16, 17, 36, 64, 65, 200]))) for _ in range(5000)]
 
 
 class Agent:
@@ -37,17 +37,17 @@ class Agent:
              "--join", f"{HOST}:7002", "--key-file", "key", "--placement", placement, "--weight", weight, "--zone", f"zoné{number // 2}",
              "--tolerated-outage", "20000", "--log", "error"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8", bufsize=1)
 
-    def ask(self, command):
+    def query(self, command):
         print(command, file=self.process.stdin)
-        while "event" in (answer := json.loads(self.process.stdout.readline())):
+        while "event" in (response := json.loads(self.process.stdout.readline())):
             pass
-        return answer
+        return response
 
     def ring(self):
-        return sorted(self.ask(f"owners key {len(MEMBERS)}")["owners"])
+        return sorted(self.query(f"owners key {len(MEMBERS)}")["owners"])
 
     def owners(self):
-        return [self.ask(f"owners {key} 3")["owners"] for key in KEYS]
+        return [self.query(f"owners {key} 3")["owners"] for key in KEYS]
 
     def crash(self):
         self.process.kill()

@@ -1,7 +1,7 @@
-# Proves that check_includes.cmake can fail: each row is one file with one include in a tree of its own, and what the
-# check must say of it. An empty last column means that the check must pass.
+# Proves that check_includes.cmake can fail: each row is one file with one include in a separate tree, and the error
+# that the check must report. An empty last column means that the check must pass.
 #
-#   cmake -D CHECK=<check_includes.cmake> -D SCRATCH=<folder> -P check_includes_test.cmake
+#   cmake -D CHECK=<check_includes.cmake> -D SCRATCH=<directory> -P check_includes_test.cmake
 cmake_minimum_required(VERSION 3.22)
 
 set(rows
@@ -46,19 +46,19 @@ foreach(row IN LISTS rows)
   string(REGEX MATCH "^([^ ]+) +[|] +([^ ]+) +[|] *(.*)$" _ "${row}")
   set(file "${CMAKE_MATCH_1}")
   set(include "${CMAKE_MATCH_2}")
-  set(complaint "${CMAKE_MATCH_3}")
+  set(expected_error "${CMAKE_MATCH_3}")
   file(REMOVE_RECURSE ${SCRATCH})
   file(WRITE ${SCRATCH}/${file} "#include ${include}\n")
   execute_process(COMMAND ${CMAKE_COMMAND} -D ROOT=${SCRATCH} -P ${CHECK}
     RESULT_VARIABLE result OUTPUT_VARIABLE output ERROR_VARIABLE output)
-  if(complaint STREQUAL "")
+  if(expected_error STREQUAL "")
     if(NOT result EQUAL 0)
-      message(SEND_ERROR "${file} may include ${include}, and the check said: ${output}")
+      message(SEND_ERROR "${file} may include ${include}, but the check reported: ${output}")
     endif()
   else()
-    string(FIND "${output}" "${file}: ${complaint}" found)
+    string(FIND "${output}" "${file}: ${expected_error}" found)
     if(result EQUAL 0 OR found EQUAL -1)
-      message(SEND_ERROR "Expected of ${file}: ${complaint}\nThe check said: ${output}")
+      message(SEND_ERROR "Expected of ${file}: ${expected_error}\nThe check reported: ${output}")
     endif()
   endif()
 endforeach()

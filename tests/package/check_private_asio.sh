@@ -2,7 +2,7 @@
 # No library may define a symbol under Asio's own names, or a template's instance for one of its types. A program's Asio
 # may define the same, and the linker would keep one for both.
 #
-#   check_private_asio.sh <library, or folder with libraries>
+#   check_private_asio.sh <library, or directory with libraries>
 set -euo pipefail
 export LC_ALL=C
 

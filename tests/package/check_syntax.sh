@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the syntax of all that the short test run builds, with the compiler and the libraries of with_versions.sh.
 #
-#   check_syntax.sh BUILD_FOLDER [TARGET...]
+#   check_syntax.sh BUILD_DIRECTORY [TARGET...]
 #
 # The targets that are named are really built first, without optimisation.
 set -euo pipefail

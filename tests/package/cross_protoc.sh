@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A cross build runs the protoc that the user names, and not the target's, which Protobuf's CMake package offers. This only configures.
 #
-#   cross_protoc.sh SOURCE_TREE WORK_FOLDER
+#   cross_protoc.sh SOURCE_TREE WORK_DIRECTORY
 set -euo pipefail
 source=$1 work=$2
 rm -rf "$work"

@@ -1,7 +1,7 @@
 # Installs a build tree and moves the installed copy to <scratch>/prefix, so that each consumer tests relocation too. With
 # options, the release preset is built with them in that tree before.
 #
-#   cmake -D SOURCE=<source tree> -D BUILD=<build tree> -D SCRATCH=<folder> [-D OPTIONS=<cmake arguments>]
+#   cmake -D SOURCE=<source tree> -D BUILD=<build tree> -D SCRATCH=<directory> [-D OPTIONS=<cmake arguments>]
 #     -P install_copy.cmake
 cmake_minimum_required(VERSION 3.22)
 

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # An installed copy is found with its components wherever its CMake package was moved. If it lacks one of them, it is
-# still found, unless a project asks for that one.
+# still found, unless a project requires that one.
 #
-#   missing_component.sh PREFIX WORK_FOLDER
+#   missing_component.sh PREFIX WORK_DIRECTORY
 set -euo pipefail
 work=$2
 rm -rf "$work"
 mkdir -p "$work"
 cp -r "$1" "$work/prefix"
 
-# As vcpkg does: from lib/cmake/lifering to share/lifering, which is one folder nearer to the prefix.
+# As vcpkg does: from lib/cmake/lifering to share/lifering, which is one directory nearer to the prefix.
 mkdir -p "$work/prefix/share/lifering"
 find "$work/prefix" -path '*/cmake/lifering/*' -exec mv {} "$work/prefix/share/lifering" ';'
 sed -i 's|/\.\./\.\./\.\./" ABSOLUTE|/../../" ABSOLUTE|' "$work/prefix/share/lifering/liferingConfig.cmake"

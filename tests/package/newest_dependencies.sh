@@ -2,7 +2,7 @@
 # Builds the core and a program that uses it, runs that, and checks the syntax of the rest. It is meant for the newest
 # versions of with_versions.sh, which differ much from Debian's: Protobuf needs Abseil there, for example.
 #
-#   newest_dependencies.sh FOLDER_OF_THE_VERSIONS
+#   newest_dependencies.sh VERSIONS_DIRECTORY
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# On a system without any of our libraries, one message names all that are missing, and those that a parent project has
-# made are taken. This only configures.
+# On a system without any of our libraries, one message lists all that are missing. Libraries that a parent project
+# defines are used. This only configures.
 #
-#   parents_libraries.sh SOURCE_TREE WORK_FOLDER
+#   parents_libraries.sh SOURCE_TREE WORK_DIRECTORY
 set -euo pipefail
 source=$1 work=$2
 rm -rf "$work"

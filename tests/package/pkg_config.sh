@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds and runs a program with nothing but what pkg-config says of all installed parts of lifering, and what comes after
-# the scratch folder.
+# Builds and runs a program using only the flags that pkg-config reports for all installed components of lifering, and
+# the arguments after the scratch directory.
 #
-#   pkg_config.sh <prefix> <compiler> <source> <scratch folder> [<argument of the compiler>...]
+#   pkg_config.sh <prefix> <compiler> <source> <scratch directory> [<argument of the compiler>...]
 set -euo pipefail
 prefix=$1 compiler=$2 source=$3 scratch=$4
 shift 4

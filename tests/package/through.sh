@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Builds all parts with one recipe of cmake/recipes, links all_components.cpp to them as a user would, and runs it.
+# Builds all components with one recipe of cmake/recipes, links all_components.cpp to them as a user would, and runs it.
 #
-#   through.sh conan|vcpkg|bazel FOLDER
+#   through.sh conan|vcpkg|bazel DIRECTORY
 #
-# The tool is installed in FOLDER once, from conda-forge. No registry is asked: each dependency is a package of a few
-# lines that stands for this system's library. Nothing is optimised, and JOBS limits the compilers that run at once.
-# Exit code 77, with a line that says why, where the tool can't be had.
+# The tool is installed in DIRECTORY once, from conda-forge. No registry is contacted: each dependency is a package of a few
+# lines that stands for this system's library. Nothing is optimised, and JOBS limits the compilers that run concurrently.
+# Prints the reason and exits with code 77 if the tool cannot be installed.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -14,7 +14,7 @@ mkdir -p "$2/$tool"
 cd "$2/$tool"
 tools=$(realpath -m "../tools/$tool")
 jobs=${JOBS:-$(nproc)}
-parts=(cache compat control etcd kubernetes ownership postgres sqlite tenants)
+components=(cache compat control etcd kubernetes ownership postgres sqlite tenants)
 declare -A versions=([conan]=conan=2 [vcpkg]=vcpkg [bazel]=bazel=7.7.1) # Bazel 8 would download its rules for C++.
 
 skip() {
@@ -27,9 +27,9 @@ build_with_cmake() {
   cat >CMakeLists.txt <<END
 cmake_minimum_required(VERSION 3.22)
 project(service LANGUAGES CXX)
-find_package(lifering CONFIG REQUIRED COMPONENTS balancer grpc ${parts[*]})
+find_package(lifering CONFIG REQUIRED COMPONENTS balancer grpc ${components[*]})
 add_executable(service all_components.cpp)
-target_link_libraries(service PRIVATE lifering::lifering lifering::balancer lifering::grpc ${parts[*]/#/lifering::})
+target_link_libraries(service PRIVATE lifering::lifering lifering::balancer lifering::grpc ${components[*]/#/lifering::})
 END
   cmake -S . -B build -G Ninja "$@"
   cmake --build build
@@ -71,7 +71,7 @@ through_conan() {
   conan_package xxhash 0.8.1 libxxhash xxHash xxHash::xxhash
 
   local options=()
-  for part in "${parts[@]}"; do options+=(-o "lifering/*:$part=True"); done
+  for component in "${components[@]}"; do options+=(-o "lifering/*:$component=True"); done
   conan export lifering/cmake/recipes
   conan install --requires 'lifering/[*]' "${options[@]}" -s compiler.cppstd=20 --build missing --no-remote \
     -g CMakeDeps -g CMakeToolchain --output-folder conan
@@ -91,7 +91,7 @@ set(VCPKG_BUILD_TYPE release)
 set(VCPKG_CMAKE_CONFIGURE_OPTIONS -DCMAKE_CXX_FLAGS_RELEASE=-O0)
 END
   rm -rf installed
-  "$tools/bin/vcpkg" install "lifering[$(IFS=, && echo "${parts[*]}")]" --overlay-ports lifering/cmake/recipes/vcpkg \
+  "$tools/bin/vcpkg" install "lifering[$(IFS=, && echo "${components[*]}")]" --overlay-ports lifering/cmake/recipes/vcpkg \
     --no-binarycaching --enforce-port-checks --overlay-ports system --overlay-triplets triplets --x-install-root installed \
     --x-buildtrees-root trees --x-packages-root packages --downloads-root downloads
   build_with_cmake --toolchain "$VCPKG_ROOT/scripts/buildsystems/vcpkg.cmake" -D VCPKG_INSTALLED_DIR="$PWD/installed"
@@ -148,7 +148,7 @@ bazel_dep(name = "lifering")
 local_path_override(module_name = "lifering", path = "lifering")
 END
   echo "cc_binary(name = 'service', srcs = ['all_components.cpp'],
-    deps = ['@lifering//:' + part for part in 'balancer grpc ${parts[*]}'.split(' ')])" >BUILD.bazel
+    deps = ['@lifering//:' + component for component in 'balancer grpc ${components[*]}'.split(' ')])" >BUILD.bazel
   "$tools/bin/bazel" build //:service
   ln -sfn bazel-bin build
 }

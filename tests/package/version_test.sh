@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# The version is written once, in <lifering/detail/config.hpp>; whatever else names it must say the same. So must the change log,
-# of the version and of the protocol that its members speak.
+# The version is written once, in <lifering/detail/config.hpp>; every other mention of it must match. The change log must
+# also state the current protocol version.
 #
 #   version_test.sh SOURCE_TREE PROJECT_VERSION AGENT [PREFIX_OF_A_SHARED_COPY]
 set -euo pipefail
 root=$1 version=$2 agent=$3 prefix=${4:-}
 status=0
 
-# same WHAT SAID EXPECTED
+# same WHAT ACTUAL EXPECTED
 same() {
   if [[ $2 != "$3" ]]; then
-    echo "$1 says '$2', and the build '$3'"
+    echo "$1 has '$2', but the build has '$3'"
     status=1
   fi
 }
@@ -39,7 +39,7 @@ fi
 
 protocol=$(sed -n 's/.* protocol_version = \([0-9]*\);/\1/p' "$root/lib/wire/envelope.hpp")
 if ! grep -Pzq "protocol\s+version\s+$protocol\b" "$root/CHANGELOG.md"; then
-  echo "CHANGELOG.md doesn't say which release speaks protocol version $protocol"
+  echo "CHANGELOG.md doesn't state which release uses protocol version $protocol"
   status=1
 fi
 exit $status

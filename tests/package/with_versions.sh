@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Runs a command with the oldest or the newest compiler, CMake and libraries that examples/guide/building.md names.
 #
-#   with_versions.sh oldest|newest FOLDER COMMAND...
+#   with_versions.sh oldest|newest DIRECTORY COMMAND...
 #
-# They are installed in FOLDER once. CMake then finds nothing outside FOLDER, so a prefix that the command installs must
-# be in there too. Exit code 77, with a line that says why, where the packages can't be had.
+# They are installed in DIRECTORY once. CMake then finds nothing outside DIRECTORY, so a prefix that the command installs must
+# be in there too. Prints the reason and exits with code 77 if the packages cannot be installed.
 set -euo pipefail
 
 versions=$1
 mkdir -p "$2"
-folder=$(realpath "$2")
-tools=$folder/tools
+directory=$(realpath "$2")
+tools=$directory/tools
 shift 2
 
 skip() {
@@ -31,14 +31,14 @@ newest=(
 
 # conda-forge lacks Asio 1.18, so it is unpacked from Debian 11's package. apt-get takes that from this system's source.
 unpack_oldest_asio() {
-  local apt=$folder/apt source
+  local apt=$directory/apt source
   mkdir -p "$apt"/{lists/partial,cache}
   source=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
   echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $source bullseye main" >"$apt/sources.list"
   local get=(apt-get -qq -o Dir::Etc::SourceList="$apt/sources.list" -o Dir::Etc::SourceParts=- -o Acquire::Languages=none
     -o Dir::State::Lists="$apt/lists" -o Dir::Cache="$apt/cache")
   (cd "$apt" && "${get[@]}" update && "${get[@]}" download libasio-dev/bullseye &&
-    dpkg-deb --extract libasio-dev_*.deb "$folder/asio")
+    dpkg-deb --extract libasio-dev_*.deb "$directory/asio")
 }
 
 declare -n packages=$versions
@@ -49,7 +49,7 @@ if [[ ! -e $tools/complete ]]; then
     skip "micromamba can't install conda-forge's packages here"
   touch "$tools/complete"
 fi
-if [[ $versions == oldest && ! -e $folder/asio/usr/include/asio.hpp ]]; then
+if [[ $versions == oldest && ! -e $directory/asio/usr/include/asio.hpp ]]; then
   unpack_oldest_asio || skip "apt-get can't download Asio 1.18 of Debian 11 here"
 elif [[ $versions == newest ]]; then
   # conda-forge's cpp-httplib is the header alone, without a file for pkg-config.
@@ -58,13 +58,13 @@ elif [[ $versions == newest ]]; then
 fi
 
 export CXX=$tools/bin/x86_64-conda-linux-gnu-g++
-[[ -e $folder/versions.cmake ]] || cat >"$folder/versions.cmake" <<END
-list(APPEND CMAKE_PREFIX_PATH "$tools" "$folder/asio/usr")
-set(CMAKE_FIND_ROOT_PATH "$folder")
+[[ -e $directory/versions.cmake ]] || cat >"$directory/versions.cmake" <<END
+list(APPEND CMAKE_PREFIX_PATH "$tools" "$directory/asio/usr")
+set(CMAKE_FIND_ROOT_PATH "$directory")
 set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
 END
-export PATH=$tools/bin:$PATH CMAKE_TOOLCHAIN_FILE=$folder/versions.cmake PKG_CONFIG_LIBDIR=$tools/lib/pkgconfig
+export PATH=$tools/bin:$PATH CMAKE_TOOLCHAIN_FILE=$directory/versions.cmake PKG_CONFIG_LIBDIR=$tools/lib/pkgconfig
 export LD_RUN_PATH=$tools/lib LIFERING_DEPS=present
 exec "$@"

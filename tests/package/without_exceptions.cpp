@@ -1,5 +1,5 @@
 // A program that is compiled with -fno-exceptions -fno-rtti. It gets results as any other does, and
-// ends with the error's message where lifering throws.
+// terminates with the error's message where lifering throws.
 #include <csignal>
 #include <cstdlib>
 #include <lifering/cluster.hpp>

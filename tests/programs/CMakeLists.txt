@@ -15,9 +15,9 @@ target_link_libraries(lifering_agents PUBLIC nlohmann_json::nlohmann_json PRIVAT
 target_compile_options(lifering_agents PRIVATE -O0)
 set_target_properties(lifering_agents PROPERTIES CXX_EXTENSIONS OFF)
 add_dependencies(lifering_agents lifering-agent)
-add_library(lifering_stories STATIC ../support/stories.cpp)
-target_link_libraries(lifering_stories PUBLIC lifering_agents lifering_test_support PRIVATE lifering_development)
-set_target_properties(lifering_stories PROPERTIES CXX_EXTENSIONS OFF)
+add_library(lifering_event_checks STATIC ../support/event_checks.cpp)
+target_link_libraries(lifering_event_checks PUBLIC lifering_agents lifering_test_support PRIVATE lifering_development)
+set_target_properties(lifering_event_checks PROPERTIES CXX_EXTENSIONS OFF)
 
 # runs_programs(<test program> <program>...): builds the programs first, and defines a macro with the path of each.
 function(runs_programs test)
@@ -34,7 +34,7 @@ endif()
 lifering_test(process
   SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp flags_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
     ${control_test}
-  LINKS lifering_stories
+  LINKS lifering_event_checks
   LABELS process long
   WAITS)
 runs_programs(process_test hello_cluster)
@@ -96,7 +96,7 @@ endif()
 
 if(LIFERING_COMPAT)
   target_compile_definitions(process_test PRIVATE LIFERING_COMPAT)
-  lifering_test_program(proxy_test SOURCES haproxy_test.cpp nginx_test.cpp proxy.cpp LINKS lifering_stories)
+  lifering_test_program(proxy_test SOURCES haproxy_test.cpp nginx_test.cpp proxy.cpp LINKS lifering_event_checks)
   runs_programs(proxy_test proxy_upstreams)
   foreach(proxy haproxy nginx)
     lifering_add_cases(process.${proxy} proxy_test "[#${proxy}_test]" ${proxy}_test.cpp ${may_be_skipped})
@@ -107,17 +107,17 @@ endif()
 if(NOT LIFERING_SANITIZE)
   find_file(FAKETIME_LIBRARY libfaketimeMT.so.1 PATHS /usr/lib/${CMAKE_LIBRARY_ARCHITECTURE} /usr/lib PATH_SUFFIXES faketime)
   mark_as_advanced(FAKETIME_LIBRARY)
-  lifering_test_program(clock_test SOURCES clock_test.cpp LINKS lifering_stories)
+  lifering_test_program(clock_test SOURCES clock_test.cpp LINKS lifering_event_checks)
   target_compile_definitions(clock_test PRIVATE FAKETIME_LIBRARY="${FAKETIME_LIBRARY}")
   add_library(real_timerfd MODULE real_timerfd.cpp)
   runs_programs(clock_test real_timerfd)
   lifering_add_test(process.clock COMMAND clock_test ${may_be_skipped})
 endif()
 
-# No test: a measurement, which is run by hand.
+# No test: a measurement, which is run manually.
 lifering_program(measure_agents SOURCES measure_agents.cpp LINKS lifering_agents)
 
-# All parts of the library in one process that forks. A sanitizer's allocator may hang in the child.
+# All components of the library in one process that forks. A sanitizer's allocator may hang in the child.
 if(LIFERING_CONTROL AND TARGET lifering::cache AND TARGET lifering::ownership AND TARGET lifering::balancer
     AND NOT LIFERING_SANITIZE)
   lifering_test(host_process SOURCES host_process_test.cpp

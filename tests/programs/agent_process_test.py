@@ -1,6 +1,6 @@
 """lifering-agent as its service manager and a script see it: agent_process_test.py AGENT [CASE...]
 
-Answers and help texts are compared whole, so that no field is lost unnoticed.
+Responses and help texts are compared whole, so that no field is lost unnoticed.
 """
 import fcntl
 import json
@@ -28,10 +28,10 @@ def run(*words, **options):
 
 
 class Agent:
-    """A running agent. `states` collects what it tells its service manager."""
+    """A running agent. `states` collects what it reports to its service manager."""
 
     def __init__(self, case, name, *options, prefix=(), **variables):
-        self.stdout, self.stderr, notify_path = (case.folder / f"{name}.{kind}" for kind in ("out", "err", "notify"))
+        self.stdout, self.stderr, notify_path = (case.directory / f"{name}.{kind}" for kind in ("out", "err", "notify"))
         self.manager, self.states = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), []
         case.addCleanup(self.manager.close)
         self.manager.bind(str(notify_path))
@@ -51,13 +51,13 @@ class Agent:
     def printed(self):
         return [json.loads(line) for line in self.stdout.read_text().split("\n")[:-1]]
 
-    def answers(self):
+    def responses(self):
         return [each for each in self.printed() if "event" not in each]
 
-    def ask(self, command):
-        count = len(self.answers())
+    def send_command(self, command):
+        count = len(self.responses())
         print(command, file=self.process.stdin, flush=True)
-        return eventually(lambda: self.answers()[count:])[0]
+        return eventually(lambda: self.responses()[count:])[0]
 
     def has_reported(self, state):
         try:
@@ -71,25 +71,25 @@ class Case(unittest.TestCase):
     maxDiff = None
 
     def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = pathlib.Path(directory.name)
 
     def start_two(self):
         a = Agent(self, "a")
         b = Agent(self, "b", "--join", a.address)
-        eventually(lambda: all(each.ask("agreement")["agreement"]["agreeing"] == 1 for each in (a, b)))
+        eventually(lambda: all(each.send_command("agreement")["agreement"]["agreeing"] == 1 for each in (a, b)))
         return a, b
 
     def new_key_file(self):
-        path = self.folder / "key"
+        path = self.directory / "key"
         path.touch(0o600)
         path.write_text(run("keygen").stdout)
         return path
 
 
 class Commands(Case):
-    def test_each_mistake_has_its_own_message(self):
+    def test_each_invalid_command_has_a_specific_error_message(self):
         agent = Agent(self, "a")
         owners = "owners: expected a key and a count (for example: owners some key 2), got "
         unknown = "; run 'lifering-agent --help' for a list of commands"
@@ -112,63 +112,63 @@ class Commands(Case):
             "key use " + "0" * 17: "invalid key ID: expected 16 hexadecimal digits; use the keys command to list IDs",
             "x" * (2 << 20): "the command line is too long",
         }.items():
-            self.assertEqual(agent.ask(command), {"error": message})
-        self.assertEqual(agent.ask("key add " + "0" * 64), {"ok": True})
-        self.assertNotIn("existing file", agent.ask("key add " + "0" * 64)["error"])
-        self.assertIn("nobody", agent.ask("suspect nobody")["error"])
+            self.assertEqual(agent.send_command(command), {"error": message})
+        self.assertEqual(agent.send_command("key add " + "0" * 64), {"ok": True})
+        self.assertNotIn("existing file", agent.send_command("key add " + "0" * 64)["error"])
+        self.assertIn("nobody", agent.send_command("suspect nobody")["error"])
 
-    def test_answers_and_events_have_all_their_fields(self):
+    def test_responses_and_events_have_all_their_fields(self):
         a, b = self.start_two()
         self.assertEqual({**a.ready, "t": 0}, dict(event="ready", t=0, name="a", address=a.address, bind=a.address, pid=a.process.pid))
-        fingerprint = a.ask("fingerprint")["fingerprint"]
-        self.assertEqual(list(a.ask("@7 fingerprint").items()), [("id", "7"), ("fingerprint", fingerprint)])
-        self.assertEqual(a.ask(f"await-agreement {PATIENCE * 1000}"), dict(agreed=True, lagging=[]))
-        self.assertEqual(a.ask("keys"), dict(keys=[], encryption="off"))
-        self.assertEqual(a.ask("suspect b"), dict(ok=True))
+        fingerprint = a.send_command("fingerprint")["fingerprint"]
+        self.assertEqual(list(a.send_command("@7 fingerprint").items()), [("id", "7"), ("fingerprint", fingerprint)])
+        self.assertEqual(a.send_command(f"await-agreement {PATIENCE * 1000}"), dict(agreed=True, lagging=[]))
+        self.assertEqual(a.send_command("keys"), dict(keys=[], encryption="off"))
+        self.assertEqual(a.send_command("suspect b"), dict(ok=True))
 
-        peer = eventually(lambda: None not in (peer := a.ask("agreement")["agreement"]["peers"][0]).values() and peer)
+        peer = eventually(lambda: None not in (peer := a.send_command("agreement")["agreement"]["peers"][0]).values() and peer)
         self.assertEqual({**peer, "heard_ms": 0, "round_trip_us": 0},
                          dict(name="b", heard_ms=0, round_trip_us=0, fingerprint=fingerprint, agrees=True))
         # On a busy machine, "b" may be suspected for a moment.
-        stats = eventually(lambda: (now := a.ask("stats")["stats"])["members_alive"] == 2 and now)
+        stats = eventually(lambda: (now := a.send_command("stats")["stats"])["members_alive"] == 2 and now)
         self.assertEqual((stats["ring_fingerprint"], stats["members_alive"], stats["connectivity_joined"]), (fingerprint, 2, 1))
         self.assertEqual([name for name in stats if name.endswith("_seconds") or name.startswith("build_info")], [])
-        eventually(lambda: a.ask("stats")["stats"]["round_trip_microseconds"] > 0)
+        eventually(lambda: a.send_command("stats")["stats"]["round_trip_microseconds"] > 0)
 
-        self.assertEqual(b.ask("send-reliably a"), dict(ok=True))
+        self.assertEqual(b.send_command("send-reliably a"), dict(ok=True))
         message = eventually(lambda: [each for each in a.printed() if each.get("event") == "message"])[0]
         self.assertEqual({**message, "t": 0}, {"event": "message", "t": 0, "from": "b", "kind": "reliable", "text": ""})
-        b.ask("set-service 10.0.0.9:80")
-        eventually(lambda: a.ask("members")["members"][1]["service"] == "10.0.0.9:80")
-        self.assertEqual(b.ask("@bye leave"), dict(id="bye", left=True, acknowledged=1))
+        b.send_command("set-service 10.0.0.9:80")
+        eventually(lambda: a.send_command("members")["members"][1]["service"] == "10.0.0.9:80")
+        self.assertEqual(b.send_command("@bye leave"), dict(id="bye", left=True, acknowledged=1))
 
-    def test_each_change_shows_in_the_answers(self):
+    def test_each_change_is_visible_in_later_responses(self):
         a, b = self.start_two()
-        self.assertEqual(sorted(a.ask("owners some key 9")["owners"]), ["a", "b"])
-        self.assertEqual([a.ask("health good"), a.ask("drain")], [dict(ok=True)] * 2)
-        self.assertEqual(a.ask("owner some key"), dict(key="some key", owner="b"))
-        self.assertEqual(a.ask("owners some key 2"), dict(key="some key", owners=["b"]))
-        self.assertEqual([a.ask(command) for command in ("uncordon", "set-meta new", "broadcast hello")], [dict(ok=True)] * 3)
+        self.assertEqual(sorted(a.send_command("owners some key 9")["owners"]), ["a", "b"])
+        self.assertEqual([a.send_command("health good"), a.send_command("drain")], [dict(ok=True)] * 2)
+        self.assertEqual(a.send_command("owner some key"), dict(key="some key", owner="b"))
+        self.assertEqual(a.send_command("owners some key 2"), dict(key="some key", owners=["b"]))
+        self.assertEqual([a.send_command(command) for command in ("uncordon", "set-meta new", "broadcast hello")], [dict(ok=True)] * 3)
         eventually(lambda: any(each.get("text") == "hello" for each in b.printed()))
-        self.assertEqual([a.ask("members")["members"][0][field] for field in ("phase", "meta")], ["serving", "new"])
-        b.ask("leave")
-        eventually(lambda: [each["name"] for each in a.ask("tombstones")["tombstones"]] == ["b"])
-        self.assertIn("nobody", a.ask("force-leave nobody")["error"])
+        self.assertEqual([a.send_command("members")["members"][0][field] for field in ("phase", "meta")], ["serving", "new"])
+        b.send_command("leave")
+        eventually(lambda: [each["name"] for each in a.send_command("tombstones")["tombstones"]] == ["b"])
+        self.assertIn("nobody", a.send_command("force-leave nobody")["error"])
 
         for command in f"key add {self.new_key_file()}", "key add " + "0" * 64, "encryption accept":
-            self.assertEqual(a.ask(command), dict(ok=True))
-        first, second = a.ask("keys")["keys"]
-        self.assertEqual([a.ask(f"key use {second}"), a.ask(f"key remove {first}")], [dict(ok=True)] * 2)
-        self.assertEqual(a.ask("keys"), dict(keys=[second], encryption="accept"))
-        self.assertEqual(a.ask("encryption on"), dict(error='encryption: expected off, accept or require, got "on"'))
+            self.assertEqual(a.send_command(command), dict(ok=True))
+        first, second = a.send_command("keys")["keys"]
+        self.assertEqual([a.send_command(f"key use {second}"), a.send_command(f"key remove {first}")], [dict(ok=True)] * 2)
+        self.assertEqual(a.send_command("keys"), dict(keys=[second], encryption="accept"))
+        self.assertEqual(a.send_command("encryption on"), dict(error='encryption: expected off, accept or require, got "on"'))
 
-    def test_a_member_that_does_not_answer_is_named_as_lagging(self):
+    def test_an_unresponsive_member_is_reported_as_lagging(self):
         a, b = self.start_two()
         freeze(b.process, True)
-        a.ask("set-weight 2")
-        self.assertEqual(a.ask("await-agreement 10"), dict(agreed=False, lagging=["b"]))
-        answer = a.ask("leave")
-        self.assertEqual((answer["acknowledged"], answer["lagging"], "error" in answer), (0, ["b"], True))
+        a.send_command("set-weight 2")
+        self.assertEqual(a.send_command("await-agreement 10"), dict(agreed=False, lagging=["b"]))
+        response = a.send_command("leave")
+        self.assertEqual((response["acknowledged"], response["lagging"], "error" in response), (0, ["b"], True))
 
 
 class Service(Case):
@@ -193,42 +193,42 @@ class Service(Case):
         eventually(lambda: watched.has_reported("WATCHDOG=1") and watched.states.count("WATCHDOG=1") > 3)
         self.assertFalse(other.has_reported("WATCHDOG=1") or unwatched.has_reported("WATCHDOG=1"))
 
-    def test_sighup_reads_the_key_file_again_and_sigterm_leaves(self):
+    def test_sighup_reloads_the_key_file_and_sigterm_leaves_the_cluster(self):
         key_file = self.new_key_file()
         agent = Agent(self, "a", "--key-file", key_file, "--log", "info")
-        before = agent.ask("keys")["keys"]
+        before = agent.send_command("keys")["keys"]
         self.new_key_file()
         agent.process.send_signal(signal.SIGHUP)
         eventually(lambda: "Reloaded the encryption keys" in agent.stderr.read_text())
-        after = agent.ask("keys")["keys"]
+        after = agent.send_command("keys")["keys"]
         self.assertNotEqual(after, before)
         self.assertIn(f'Reloaded the encryption keys: ["{after[0]}"]', agent.stderr.read_text())
         key_file.write_text("broken")
         agent.process.send_signal(signal.SIGHUP)
         eventually(lambda: "Failed to reload the encryption keys" in agent.stderr.read_text())
-        self.assertEqual(agent.ask("keys")["keys"], after)
+        self.assertEqual(agent.send_command("keys")["keys"], after)
 
         agent.process.terminate()
         self.assertEqual(agent.process.wait(PATIENCE), 0)
         self.assertTrue(agent.has_reported("STOPPING=1"))
-        self.assertEqual(agent.answers()[-1], dict(left=True, acknowledged=0))
+        self.assertEqual(agent.responses()[-1], dict(left=True, acknowledged=0))
 
-    def test_the_second_member_with_a_name_exits_with_76(self):
+    def test_a_member_with_a_duplicate_name_exits_with_76(self):
         first = Agent(self, "first")
         second = Agent(self, "second", "--name", "first", "--join", first.address)
         self.assertEqual(second.process.wait(PATIENCE), 76)
         self.assertIn(f'the member at {first.address} already has the name "first"', second.stderr.read_text())
 
-    def test_a_missing_key_file_is_exit_code_75_in_the_format_of_the_log(self):
+    def test_a_missing_key_file_exits_with_75_and_is_reported_in_the_log_format(self):
         ended = run(*OPTIONS, "--key-file", "/nonexistent", "--log-format", "json")
         self.assertEqual((ended.returncode, json.loads(ended.stderr)["level"]), (75, "error"))
 
-    def test_the_limit_of_descriptors_is_raised(self):
+    def test_the_file_descriptor_limit_is_raised_at_startup(self):
         agent = Agent(self, "a", prefix=["sh", "-c", 'ulimit -Sn 100 && exec "$@"', "sh"])
         soft, hard = resource.prlimit(agent.process.pid, resource.RLIMIT_NOFILE)
         self.assertEqual(soft, hard)
 
-    def test_no_socket_takes_the_place_of_a_closed_stdin_or_stderr(self):
+    def test_a_closed_stdin_or_stderr_is_replaced_by_dev_null(self):
         agent = Agent(self, "a", prefix=["sh", "-c", 'exec "$@" <&- 2>&-', "sh"])
         targets = [os.readlink(f"/proc/{agent.process.pid}/fd/{number}") for number in (0, 2)]
         agent.process.terminate()
@@ -245,7 +245,7 @@ class Service(Case):
         reader, writer = os.pipe()
         self.addCleanup(os.close, reader)
         os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 1)))  # This fills the pipe.
-        log = self.folder / "log"
+        log = self.directory / "log"
         with open(log, "w") as stderr:
             process = subprocess.Popen([AGENT, *OPTIONS], stdin=subprocess.DEVNULL, stdout=writer, stderr=stderr)
         os.close(writer)
@@ -272,7 +272,7 @@ class Flags(Case):
         self.assertRegex(first.stdout, r"\A[A-Za-z0-9+/]{43}=\n\Z")
         self.assertEqual((first.returncode, first.stdout == second.stdout), (0, False))
 
-    def test_wrong_words_are_refused_and_shown_without_control_characters(self):
+    def test_invalid_arguments_are_rejected_and_printed_with_control_characters_escaped(self):
         unknown = "; run 'lifering-agent --help' for usage"
         for words, message in (
             (["keygen", "x"], "keygen does not accept arguments"),
@@ -285,9 +285,9 @@ class Flags(Case):
             self.assertEqual((ended.returncode, ended.stderr), (2, f"lifering-agent: {message}\n"))
 
     def test_a_configuration_file_may_use_underscores_and_either_quote(self):
-        config = self.folder / "config"
+        config = self.directory / "config"
         config.write_text("""not_ready = true\nmeta = 'a "#" b'  # [::1]:1 needs no quotes here.\nservice = "[::1]:80"\n""")
-        member = Agent(self, "a", "--config", config).ask("members")["members"][0]
+        member = Agent(self, "a", "--config", config).send_command("members")["members"][0]
         self.assertEqual((member["phase"], member["meta"], member["service"]), ("joining", 'a "#" b', "[::1]:80"))
 
 

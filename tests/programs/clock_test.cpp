@@ -9,8 +9,8 @@
 #include <iostream>
 
 #include "support/catch.hpp"
+#include "support/event_checks.hpp"
 #include "support/key_file.hpp"
-#include "support/stories.hpp"
 
 using namespace lifering_test;
 
@@ -52,7 +52,7 @@ class settable_clock {
 
 }  // namespace
 
-TEST_CASE("a clock that is set back or forward for one changes nothing", "[clock]") {
+TEST_CASE("a jump of one member's wall clock doesn't affect membership", "[clock]") {
   if (!can_set_clocks()) return;
   const settable_clock clock;
   auto all = form_cluster(3);
@@ -61,7 +61,7 @@ TEST_CASE("a clock that is set back or forward for one changes nothing", "[clock
   await_agreement(all, 4);
   const auto time_of = [&](const std::string& meta) {
     const auto since = all[3]->line_count();
-    all[3]->ask("set-meta " + meta);
+    all[3]->run_command("set-meta " + meta);
     return all[3]->wait_for_event("updated", "n3", since)["t"].number();
   };
   const double before = time_of("before");
@@ -69,31 +69,31 @@ TEST_CASE("a clock that is set back or forward for one changes nothing", "[clock
        std::vector<std::pair<std::string, double>>{{"-30d", -2592000}, {"+30d", 2592000}}) {
     INFO(offset);
     clock.set(offset);
-    let_pass(std::chrono::seconds(2));
+    sleep_for(std::chrono::seconds(2));
     CHECK(std::abs(time_of("at" + offset) - before - seconds) < 60);  // It did see that clock.
     await_agreement(all, 4);
   }
-  check_stories(all, "n3", {"joined", "updated", "updated", "updated"});
-  check_nothing_else(all, {"n3"});
+  check_events(all, "n3", {"joined", "updated", "updated", "updated"});
+  check_only_joins(all, {"n3"});
 
-  // One that starts with a clock of 1970 refuses nobody and is refused by nobody.
+  // One that starts with a clock of 1970 rejects nobody and is rejected by nobody.
   clock.set("@1970-01-02 00:00:00");
   all.push_back(std::make_unique<agent>("n4", agent::words{all[0]->address()}, agent::words{},
                                         any_port(), clock.runner()));
   await_agreement(all, 5);
-  check_stories(all, "n4", {"joined"});
+  check_events(all, "n4", {"joined"});
   const auto address = all[4]->address();
   all[4]->kill();
   all[4] = std::make_unique<agent>("n4", agent::words{all[0]->address()}, agent::words{}, address);
   await_agreement(all, 5);
   await_changes(all, "n4", 2);
-  check_nothing_else(all, {"n3", "n4"});
+  check_only_joins(all, {"n3", "n4"});
   const auto newcomer = std::move(all[4]);
   all.pop_back();
-  check_stories(all, "n3", {"joined", "updated", "updated", "updated"});
+  check_events(all, "n3", {"joined", "updated", "updated", "updated"});
 }
 
-TEST_CASE("a clock that jumps during handshakes keeps nobody out", "[clock]") {
+TEST_CASE("clock jumps during encrypted handshakes don't prevent members from joining", "[clock]") {
   if (!can_set_clocks()) return;
   const key_file keys;
   const auto encrypted = keys.required();
@@ -110,13 +110,13 @@ TEST_CASE("a clock that jumps during handshakes keeps nobody out", "[clock]") {
     all.push_back(std::make_unique<agent>("late" + offset, jumping, encrypted));
     clock.set(offset);
     await_agreement(all, 4);
-    all[3]->own().write("leave\n");
+    all[3]->child().write("leave\n");
     CHECK(all[3]->exit_code() == 0);
     guests.push_back(all[3]->name());
     all.pop_back();
     await_agreement(all, 3);
   }
   for (const auto& name : guests)
-    check_stories(all, name, {"joined", "updated", "left"});
-  check_nothing_else(all, guests);
+    check_events(all, name, {"joined", "updated", "left"});
+  check_only_joins(all, guests);
 }

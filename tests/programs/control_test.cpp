@@ -21,7 +21,7 @@ namespace {
 using namespace lifering_test;
 using Catch::Matchers::ContainsSubstring;
 
-/// An agent with a key file and a control socket of its own.
+/// An agent with its own key file and control socket.
 struct controlled_agent {
   controlled_agent(const std::string& name, const std::string& key, const agent::words& seeds = {},
                    const std::string& more = "--missing-time=60000")
@@ -31,7 +31,8 @@ struct controlled_agent {
                {"--key-file", file.path(), "--control", socket, "--segments=10", more}) {}
 
   /// Sends a request such as "GET /ready", and returns the whole response.
-  std::string ask(const std::string& line, const std::string& header = "Accept: */*") const {
+  std::string send_request(const std::string& line,
+                           const std::string& header = "Accept: */*") const {
     sockaddr_un address{AF_UNIX, {}};
     socket.copy(address.sun_path, sizeof address.sun_path - 1);
     const int connection = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -39,17 +40,18 @@ struct controlled_agent {
     const std::string request = line + " HTTP/1.0\r\nHost: localhost\r\n" + header + "\r\n\r\n";
     ::send(connection, request.data(), request.size(), MSG_NOSIGNAL);
     std::string response;
-    char part[4096];
-    for (ssize_t size = 0; (size = ::recv(connection, part, sizeof part, 0)) > 0;)
-      response.append(part, static_cast<std::size_t>(size));
+    char chunk[4096];
+    for (ssize_t size = 0; (size = ::recv(connection, chunk, sizeof chunk, 0)) > 0;)
+      response.append(chunk, static_cast<std::size_t>(size));
     ::close(connection);
     return response;
   }
 
-  int status_of(const std::string& line) const { return std::stoi(ask(line).substr(9)); }
+  int status_of(const std::string& line) const { return std::stoi(send_request(line).substr(9)); }
 
   bool becomes_healthy() const {
-    return eventually([this] { return ask("GET /status").find(R"("well":true)") != socket.npos; });
+    return eventually(
+        [this] { return send_request("GET /status").find(R"("well":true)") != socket.npos; });
   }
 
   std::string key_in_file() const {
@@ -65,9 +67,9 @@ struct controlled_agent {
 
 /// The writable memory of a process that a core dump would have. Empty if we may not read it.
 std::string dumpable_memory(pid_t process) {
-  const std::string folder = "/proc/" + std::to_string(process);
-  const int memory = ::open((folder + "/mem").c_str(), O_RDONLY | O_CLOEXEC);
-  std::ifstream regions(folder + "/smaps");
+  const std::string directory = "/proc/" + std::to_string(process);
+  const int memory = ::open((directory + "/mem").c_str(), O_RDONLY | O_CLOEXEC);
+  std::ifstream regions(directory + "/smaps");
   std::string all;
   std::uint64_t from = 0, to = 0;
   for (std::string line; memory >= 0 && std::getline(regions, line);) {
@@ -76,8 +78,8 @@ std::string dumpable_memory(pid_t process) {
     if (!line.starts_with("VmFlags:") || line.find(" wr") == line.npos ||
         line.find(" dd") != line.npos)
       continue;
-    std::string part(to - from, '\0');
-    if (::pread(memory, part.data(), part.size(), static_cast<off_t>(from)) > 0) all += part;
+    std::string chunk(to - from, '\0');
+    if (::pread(memory, chunk.data(), chunk.size(), static_cast<off_t>(from)) > 0) all += chunk;
   }
   ::close(memory);
   return all;
@@ -94,14 +96,15 @@ std::string from_base64(const std::string& text) {
   return bytes;
 }
 
-TEST_CASE("the control address shows the cluster, and steers any member", "[control]") {
+TEST_CASE("the control address reports the cluster's state, and can pin a key and drain a member",
+          "[control]") {
   const std::string key = new_key();
   controlled_agent a("a", key);
   controlled_agent b("b", key, {a.member.address()});
   REQUIRE(a.becomes_healthy());
   CHECK(b.status_of("GET /ready") == 200);
-  CHECK_THAT(a.ask("GET /members"), ContainsSubstring(b.member.address()));
-  CHECK_THAT(a.ask("GET /metrics"), ContainsSubstring("\nlifering_members_alive 2\n"));
+  CHECK_THAT(a.send_request("GET /members"), ContainsSubstring(b.member.address()));
+  CHECK_THAT(a.send_request("GET /metrics"), ContainsSubstring("\nlifering_members_alive 2\n"));
   CHECK(a.status_of("GET /nothing") == 404);
 
   const std::string other = a.member.owner("acme") == "a" ? "b" : "a";
@@ -109,15 +112,17 @@ TEST_CASE("the control address shows the cluster, and steers any member", "[cont
   CHECK(b.member.owner("acme") == other);
 
   CHECK(a.status_of("GET /ring/table") == 200);
-  b.member.ask("set-service moved:80");  // That changes the table, but not the fingerprint.
-  CHECK(eventually([&] { return a.ask("GET /ring/table").find("moved:80") != std::string::npos; }));
+  b.member.run_command("set-service moved:80");  // That changes the table, but not the fingerprint.
+  CHECK(eventually(
+      [&] { return a.send_request("GET /ring/table").find("moved:80") != std::string::npos; }));
 
   CHECK(b.status_of("POST /drain?wait") == 200);
   CHECK(b.status_of("GET /ready") == 503);
   CHECK(a.member.owner("acme") == "a");
 }
 
-TEST_CASE("no request leaves a descriptor behind, on its member or on a peer", "[control]") {
+TEST_CASE("control requests leak no file descriptors, on the target member or on a peer",
+          "[control]") {
   const std::string key = new_key();
   controlled_agent a("a", key);
   controlled_agent b("b", key, {a.member.address()});
@@ -125,32 +130,33 @@ TEST_CASE("no request leaves a descriptor behind, on its member or on a peer", "
   const auto descriptors = [&] {
     std::ptrdiff_t sum = 0;
     for (controlled_agent* each : {&a, &b}) {
-      const auto folder = "/proc/" + std::to_string(each->member.own().pid()) + "/fd";
-      sum += std::distance(std::filesystem::directory_iterator(folder), {});
+      const auto directory = "/proc/" + std::to_string(each->member.child().pid()) + "/fd";
+      sum += std::distance(std::filesystem::directory_iterator(directory), {});
     }
     return sum;
   };
-  const auto ask_everything = [&] {
+  const auto request_all_routes = [&] {
     for (const std::string path :
          {"", "members", "ring", "ring/table", "owner?key=k", "metrics", "services", "ready",
           "status", "why?target=b", "keys", "pins", "held"})
       CHECK(a.status_of("GET /" + path) != 404);
     for (const std::string path : {"drain", "uncordon?wait", "pin?key=k&member=b", "unpin?key=k",
                                    "log?level=off", "keys/rotate", "balancer/pause", "nothing"})
-      a.ask("POST /" + path);
+      a.send_request("POST /" + path);
   };
-  ask_everything();
+  request_all_routes();
   const auto before = descriptors();
   for (int round = 0; round < 4; ++round)
-    ask_everything();
+    request_all_routes();
   CHECK(eventually([&] { return descriptors() <= before; }));
 }
 
-TEST_CASE("a client of a proxy may change nothing, whichever header names it", "[control]") {
+TEST_CASE("a POST that came through a proxy is rejected, whichever forwarding header it has",
+          "[control]") {
   const controlled_agent a("a", new_key());
   for (const char* header :
        {"X-Forwarded-For: 192.0.2.1", "X-Real-IP: 192.0.2.1", "Forwarded: for=192.0.2.1"})
-    CHECK_THAT(a.ask("POST /drain", header), ContainsSubstring("HTTP/1.1 403"));
+    CHECK_THAT(a.send_request("POST /drain", header), ContainsSubstring("HTTP/1.1 403"));
 }
 
 TEST_CASE("a cluster with fewer members than bootstrap_expect is unhealthy", "[control]") {
@@ -159,9 +165,9 @@ TEST_CASE("a cluster with fewer members than bootstrap_expect is unhealthy", "[c
   controlled_agent b("b", key, {a.member.address()});
   controlled_agent c("c", key, {a.member.address()});
   REQUIRE(a.becomes_healthy());
-  c.member.ask("leave");
+  c.member.run_command("leave");
   a.member.wait_for_event("left", "c");
-  CHECK_THAT(a.ask("GET /status"), ContainsSubstring("only 2 of the 3 members"));
+  CHECK_THAT(a.send_request("GET /status"), ContainsSubstring("only 2 of the 3 members"));
   CHECK(a.status_of("POST /keys/rotate?force") == 200);
 }
 
@@ -177,7 +183,7 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is forc
   c.member.kill();
   a.member.wait_for_event("failed", "c");
   REQUIRE(a.becomes_healthy());
-  CHECK_THAT(a.ask("POST /keys/rotate"), ContainsSubstring(R"(absent: \"c\" (failed).)"));
+  CHECK_THAT(a.send_request("POST /keys/rotate"), ContainsSubstring(R"(absent: \"c\" (failed).)"));
   CHECK(b.key_in_file() == key);
   REQUIRE(a.status_of("POST /force-leave?name=c") == 200);
   CHECK(eventually([&] { return a.status_of("POST /keys/rotate") == 200; }));
@@ -185,7 +191,8 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is forc
   CHECK(content_of(b.file.path()).find(key) == std::string::npos);
 }
 
-TEST_CASE("after a rotation, a core dump would hold neither key", "[control]") {
+TEST_CASE("after a key rotation, a core dump would contain neither the old nor the new key",
+          "[control]") {
   if (is_sanitized) return;  // A sanitizer maps terabytes, so only the plain build tries this.
   const std::string old_key = new_key();
   controlled_agent a("a", old_key);
@@ -193,10 +200,10 @@ TEST_CASE("after a rotation, a core dump would hold neither key", "[control]") {
   REQUIRE(a.becomes_healthy());
   REQUIRE(a.status_of("POST /keys/rotate") == 200);
   for (controlled_agent* each : {&a, &b}) {
-    const std::string memory = dumpable_memory(each->member.own().pid());
+    const std::string memory = dumpable_memory(each->member.child().pid());
     if (memory.empty()) return note_skipped("this process may not read its children's memory");
-    const auto holds = [&memory](const std::string& part) {
-      return memory.find(part) != memory.npos;
+    const auto holds = [&memory](const std::string& bytes) {
+      return memory.find(bytes) != memory.npos;
     };
     CHECK(holds(each->socket));
     for (const std::string& key : {old_key, each->key_in_file()}) {

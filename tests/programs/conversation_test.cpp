@@ -1,5 +1,5 @@
-// One agent's command line and its commands on stdin: what is answered, and what is refused with
-// which message.
+// One agent's command line and its commands on stdin: the responses, and the error messages for
+// invalid input.
 #include <signal.h>
 #include <sys/resource.h>
 
@@ -36,9 +36,9 @@ std::vector<std::string> with(std::vector<std::string> more) {
   return more;
 }
 
-std::vector<json> answers_of(agent& one) {
+std::vector<json> responses_of(agent& one) {
   std::vector<json> result;
-  for (const auto& line : one.own().lines()) {
+  for (const auto& line : one.child().lines()) {
     auto parsed = json::parse(line);
     if (!parsed.has("event")) result.push_back(std::move(parsed));
   }
@@ -58,7 +58,7 @@ TEST_CASE("help and version are printed and exit with 0", "[conversation]") {
   CHECK_THAT(version.out[0], Catch::Matchers::Matches("lifering-agent 0[.]1[.]0[+][0-9a-f]{8}"));
 }
 
-TEST_CASE("a wrong command line is one message that names the value, and exit code 2",
+TEST_CASE("an invalid command line prints one error message with the value, and exits with 2",
           "[conversation]") {
   const std::string long_name(256, 'n');
   const std::vector<std::pair<std::vector<std::string>, std::string>> rows{
@@ -121,7 +121,7 @@ TEST_CASE("a wrong command line is one message that names the value, and exit co
   }
 }
 
-TEST_CASE("an address that may work later is one message that names it, and exit code 75",
+TEST_CASE("a temporarily unavailable address prints one error message with it, and exits with 75",
           "[conversation]") {
   agent holder("holder");
   const std::string option = GENERATE("--bind", "--advertise");
@@ -133,100 +133,101 @@ TEST_CASE("an address that may work later is one message that names it, and exit
   CHECK(result.err.find('\n') == result.err.size() - 1);
 }
 
-TEST_CASE("commands are answered in order, one line each", "[conversation]") {
+TEST_CASE("each command gets one response line, in order", "[conversation]") {
   agent one("a");
-  one.own().write("members\nowner x y\nowners x y 3\nfingerprint\nnonsense\n\nstats\n");
-  const auto line = one.own().wait_for_line(
+  one.child().write("members\nowner x y\nowners x y 3\nfingerprint\nnonsense\n\nstats\n");
+  const auto line = one.child().wait_for_line(
       [](const std::string& each) { return each.starts_with("{\"stats\""); }, agent_patience);
   REQUIRE(line.has_value());
-  const auto answers = answers_of(one);
-  REQUIRE(answers.size() == 7);
-  CHECK(answers[0]["members"][0]["name"].text() == "a");
-  CHECK(answers[1]["key"].text() == "x y");
-  CHECK(answers[1]["owner"].text() == "a");
-  CHECK(answers[2]["key"].text() == "x y");
-  CHECK(answers[2]["owners"][0].text() == "a");
-  CHECK(answers[3]["fingerprint"].text().size() == 16);
-  CHECK(answers[4].has("error"));
-  CHECK(answers[5].has("error"));
-  CHECK(answers[6]["stats"]["members_alive"].number() == 1);
+  const auto responses = responses_of(one);
+  REQUIRE(responses.size() == 7);
+  CHECK(responses[0]["members"][0]["name"].text() == "a");
+  CHECK(responses[1]["key"].text() == "x y");
+  CHECK(responses[1]["owner"].text() == "a");
+  CHECK(responses[2]["key"].text() == "x y");
+  CHECK(responses[2]["owners"][0].text() == "a");
+  CHECK(responses[3]["fingerprint"].text().size() == 16);
+  CHECK(responses[4].has("error"));
+  CHECK(responses[5].has("error"));
+  CHECK(responses[6]["stats"]["members_alive"].number() == 1);
 }
 
-TEST_CASE("an odd command is an error and the next is answered", "[conversation]") {
+TEST_CASE("a malformed command returns an error, and later commands still work", "[conversation]") {
   agent one("a");
-  CHECK(one.ask("owners key").has("error"));
-  CHECK(one.ask("owners key many").has("error"));
-  CHECK(one.ask("owners key -1").has("error"));
-  CHECK(one.ask("owners key 18446744073709551615")["owners"].size() == 1);
-  CHECK(one.ask("owner ")["owner"].is_null());
-  CHECK(one.ask("owner")["owner"].is_null());
-  CHECK(one.ask("force-leave nobody").has("error"));
-  CHECK(one.ask("health").has("error"));
-  CHECK(one.ask("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
-  CHECK(one.ask("encryption on")["error"].text() ==
+  CHECK(one.run_command("owners key").has("error"));
+  CHECK(one.run_command("owners key many").has("error"));
+  CHECK(one.run_command("owners key -1").has("error"));
+  CHECK(one.run_command("owners key 18446744073709551615")["owners"].size() == 1);
+  CHECK(one.run_command("owner ")["owner"].is_null());
+  CHECK(one.run_command("owner")["owner"].is_null());
+  CHECK(one.run_command("force-leave nobody").has("error"));
+  CHECK(one.run_command("health").has("error"));
+  CHECK(one.run_command("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
+  CHECK(one.run_command("encryption on")["error"].text() ==
         "encryption: expected off, accept or require, got \"on\"");
-  CHECK(one.ask("key drop x")["error"].text().ends_with(", got \"drop\""));
-  CHECK(one.ask("send").has("error"));
-  CHECK(one.ask("send nobody text")["error"].text().find("\"nobody\"") != std::string::npos);
-  CHECK(one.ask("send a text").has("error"));
-  CHECK(one.ask("send-reliably nobody text").has("error"));
-  CHECK(one.ask("broadcast " + std::string(2000, 'b')).has("error"));
-  CHECK(one.ask("broadcast to nobody")["ok"].boolean());
-  CHECK(one.ask("set-service " + std::string(256, 's')).has("error"));
-  CHECK(one.ask("tombstones")["tombstones"].size() == 0);
-  CHECK(one.ask("agreement")["agreement"]["agreeing"].number() == 0);
-  CHECK(one.ask(std::string("mem\0bers", 8)).has("error"));
-  CHECK(one.ask("owner " + std::string(100'000, 'k'))["owner"].text() == "a");
-  CHECK(one.ask("owner " + std::string(3 << 20, 'k'))["error"].text() ==
+  CHECK(one.run_command("key drop x")["error"].text().ends_with(", got \"drop\""));
+  CHECK(one.run_command("send").has("error"));
+  CHECK(one.run_command("send nobody text")["error"].text().find("\"nobody\"") !=
+        std::string::npos);
+  CHECK(one.run_command("send a text").has("error"));
+  CHECK(one.run_command("send-reliably nobody text").has("error"));
+  CHECK(one.run_command("broadcast " + std::string(2000, 'b')).has("error"));
+  CHECK(one.run_command("broadcast to nobody")["ok"].boolean());
+  CHECK(one.run_command("set-service " + std::string(256, 's')).has("error"));
+  CHECK(one.run_command("tombstones")["tombstones"].size() == 0);
+  CHECK(one.run_command("agreement")["agreement"]["agreeing"].number() == 0);
+  CHECK(one.run_command(std::string("mem\0bers", 8)).has("error"));
+  CHECK(one.run_command("owner " + std::string(100'000, 'k'))["owner"].text() == "a");
+  CHECK(one.run_command("owner " + std::string(3 << 20, 'k'))["error"].text() ==
         "the command line is too long");
-  CHECK(one.ask("members\r")["members"].size() == 1);
-  CHECK(one.ask("  members  ")["members"].size() == 1);
-  CHECK(one.ask(" owner  key ")["key"].text() == " key ");
-  CHECK(one.ask("")["error"].text().starts_with("missing command"));
-  CHECK(one.ask("set-weight " + std::string(1000, '9'))["error"].text().size() < 150);
-  CHECK(one.ask("force-leave a")["error"].text().find("\"a\"") != std::string::npos);
+  CHECK(one.run_command("members\r")["members"].size() == 1);
+  CHECK(one.run_command("  members  ")["members"].size() == 1);
+  CHECK(one.run_command(" owner  key ")["key"].text() == " key ");
+  CHECK(one.run_command("")["error"].text().starts_with("missing command"));
+  CHECK(one.run_command("set-weight " + std::string(1000, '9'))["error"].text().size() < 150);
+  CHECK(one.run_command("force-leave a")["error"].text().find("\"a\"") != std::string::npos);
 }
 
-TEST_CASE("a command that stands alone isn't obeyed with something after it", "[conversation]") {
+TEST_CASE("a command that takes no arguments is rejected if it has any", "[conversation]") {
   agent one("a");
   for (const auto* command : {"leave", "quit", "members", "fingerprint", "stats", "tombstones",
                               "agreement", "uncordon", "drain", "keys"}) {
     INFO(command);
-    CHECK(one.ask(command + std::string(" shop-2"))["error"].text() ==
+    CHECK(one.run_command(command + std::string(" shop-2"))["error"].text() ==
           command + std::string(" does not accept arguments"));
   }
-  CHECK(one.ask("members")["members"][0]["phase"].text() == "serving");
+  CHECK(one.run_command("members")["members"][0]["phase"].text() == "serving");
 }
 
-TEST_CASE("the agent tells its connectivity", "[conversation]") {
+TEST_CASE("an agent without peers reports its connectivity as alone", "[conversation]") {
   agent one("a");
-  CHECK(one.ask("connectivity")["connectivity"].text() == "alone");
+  CHECK(one.run_command("connectivity")["connectivity"].text() == "alone");
   CHECK(one.stat("connectivity_alone") == 1);
 }
 
-TEST_CASE("quit ends at once with exit code 0", "[conversation]") {
+TEST_CASE("quit exits immediately with code 0", "[conversation]") {
   agent one("a");
-  one.own().write("quit\nmembers\n");
+  one.child().write("quit\nmembers\n");
   CHECK(one.exit_code() == 0);
-  CHECK(answers_of(one).size() == 1);
-  CHECK(answers_of(one)[0]["quit"].boolean());
+  CHECK(responses_of(one).size() == 1);
+  CHECK(responses_of(one)[0]["quit"].boolean());
 }
 
-TEST_CASE("the end of input ends nothing, unless it is asked for", "[conversation]") {
+TEST_CASE("closing stdin stops the agent only with --quit-on-eof", "[conversation]") {
   agent stays("a");
-  stays.own().close_input();
+  stays.child().close_input();
   agent ends("b", {stays.address()}, {"--quit-on-eof"});
   stays.wait_for_event("joined", "b");
-  ends.own().write("fingerprint");  // a last line without an end
-  ends.own().close_input();
+  ends.child().write("fingerprint");  // a last line without an end
+  ends.child().close_input();
   CHECK(ends.exit_code() == 0);
-  CHECK(answers_of(ends).at(0).has("fingerprint"));
+  CHECK(responses_of(ends).at(0).has("fingerprint"));
   stays.wait_for_event("failed", "b");  // It did not leave.
-  stays.own().signal(SIGTERM);
+  stays.child().signal(SIGTERM);
   CHECK(stays.exit_code() == 0);
 }
 
-TEST_CASE("a key that can't be written is no success", "[conversation]") {
+TEST_CASE("keygen exits with 1 if it can't write to stdout", "[conversation]") {
   for (const std::string closed : {">/dev/full", ">&-"}) {
     process made({"/bin/sh", "-c", "exec \"$0\" keygen " + closed, LIFERING_AGENT});
     CHECK(made.wait(agent_patience) == 1);
@@ -234,10 +235,10 @@ TEST_CASE("a key that can't be written is no success", "[conversation]") {
   }
 }
 
-TEST_CASE("on a full disk lines are lost, which is reported once, and those after it are whole",
+TEST_CASE("on a full disk output is dropped with one warning, and later lines are intact",
           "[conversation]") {
-  const scratch_folder folder;
-  const std::string file = folder / "output";
+  const scratch_directory directory;
+  const std::string file = directory / "output";
   const auto last_line = [&] {
     std::ifstream in(file);
     std::string last;
@@ -270,17 +271,17 @@ TEST_CASE("on a full disk lines are lost, which is reported once, and those afte
   CHECK(eventually([&] { return last_line().starts_with("{\"members\":"); }));
   made.write("quit\n");
   CHECK(made.wait(agent_patience) == 0);
-  const auto& said = made.errors();
-  CHECK(said.find("failed to write") == said.rfind("failed to write"));
+  const auto& errors = made.errors();
+  CHECK(errors.find("failed to write") == errors.rfind("failed to write"));
 }
 
-TEST_CASE("a name with a space stands in quotes", "[conversation]") {
+TEST_CASE("send accepts a quoted member name that contains a space", "[conversation]") {
   agent one("a");
   agent other("node \"b\"", {one.address()});
   one.wait_for_event("joined", other.name());
   other.wait_for_event("joined", one.name());  // It listens to members only.
-  one.ask(R"(send "node \"b\"" hello  you)");
-  const auto line = other.own().wait_for_line(
+  one.run_command(R"(send "node \"b\"" hello  you)");
+  const auto line = other.child().wait_for_line(
       [](const auto& each) { return each.starts_with("{\"event\":\"message\""); }, agent_patience);
   REQUIRE(line);
   CHECK(json::parse(*line)["text"].text() == "hello  you");
@@ -291,10 +292,10 @@ TEST_CASE("a seed that can't be found is reported once, and the agent serves alo
   agent one("a", {"no-such-host.invalid:7946"});
   agent other("b", {one.address()});
   one.wait_for_event("joined", "b");
-  one.ask("members");
+  one.run_command("members");
   CHECK(one.owner("key").size() == 1);
-  const auto said = [&] {
-    const auto& text = one.own().errors();
+  const auto warning_count = [&] {
+    const auto& text = one.child().errors();
     std::size_t count = 0;
     for (auto at = text.find("no-such-host"); at != std::string::npos;
          at = text.find("no-such-host", at + 1)) {
@@ -302,28 +303,29 @@ TEST_CASE("a seed that can't be found is reported once, and the agent serves alo
     }
     return count;
   };
-  while (said() == 0)
-    one.ask("members");
+  while (warning_count() == 0)
+    one.run_command("members");
   // Long enough for further tries: four probe intervals of 200 ms and their jitter, twice.
-  one.own().wait_for_line([](const std::string&) { return false; }, std::chrono::seconds(4),
-                          one.line_count());
-  INFO(one.own().errors());
-  CHECK(said() == 1);
+  one.child().wait_for_line([](const std::string&) { return false; }, std::chrono::seconds(4),
+                            one.line_count());
+  INFO(one.child().errors());
+  CHECK(warning_count() == 1);
 }
 
-TEST_CASE("a seed of another cluster, or with another placement, refuses with the reason",
-          "[conversation]") {
+TEST_CASE(
+    "a seed with a different cluster id or placement rejects the join, and the reason is logged",
+    "[conversation]") {
   agent seed("a");
   agent foreign("b", {seed.address()}, {"--cluster", "another"});
   agent differing("c", {seed.address()}, {"--placement", "classic"});
-  for (auto* refused : {&foreign, &differing}) {
-    while (refused->own().errors().find("Could not join") == std::string::npos) {
-      refused->ask("members");
+  for (auto* rejected : {&foreign, &differing}) {
+    while (rejected->child().errors().find("Could not join") == std::string::npos) {
+      rejected->run_command("members");
     }
-    CHECK(refused->member_count() == 1);
-    CHECK(refused->owner("key") == refused->name());
+    CHECK(rejected->member_count() == 1);
+    CHECK(rejected->owner("key") == rejected->name());
   }
-  CHECK(foreign.own().errors().find("cluster") != std::string::npos);
-  CHECK(differing.own().errors().find("placement") != std::string::npos);
+  CHECK(foreign.child().errors().find("cluster") != std::string::npos);
+  CHECK(differing.child().errors().find("placement") != std::string::npos);
   CHECK(seed.member_count() == 1);
 }

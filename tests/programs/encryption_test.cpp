@@ -8,15 +8,16 @@ using namespace lifering_test;
 namespace {
 
 void require_ok(agent& who, const std::string& command) {
-  const auto answer = who.ask(command);
-  INFO(who.name() << ": " << (answer.has("error") ? answer["error"].text() : ""));
-  REQUIRE(answer.has("ok"));
+  const auto response = who.run_command(command);
+  INFO(who.name() << ": " << (response.has("error") ? response["error"].text() : ""));
+  REQUIRE(response.has("ok"));
 }
 
 }  // namespace
 
-TEST_CASE("an agent that can't be reached at its advertised address is told so, encrypted or not",
-          "[agent][encryption][long]") {
+TEST_CASE(
+    "an agent that is unreachable at its advertised address logs that, in every encryption mode",
+    "[agent][encryption][long]") {
   // Encryption is rolled out member by member, so the newcomer's mode may be a step ahead.
   const auto modes = GENERATE(table<std::string, std::string>({{"plain", "plain"},
                                                                {"off", "off"},
@@ -41,7 +42,7 @@ TEST_CASE("an agent that can't be reached at its advertised address is told so, 
     address = brief.address();
   }
   agent lost("lost", {all[0]->address()}, encrypted(newcomer_mode, {"--advertise", address}));
-  const auto log = [&] { return lost.own().errors(); };
+  const auto log = [&] { return lost.child().errors(); };
   eventually([&] { return log().find("the advertised address ") != std::string::npos; });
   CHECK_THAT(log(), Catch::Matchers::ContainsSubstring("the advertised address " + address + ' '));
   CHECK_THAT(log(), Catch::Matchers::ContainsSubstring(
@@ -57,7 +58,8 @@ TEST_CASE("an agent that can't be reached at its advertised address is told so, 
   CHECK(right.count_events("joined", "lost") == 0);
 }
 
-TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][encryption]") {
+TEST_CASE("no response, log line or error message contains an encryption key",
+          "[agent][encryption]") {
   const std::string key = new_key();
   const std::string other = new_key();
   const key_file file(key);
@@ -74,16 +76,16 @@ TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][encryption
                                           "encryption " + key,
                                           "key add"};
   for (const auto& command : commands)
-    one.ask(command);
-  for (const auto& line : one.own().lines()) {
+    one.run_command(command);
+  for (const auto& line : one.child().lines()) {
     CHECK(line.find(key.substr(0, 40)) == std::string::npos);
     CHECK(line.find(other.substr(0, 40)) == std::string::npos);
   }
-  CHECK(one.own().errors().find(key.substr(0, 40)) == std::string::npos);
-  CHECK(one.own().errors().find(other.substr(0, 40)) == std::string::npos);
+  CHECK(one.child().errors().find(key.substr(0, 40)) == std::string::npos);
+  CHECK(one.child().errors().find(other.substr(0, 40)) == std::string::npos);
 }
 
-TEST_CASE("a key file that others may read is refused, and so is encrypting without a key",
+TEST_CASE("the agent rejects a world-readable key file, and --encryption require without a key",
           "[agent][encryption]") {
   const key_file file(new_key());
   file.set_mode(0604);
@@ -100,26 +102,26 @@ TEST_CASE("a key file that others may read is refused, and so is encrypting with
   CHECK(open_to_others.errors().find(file.path()) != std::string::npos);
 }
 
-TEST_CASE("a key file means encryption, and a key that is added later waits for its mode",
+TEST_CASE("--key-file enables encryption by default, but adding a key at run time doesn't",
           "[agent][encryption]") {
   const key_file file(new_key());
   const auto mode_with = [](const agent::words& more) {
-    return agent("n0", {}, more).ask("keys")["encryption"].text();
+    return agent("n0", {}, more).run_command("keys")["encryption"].text();
   };
   CHECK(mode_with({"--key-file", file.path()}) == "require");
   CHECK(mode_with({"--key-file", file.path(), "--encryption", "off"}) == "off");
   agent without("n0");
-  without.ask("key add " + file.path());
-  CHECK(without.ask("keys")["keys"].size() == 1);
-  CHECK(without.ask("keys")["encryption"].text() == "off");
+  without.run_command("key add " + file.path());
+  CHECK(without.run_command("keys")["keys"].size() == 1);
+  CHECK(without.run_command("keys")["encryption"].text() == "off");
   for (const std::string mode : {"accept", "require", "off"}) {
     require_ok(without, "encryption " + mode);
-    CHECK(without.ask("keys")["encryption"].text() == mode);
+    CHECK(without.run_command("keys")["encryption"].text() == mode);
   }
   require_ok(without, "key add " + new_key());
-  const json ids = without.ask("keys")["keys"];
+  const json ids = without.run_command("keys")["keys"];
   require_ok(without, "key use " + ids[1].text());
   require_ok(without, "key remove " + ids[0].text());
-  CHECK(without.ask("keys")["keys"].size() == 1);
-  CHECK(without.ask("keys")["keys"][0].text() == ids[1].text());
+  CHECK(without.run_command("keys")["keys"].size() == 1);
+  CHECK(without.run_command("keys")["keys"][0].text() == ids[1].text());
 }

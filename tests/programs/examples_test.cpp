@@ -21,7 +21,7 @@ std::string next_address() {
 }
 
 /// Writes a line and reads the next.
-std::string ask(process& of, const std::string& line) {
+std::string exchange_line(process& of, const std::string& line) {
   const std::size_t before = of.lines().size();
   of.write(line + '\n');
   return of.wait_for_line([](const std::string&) { return true; }, patience, before).value_or("");
@@ -29,30 +29,31 @@ std::string ask(process& of, const std::string& line) {
 
 }  // namespace
 
-TEST_CASE("hello_cluster names the owner of a key as members join and leave", "[examples]") {
+TEST_CASE("hello_cluster prints the owner of a key as members join and leave", "[examples]") {
   const auto first_address = next_address();
   process first({HELLO_CLUSTER, "one", first_address});
-  CHECK(ask(first, "key") == "one");
+  CHECK(exchange_line(first, "key") == "one");
   process second({HELLO_CLUSTER, "two", next_address(), first_address});
   std::string key = "k";
-  while (ask(second, key) == "one" && key.size() < 64)
+  while (exchange_line(second, key) == "one" && key.size() < 64)
     key += 'k';
-  CHECK(ask(second, key) == "two");
-  CHECK(eventually([&] { return ask(first, key) == "two"; }));
+  CHECK(exchange_line(second, key) == "two");
+  CHECK(eventually([&] { return exchange_line(first, key) == "two"; }));
   second.close_input();
   CHECK(second.wait(patience) == 0);
-  CHECK(ask(first, key) == "one");
+  CHECK(exchange_line(first, key) == "one");
   first.close_input();
   CHECK(first.wait(patience) == 0);
   CHECK(process({HELLO_CLUSTER}).wait(patience) == 2);
 }
 
-TEST_CASE("hello_cluster with a key admits only those who have it", "[examples]") {
+TEST_CASE("hello_cluster with an encryption key admits only members that have that key",
+          "[examples]") {
   const key_file key;
   const std::string with_key = "LIFERING_KEY_FILE=" + key.path();
   const auto seed = next_address();
   process first({"/usr/bin/env", with_key, HELLO_CLUSTER, "one", seed});
-  CHECK(ask(first, "key") == "one");
+  CHECK(exchange_line(first, "key") == "one");
   process outsider({HELLO_CLUSTER, "outsider", next_address(), seed});
   outsider.close_input();
   CHECK(outsider.wait(patience) == 2);
@@ -61,7 +62,7 @@ TEST_CASE("hello_cluster with a key admits only those who have it", "[examples]"
   CHECK(second.wait(patience) == 0);
 }
 
-TEST_CASE("an example that is given something wrong says so in one message and ends with 2",
+TEST_CASE("hello_cluster reports an invalid argument in one message, and exits with 2",
           "[examples]") {
   const std::vector<std::pair<words, std::string>> rows{
       {{HELLO_CLUSTER, "a", "nonsense"}, "invalid bind address \"nonsense\""},

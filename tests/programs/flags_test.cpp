@@ -15,20 +15,20 @@ agent::words agent_command(agent::words variables, const agent::words& flags) {
   return variables;
 }
 
-/// Starts an agent, and returns what it says about itself.
+/// Starts an agent, and returns its own entry of the member list.
 json own_member(const agent::words& variables, const agent::words& flags) {
   process running(agent_command(variables, flags));
   running.write("members\nquit\n");
   const auto code = running.wait(agent_patience);
   INFO(running.errors());
   REQUIRE(code == 0);
-  const auto answer = running.wait_for_line(
+  const auto response = running.wait_for_line(
       [](const std::string& line) { return line.starts_with("{\"members\""); }, agent_patience);
-  return json::parse(answer.value())["members"][0];
+  return json::parse(response.value())["members"][0];
 }
 
-/// The error message of an agent that refuses its flags.
-std::string refusal(const agent::words& variables, agent::words flags) {
+/// The error message of an agent that rejects its flags.
+std::string error_for(const agent::words& variables, agent::words flags) {
   flags.insert(flags.begin(), {"--name=a", "--bind=127.0.0.1:0", "--cluster=test"});
   process running(agent_command(variables, flags));
   running.write("quit\n");
@@ -38,7 +38,8 @@ std::string refusal(const agent::words& variables, agent::words flags) {
 
 }  // namespace
 
-TEST_CASE("the command line wins over the environment, and that wins over the file", "[flags]") {
+TEST_CASE("the command line overrides the environment, which overrides the configuration file",
+          "[flags]") {
   const scratch_file file(R"(
     name = "of-file"
     cluster = test
@@ -69,7 +70,8 @@ TEST_CASE("the command line wins over the environment, and that wins over the fi
   CHECK(file_alone["services"]["b"].text() == "of-file");
 }
 
-TEST_CASE("a value arrives as it was written, from each source", "[flags]") {
+TEST_CASE("special characters in a value are preserved from the command line, environment and file",
+          "[flags]") {
   const std::string value = GENERATE("a b, c", "{node}#{i} # it's", "[a,b]", "{}", "--zone", "k=v");
   const scratch_file file("# It's a comment.\nmeta = \"" + value + "\"  # And \"another\".\n");
   const auto self = own_member({"LIFERING_NAME=a", "LIFERING_BIND=127.0.0.1:0",
@@ -88,18 +90,18 @@ TEST_CASE("variables that belong to no flag are ignored", "[flags]") {
   CHECK(self["service"].text() == "");
 }
 
-TEST_CASE("a wrong value is refused with the place where it was given", "[flags]") {
+TEST_CASE("an invalid value is rejected with an error that identifies its source", "[flags]") {
   using Catch::Matchers::ContainsSubstring;
   CHECK_THAT(
-      refusal({"LIFERING_WEIGHT=heavy"}, {}),
+      error_for({"LIFERING_WEIGHT=heavy"}, {}),
       ContainsSubstring("LIFERING_WEIGHT: expected 0, or") && ContainsSubstring("\"heavy\""));
-  CHECK_THAT(refusal({"LIFERING_JOIN=a:1,b:x"}, {}),
+  CHECK_THAT(error_for({"LIFERING_JOIN=a:1,b:x"}, {}),
              ContainsSubstring("LIFERING_JOIN: ") && ContainsSubstring("\"b:x\""));
   CHECK_THAT(
-      refusal({"LIFERING_NOT_READY=maybe"}, {}),
+      error_for({"LIFERING_NOT_READY=maybe"}, {}),
       ContainsSubstring("invalid value \"maybe\"") && ContainsSubstring("expected true or false"));
-  CHECK_THAT(refusal({}, {"--config", "/no/such/file"}), ContainsSubstring("\"/no/such/file\""));
-  CHECK_THAT(refusal({}, {"--config", "/"}),
+  CHECK_THAT(error_for({}, {"--config", "/no/such/file"}), ContainsSubstring("\"/no/such/file\""));
+  CHECK_THAT(error_for({}, {"--config", "/"}),
              ContainsSubstring("for --config: expected a readable file"));
 
   const std::vector<std::pair<std::string, std::string>> rows{
@@ -113,20 +115,20 @@ TEST_CASE("a wrong value is refused with the place where it was given", "[flags]
   };
   for (const auto& [text, named] : rows) {
     const scratch_file file(text);
-    CHECK_THAT(refusal({}, {"--config", file.path()}),
+    CHECK_THAT(error_for({}, {"--config", file.path()}),
                ContainsSubstring(named) && ContainsSubstring(file.path()));
   }
 }
 
 #if defined(LIFERING_CONTROL)
-TEST_CASE("a member with a control address takes the bearer token that its clients send",
+TEST_CASE("a member with a control address reads its bearer token from LIFERING_CONTROL_TOKEN",
           "[flags]") {
-  CHECK_THAT(refusal({"LIFERING_CONTROL_TOKEN=short"}, {"--control", "127.0.0.1:1"}),
+  CHECK_THAT(error_for({"LIFERING_CONTROL_TOKEN=short"}, {"--control", "127.0.0.1:1"}),
              Catch::Matchers::ContainsSubstring("invalid control token (5 bytes)"));
 }
 #endif
 
-TEST_CASE("a key that is given in the wrong place is never printed", "[flags]") {
+TEST_CASE("an encryption key that is passed to the wrong flag is never printed", "[flags]") {
   const std::string key = GENERATE(std::string("kT3/vQ8xZp1LmW5/cR7yHn2+bD9sJf4GaU6eXo0iKtE="),
                                    std::string(32, 'f') + std::string(32, '0'));
   const key_file file(key);
@@ -136,7 +138,7 @@ TEST_CASE("a key that is given in the wrong place is never printed", "[flags]") 
   for (const std::string& mistake : mistakes) {
     process running(
         agent_command({}, {"--name=a", "--bind=127.0.0.1:0", "--cluster=test", mistake}));
-    // The pins file is written on a thread of its own, so its warning may take a moment.
+    // The pins file is written on a separate thread, so its warning may take a moment.
     CHECK(eventually([&] { return running.errors().find("<secret>") != std::string::npos; }));
     CHECK_THAT(running.errors(), !Catch::Matchers::ContainsSubstring(key.substr(10, 16)));
   }

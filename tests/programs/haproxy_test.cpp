@@ -17,14 +17,14 @@ TEST_CASE("HAProxy sends each key to the member that owns it, also after one was
     return;
   }
   proxy_setup setup{"haproxy", "haproxy:number=name", {}, SIGUSR2};
-  setup.configure = [&haproxy](const std::string& folder, int port) {
-    std::ofstream(folder + "/haproxy.cfg")
+  setup.configure = [&haproxy](const std::string& directory, int port) {
+    std::ofstream(directory + "/haproxy.cfg")
         << "global\n  maxconn 200\ndefaults\n  mode http\n  timeout connect 10s\n"
            "  timeout client 10s\n  timeout server 10s\nfrontend front\n  bind 127.0.0.1:"
         << port << "\n  default_backend lifering\n";
     // -W: a master that a signal makes read its files again.
-    return std::vector<std::string>{*haproxy,           "-W", "-f", folder + "/haproxy.cfg", "-f",
-                                    folder + "/servers"};
+    return std::vector<std::string>{
+        *haproxy, "-W", "-f", directory + "/haproxy.cfg", "-f", directory + "/servers"};
   };
   check_routing_through(setup);
 }

@@ -157,7 +157,8 @@ std::size_t count_sockets() {
   return count;
 }
 
-TEST_CASE("the application's code has the signal mask of the thread that made its object") {
+TEST_CASE(
+    "application callbacks run with the signal mask of the thread that created their object") {
   signal_mask_recorder notes;
   service one("a", notes);
   CHECK(notes.of("on_change") == std::set{SIGWINCH});
@@ -177,7 +178,8 @@ TEST_CASE("the application's code has the signal mask of the thread that made it
   CHECK(threads_that_take(SIGSEGV).contains("lifering"));
 }
 
-TEST_CASE("the threads that call a transport have the signal mask of their object's maker") {
+TEST_CASE(
+    "threads that call a custom transport have the signal mask of the thread that created them") {
   testing::network network;
   cluster member(network.options("a"));
   member.start();
@@ -187,7 +189,7 @@ TEST_CASE("the threads that call a transport have the signal mask of their objec
       [&] { return std::ranges::includes(threads_that_take(SIGTERM), callers); }, patience));
 }
 
-TEST_CASE("a child process has no socket of any component, and may destroy them all") {
+TEST_CASE("a forked child inherits no component's sockets, and may destroy all components") {
   const auto before = descriptors();
   const std::size_t sockets_before = count_sockets();
   signal_mask_recorder notes;

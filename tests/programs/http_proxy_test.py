@@ -31,7 +31,7 @@ def crlf(text):
 
 
 class Backend(socketserver.StreamRequestHandler):
-    """Records each request and sends server.answer(request). Like many servers, it ignores the body of a GET."""
+    """Records each request and sends server.respond(request). Like many servers, it ignores the body of a GET."""
 
     def handle(self):
         try:
@@ -40,10 +40,10 @@ class Backend(socketserver.StreamRequestHandler):
                 request = head + b"\r\n" + (b"" if head.startswith(b"GET") else self.rfile.read(length))
                 self.server.seen.append(request)
                 self.server.ports.append(self.client_address[1])
-                for part in self.server.answer(request):
-                    if part is None:
+                for piece in self.server.respond(request):
+                    if piece is None:
                         return
-                    self.wfile.write(part)
+                    self.wfile.write(piece)
                 if b"\nConnection: close" in head:
                     return
         except ConnectionError:
@@ -64,7 +64,7 @@ class Deployment(unittest.TestCase):
 
     def start(self, files=4096, service_port=18001):
         self.service = self.enterContext(Service((HOST, 18001), Backend))
-        self.service.seen, self.service.ports, self.service.answer = [], [], lambda request: [OK]
+        self.service.seen, self.service.ports, self.service.respond = [], [], lambda request: [OK]
         threading.Thread(target=self.service.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(self.service.shutdown)
         key = self.enterContext(tempfile.NamedTemporaryFile("w"))
@@ -87,14 +87,14 @@ class Deployment(unittest.TestCase):
         connection.sendall(crlf(text))
         return connection
 
-    def talk(self, text):
-        """All that the router answers."""
+    def exchange(self, text):
+        """Sends the text, and returns all that the router sends back."""
         with self.connect(text) as connection:
             connection.shutdown(socket.SHUT_WR)
             return connection.makefile("rb").read()
 
     def status(self, text):
-        return int(self.talk(text).split()[1])
+        return int(self.exchange(text).split()[1])
 
 
 class Forwarding(Deployment):
@@ -103,10 +103,10 @@ class Forwarding(Deployment):
         kept = "x-TENANT: t|Cookie: a=%3B%20+|X-Z: %0d%0a%0d%0aGET /hidden HTTP/1.1|X-Raw: \xe4\t\xff|X-Empty: |"
         kept += "Range: bytes=0-0|Accept-Encoding: gzip|Content-Type: multipart/form-data; boundary=x|"
         dropped = "Connection: X-Private, Upgrade|Connection: X-Other|X-Private: 1|X-Other: 1|Keep-Alive: 5|Upgrade: h2c|"
-        self.service.answer = lambda _: [crlf(f"HTTP/1.1 299 Odd|{dropped}{kept}Content-Length: 2||ok")]
-        answer = self.talk(f"PURGE /a%2Fb/../%0a?q=%20+ HTTP/1.1|Host: h|{dropped}{kept}|")
+        self.service.respond = lambda _: [crlf(f"HTTP/1.1 299 Odd|{dropped}{kept}Content-Length: 2||ok")]
+        response = self.exchange(f"PURGE /a%2Fb/../%0a?q=%20+ HTTP/1.1|Host: h|{dropped}{kept}|")
         self.assertEqual(self.service.seen, [crlf(f"PURGE /a%2Fb/../%0a?q=%20+ HTTP/1.1|Host: h|{kept}Via: 1.1 router||")])
-        self.assertEqual(answer, crlf(f"HTTP/1.1 299 Odd|{kept}Content-Length: 2||ok"))
+        self.assertEqual(response, crlf(f"HTTP/1.1 299 Odd|{kept}Content-Length: 2||ok"))
 
     def test_an_ambiguous_request_reaches_no_backend(self):
         self.start()
@@ -117,8 +117,8 @@ class Forwarding(Deployment):
                        "Transfer-Encoding: chunked, identity", "Transfer-Encoding: x|Transfer-Encoding: chunked",
                        "Transfer-Encoding: chunked|Transfer-Encoding: x", "X: a\nContent-Length: 5", "X: a\rb", "X: a\0b"):
             with self.subTest(fields):
-                answer = self.talk(f"POST / HTTP/1.1|X-Tenant: t|{fields}||{hidden}")
-                self.assertEqual((answer[:12], answer.count(b"HTTP/1.1")), (b"HTTP/1.1 400", 1))
+                response = self.exchange(f"POST / HTTP/1.1|X-Tenant: t|{fields}||{hidden}")
+                self.assertEqual((response[:12], response.count(b"HTTP/1.1")), (b"HTTP/1.1 400", 1))
         self.assertEqual(self.status(f"POST / HTTP/1.0|X-Tenant: t|Transfer-Encoding: chunked||{hidden}"), 400)
         self.assertEqual(self.status("POST / HTTP/1.1|X-Tenant: t|Transfer-Encoding: chunked||1;\nx|a|0||"), 400)
         for fields in ("X-Tenant: acme", "Connection: X-Tenant", "X-Session: new|X-Session: 1@a", "Host: a|Host: b"):
@@ -126,32 +126,32 @@ class Forwarding(Deployment):
         self.assertEqual(self.status("CONNECT a:1 HTTP/1.1|X-Tenant: t||"), 501)
         self.assertEqual(self.service.seen, [])
 
-    def test_a_body_gets_its_length_written_anew(self):
+    def test_a_request_body_is_forwarded_with_a_recomputed_content_length(self):
         self.start()
         for framing in ("Transfer-Encoding: chunked||2;a=b|he|3|llo|0|X-Tenant: acme||", "Content-Length: 5, 5||hello",
                         "Connection: Content-Length|Content-Length: 5||hello"):
-            self.assertEqual(self.talk(f"POST / HTTP/1.1|Host: h|X-Tenant: t|{framing}"), OK)
+            self.assertEqual(self.exchange(f"POST / HTTP/1.1|Host: h|X-Tenant: t|{framing}"), OK)
             self.assertEqual(self.service.seen.pop(),
                              crlf("POST / HTTP/1.1|Host: h|X-Tenant: t|Content-Length: 5|Via: 1.1 router||hello"))
 
-    def test_a_careless_backend_gives_no_tenant_the_answer_of_another(self):
+    def test_a_misbehaving_backend_cannot_leak_a_response_to_another_tenant(self):
         self.start()
         hidden = "GET /hidden HTTP/1.1|X-Tenant: acme||"
-        self.talk(f"GET / HTTP/1.1|X-Tenant: mallory|Content-Length: {len(crlf(hidden))}||{hidden}")
-        self.service.answer = lambda request: [OK + OK.replace(b"ok", b"no")] if b"/twice" in request else [OK]
-        self.assertEqual(self.talk("GET /twice HTTP/1.1|X-Tenant: t||GET / HTTP/1.1|X-Tenant: t||"), OK * 2)
+        self.exchange(f"GET / HTTP/1.1|X-Tenant: mallory|Content-Length: {len(crlf(hidden))}||{hidden}")
+        self.service.respond = lambda request: [OK + OK.replace(b"ok", b"no")] if b"/twice" in request else [OK]
+        self.assertEqual(self.exchange("GET /twice HTTP/1.1|X-Tenant: t||GET / HTTP/1.1|X-Tenant: t||"), OK * 2)
         self.assertEqual(len(self.service.seen), 3)
 
         self.service.ports.clear()
-        self.talk("GET / HTTP/1.1|X-Tenant: a||GET / HTTP/1.1|X-Tenant: b||" * 20)
+        self.exchange("GET / HTTP/1.1|X-Tenant: a||GET / HTTP/1.1|X-Tenant: b||" * 20)
         a, b = set(self.service.ports[0::2]), set(self.service.ports[1::2])
         self.assertFalse(a & b)
         self.assertLess(len(a), 20, "no connection was used again")
 
-    def test_a_response_is_framed_for_its_client(self):
+    def test_a_response_is_reframed_for_the_http_version_and_method_of_its_client(self):
         self.start()
         chunked, until_closed = "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|0|X: y||", "HTTP/1.0 200 OK||ok"
-        for tenant, (asked, sent, expected) in enumerate((
+        for tenant, (request_line, sent, expected) in enumerate((
             ("GET / HTTP/1.1", chunked, "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|0||"),
             ("GET / HTTP/1.1", until_closed, "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|0||"),
             ("GET / HTTP/1.0|Connection: keep-alive", chunked, "HTTP/1.0 200 OK||ok"),
@@ -161,15 +161,15 @@ class Forwarding(Deployment):
             # A response that breaks off must not look complete.
             ("GET / HTTP/1.1", "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|", None),
         )):
-            self.service.answer = lambda _: [crlf(sent), None]
-            self.assertEqual(self.talk(f"{asked}|X-Tenant: {tenant}||"), crlf(expected or sent))
+            self.service.respond = lambda _: [crlf(sent), None]
+            self.assertEqual(self.exchange(f"{request_line}|X-Tenant: {tenant}||"), crlf(expected or sent))
         for sent in ("nonsense||", "HTTP/1.1 200 OK|Content-Length: 2|Transfer-Encoding: chunked||0||",
                      f"HTTP/1.1 200 OK|X: {'x' * 20000}||"):
-            self.service.answer = lambda _: [crlf(sent)]
+            self.service.respond = lambda _: [crlf(sent)]
             self.assertEqual(self.status("GET / HTTP/1.1|X-Tenant: t||"), 502)
-        self.assertTrue(self.talk("HEAD / HTTP/1.1||").endswith(b"\r\n\r\n"))
+        self.assertTrue(self.exchange("HEAD / HTTP/1.1||").endswith(b"\r\n\r\n"))
 
-    def test_the_router_itself_answers_expect(self):
+    def test_the_router_handles_expect_100_continue_itself(self):
         self.start()
         client = self.connect("PUT / HTTP/1.1|X-Tenant: t|Expect: 100-continue|Content-Length: 1||")
         self.assertEqual(client.recv(100), crlf("HTTP/1.1 100 Continue||"))
@@ -178,23 +178,23 @@ class Forwarding(Deployment):
         self.assertNotIn(b"Expect", self.service.seen[0])
         self.assertEqual(self.status(f"PUT / HTTP/1.1|X-Tenant: t|Expect: 100-continue|Content-Length: {MIB + 1}||"), 413)
 
-    def test_a_loop_ends(self):
+    def test_a_forwarding_loop_is_rejected_with_508(self):
         self.start(service_port=18000)
         self.assertEqual(self.status("GET / HTTP/1.1|X-Tenant: t||"), 508)
 
-    def test_a_router_that_is_told_to_stop_finishes_its_requests(self):
+    def test_on_sigterm_the_router_finishes_its_pending_requests_before_it_exits(self):
         self.start()
         release = threading.Event()
-        self.service.answer = lambda _: release.wait(PATIENCE) and [OK]
+        self.service.respond = lambda _: release.wait(PATIENCE) and [OK]
         client = self.connect("POST / HTTP/1.1|X-Tenant: t||")
         eventually(lambda: self.service.seen)
         self.router.terminate()
 
-        def refuses():
+        def is_port_closed():
             with socket.socket() as probe:
                 return probe.connect_ex((HOST, 18000)) != 0
 
-        eventually(refuses)
+        eventually(is_port_closed)
         release.set()
         self.assertEqual(client.recv(100), OK.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
         client.close()
@@ -207,7 +207,7 @@ class Limits(Deployment):
             peak = int(status.read().partition("VmHWM:")[2].split()[0]) * 1024
         self.assertLess(peak, 64 * MIB)
 
-    def test_a_request_has_a_limit_in_whatever_form_it_comes(self):
+    def test_request_size_limits_apply_to_headers_and_to_plain_and_chunked_bodies(self):
         self.start()
         post = "POST / HTTP/1.1|X-Tenant: t|"
         chunked, half = post + "Transfer-Encoding: chunked||", f"80000|{'x' * (MIB // 2)}|"
@@ -227,7 +227,7 @@ class Limits(Deployment):
         for _ in range(20):
             client.sendall(crlf(f": {'x' * 1000}|X"))
             if select.select([client], [], [], 0.02)[0]:
-                break  # The router goes on reading for only a second after its answer.
+                break  # The router continues reading for only a second after its response.
         self.assertEqual(client.recv(12), b"HTTP/1.1 431")
 
     def test_slow_clients_are_disconnected(self):
@@ -239,24 +239,24 @@ class Limits(Deployment):
                 time.sleep(0.1)
         self.assertEqual(idle.recv(1), b"")
 
-    def test_slow_clients_take_neither_all_descriptors_nor_the_turn_of_others(self):
+    def test_slow_clients_neither_exhaust_descriptors_nor_block_other_clients(self):
         self.start(files=256)
         # These would have half a minute, so they can only be gone because they were displaced.
         slow = [self.connect("POST / HTTP/1.1|X-Tenant: t|Content-Length: 9||x") for _ in range(600)]
-        self.assertEqual(self.talk("GET / HTTP/1.1|X-Tenant: acme||"), OK)
+        self.assertEqual(self.exchange("GET / HTTP/1.1|X-Tenant: acme||"), OK)
         self.assertLess(len(os.listdir(f"/proc/{self.router.pid}/fd")), 128)
         slow[-1].sendall(b"x" * 8)
         self.assertEqual(slow[-1].recv(100), OK)
 
-    def test_unfinished_uploads_take_neither_all_memory_nor_the_turn_of_others(self):
+    def test_unfinished_uploads_neither_exhaust_memory_nor_block_other_clients(self):
         self.start()
         upload = f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {MIB}||{'x' * MIB}"
         with ThreadPoolExecutor(100) as pool:
             list(pool.map(self.connect, [upload[:-1]] * 100))
-        self.assertEqual(self.talk(upload), OK)
+        self.assertEqual(self.exchange(upload), OK)
 
     def upload_steadily(self, count, piece):
-        """Each client sends 16 pieces, with pauses between them. Returns the answers, which are empty after a disconnection."""
+        """Each client sends 16 pieces, with pauses between them. Returns the responses, which are empty after a disconnection."""
         def upload(_):
             try:
                 with self.connect(f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {16 * piece}||{'x' * piece}") as client:
@@ -274,20 +274,20 @@ class Limits(Deployment):
         self.start()
         self.assertEqual(self.upload_steadily(60, MIB // 16), {OK})
 
-    def test_steady_uploads_finish_although_they_need_more_connections_than_there_are(self):
+    def test_steady_uploads_finish_although_they_exceed_the_connection_limit(self):
         self.start(files=96)
         # On a busy machine a client may really stall, for 50 ms after connecting, and is then rightly displaced. So we try
         # again. A router that displaces steady clients does so in every attempt, since eight of them find no room.
         eventually(lambda: self.upload_steadily(40, 16384) == {OK})
 
-    def test_stalled_uploads_hold_up_no_other_and_arrive_intact_later(self):
+    def test_stalled_uploads_block_no_other_upload_and_arrive_intact_when_resumed(self):
         self.start()
         head = f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {MIB}||"
         bodies = [os.urandom(1024) * 1024 for _ in range(80)]
         stalled = [self.connect(head) for _ in bodies]
         for client, body in zip(stalled, bodies):
             client.sendall(body[:MIB // 2])
-        self.assertEqual(self.talk(head + "x" * MIB), OK)
+        self.assertEqual(self.exchange(head + "x" * MIB), OK)
         self.assertEqual(select.select(stalled, [], [], 0)[0], [], "the upload had to wait for others to be displaced")
         for client, body in list(zip(stalled, bodies))[::10]:
             client.sendall(body[MIB // 2:])
@@ -296,7 +296,7 @@ class Limits(Deployment):
 
     def test_a_response_of_any_size_passes_in_bounded_memory(self):
         self.start()
-        self.service.answer = lambda _: [crlf(f"HTTP/1.1 200 OK|Content-Length: {100 * MIB}||")] + [bytes(MIB)] * 100
+        self.service.respond = lambda _: [crlf(f"HTTP/1.1 200 OK|Content-Length: {100 * MIB}||")] + [bytes(MIB)] * 100
         for _ in range(20):
             self.connect("GET / HTTP/1.1|X-Tenant: never-reads||")
         with http.client.HTTPResponse(self.connect("GET / HTTP/1.1|X-Tenant: t||")) as response:

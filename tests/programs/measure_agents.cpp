@@ -16,7 +16,7 @@ namespace {
 
 using namespace lifering_test;
 
-/// Processor time that a process has used, in seconds: fields 14 and 15 of its stat, which follow
+/// CPU time that a process has used, in seconds: fields 14 and 15 of its stat, which follow
 /// the name in parentheses.
 double processor_seconds(pid_t pid) {
   std::ifstream file("/proc/" + std::to_string(pid) + "/stat");
@@ -42,8 +42,8 @@ struct reading {
 reading read_all(const agents& all) {
   reading sum;
   for (const auto& each : all) {
-    const auto stats = each->ask("stats")["stats"];
-    sum.processor += processor_seconds(each->own().pid());
+    const auto stats = each->run_command("stats")["stats"];
+    sum.processor += processor_seconds(each->child().pid());
     sum.packets += stats["datagrams_sent"].number();
     sum.bytes += stats["bytes_sent"].number();
   }
@@ -69,7 +69,7 @@ void measure_crash(agents& all) {
   const auto victim = std::move(all.back());
   all.pop_back();
   const double killed = unix_seconds();
-  victim->own().signal(SIGKILL);
+  victim->child().signal(SIGKILL);
   std::vector<double> noticed;
   for (const auto& each : all) {
     noticed.push_back(each->wait_for_event("failed", victim->name())["t"].number() - killed);

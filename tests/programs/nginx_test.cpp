@@ -16,16 +16,16 @@ TEST_CASE("nginx sends each key to the member that owns it, also after one was k
     return;
   }
   proxy_setup setup{"nginx", "nginx", {}, SIGHUP};
-  setup.configure = [&nginx](const std::string& folder, int port) {
-    std::ofstream config(folder + "/nginx.conf");
-    config << "daemon off;\nworker_processes 1;\nerror_log stderr;\npid " << folder
+  setup.configure = [&nginx](const std::string& directory, int port) {
+    std::ofstream config(directory + "/nginx.conf");
+    config << "daemon off;\nworker_processes 1;\nerror_log stderr;\npid " << directory
            << "/nginx.pid;\nevents {}\nhttp {\n  access_log off;\n";
     for (const char* path : {"client_body", "proxy", "fastcgi", "uwsgi", "scgi"})
-      config << "  " << path << "_temp_path " << folder << '/' << path << ";\n";
-    config << "  include " << folder << "/servers;\n  server {\n    listen 127.0.0.1:" << port
+      config << "  " << path << "_temp_path " << directory << '/' << path << ";\n";
+    config << "  include " << directory << "/servers;\n  server {\n    listen 127.0.0.1:" << port
            << ";\n    location / { proxy_pass http://lifering; }\n  }\n}\n";
     return std::vector<std::string>{
-        *nginx, "-p", folder, "-e", "stderr", "-c", folder + "/nginx.conf"};
+        *nginx, "-p", directory, "-e", "stderr", "-c", directory + "/nginx.conf"};
   };
   check_routing_through(setup);
 }

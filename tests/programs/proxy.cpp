@@ -64,11 +64,12 @@ void send_all(int socket, std::string_view text) {
 
 std::optional<std::string> find_program(const std::string& name) {
   const char* path = std::getenv("PATH");
-  std::string folders = (path != nullptr ? path : "") + std::string(":/usr/sbin:/usr/local/sbin");
-  while (!folders.empty()) {
-    const std::string folder = folders.substr(0, folders.find(':'));
-    folders.erase(0, folder.size() + 1);
-    const std::string program = folder + '/' + name;
+  std::string directories =
+      (path != nullptr ? path : "") + std::string(":/usr/sbin:/usr/local/sbin");
+  while (!directories.empty()) {
+    const std::string directory = directories.substr(0, directories.find(':'));
+    directories.erase(0, directory.size() + 1);
+    const std::string program = directory + '/' + name;
     if (access(program.c_str(), X_OK) == 0) return program;
   }
   return std::nullopt;
@@ -115,18 +116,18 @@ std::string request(int port, const std::string& key) {
   const timeval patience{10, 0};
   ::setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
   const auto address = loopback(port);
-  std::string answer;
+  std::string response;
   if (::connect(connection, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0) {
     send_all(connection,
              "GET / HTTP/1.1\r\nHost: test\r\nConnection: close\r\nX-Key: " + key + "\r\n\r\n");
-    answer = read_until(connection, "");
+    response = read_until(connection, "");
   }
   ::close(connection);
-  const auto body = answer.find("\r\n\r\n");
-  return body == std::string::npos ? "" : answer.substr(body + 4);
+  const auto body = response.find("\r\n\r\n");
+  return body == std::string::npos ? "" : response.substr(body + 4);
 }
 
-std::vector<std::string> asked_keys() {
+std::vector<std::string> requested_keys() {
   std::vector<std::string> keys;
   for (int i = 0; i < 500; ++i)
     keys.push_back("user:" + std::to_string(i * 7919));
@@ -134,7 +135,7 @@ std::vector<std::string> asked_keys() {
 }
 
 bool all_reach_their_owner(int port, backends& all) {
-  for (const auto& key : asked_keys()) {
+  for (const auto& key : requested_keys()) {
     if (request(port, key) != all.front()->member().owner(key)) return false;
   }
   return true;
@@ -148,9 +149,9 @@ proxy::~proxy() {
 void check_routing_through(const proxy_setup& setup) {
   const key_file secret;
   ::setenv("LIFERING_KEY_FILE", secret.path().c_str(), 1);  // For the agents and the writer.
-  const scratch_folder folder;
-  const std::string servers = folder.path + "/servers";
-  const std::string pid_file = folder.path + "/pid";
+  const scratch_directory directory;
+  const std::string servers = directory.path + "/servers";
+  const std::string pid_file = directory.path + "/pid";
   backends all;
   for (int i = 0; i < 5; ++i) {
     const auto seeds = i == 0 ? agent::words{} : agent::words{all[0]->member().address()};
@@ -173,15 +174,15 @@ void check_routing_through(const proxy_setup& setup) {
   REQUIRE(wrote_five);
 
   const int port = free_port();
-  proxy front(setup.configure(folder.path, port));
-  std::ofstream(pid_file) << front.own().pid();
+  proxy front(setup.configure(directory.path, port));
+  std::ofstream(pid_file) << front.child().pid();
   const bool all_reached = eventually([&] { return all_reach_their_owner(port, all); });
-  INFO(front.own().errors());
+  INFO(front.child().errors());
   REQUIRE(all_reached);
-  std::set<std::string> answered;
-  for (const auto& key : asked_keys())
-    answered.insert(request(port, key));
-  CHECK(answered.size() == 5);
+  std::set<std::string> responders;
+  for (const auto& key : requested_keys())
+    responders.insert(request(port, key));
+  CHECK(responders.size() == 5);
 
   // Members whose name or weight the proxy can't take are left out, and later changes are still
   // written.
@@ -196,13 +197,13 @@ void check_routing_through(const proxy_setup& setup) {
     unusable.push_back(
         std::make_unique<agent>(name, agent::words{all[0]->member().address()},
                                 agent::words{"--placement", setup.placement, "--weight", "0"}));
-    unusable.back()->ask("set-weight " + weight);
+    unusable.back()->run_command("set-weight " + weight);
     const std::string report =
         "omitting the member at " + unusable.back()->address() + " from the proxy configuration";
     CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
   }
   // The writer must not follow a symbolic link that somebody has planted beside the file.
-  std::filesystem::create_symlink(folder.path + "/victim", servers + ".next");
+  std::filesystem::create_symlink(directory.path + "/victim", servers + ".next");
 
   const std::string gone = all.back()->name();
   CHECK(content_of(servers).find(gone) != std::string::npos);
@@ -211,7 +212,7 @@ void check_routing_through(const proxy_setup& setup) {
   all.front()->member().wait_for_event("failed", gone);
   CHECK(writes("4 servers"));
   CHECK(content_of(servers).find(gone) == std::string::npos);
-  CHECK(!std::filesystem::exists(folder.path + "/victim"));
+  CHECK(!std::filesystem::exists(directory.path + "/victim"));
   unusable.clear();
   // The proxy takes a moment to reload the list.
   CHECK(eventually([&] { return all_reach_their_owner(port, all); }));

@@ -20,7 +20,7 @@ std::optional<std::string> find_program(const std::string& name);
 int free_port();
 
 /// A backend: an agent, and an HTTP server at the address that is the agent's name. The server
-/// answers every request with that name.
+/// responds to every request with that name.
 class backend {
  public:
   backend(const std::string& placement, const std::vector<std::string>& seeds);
@@ -44,11 +44,11 @@ class backend {
 
 using backends = std::vector<std::unique_ptr<backend>>;
 
-/// The name of the backend that answered a request for a key through the proxy at a port.
+/// The name of the backend that served a request for a key through the proxy at a port.
 std::string request(int port, const std::string& key);
 
 /// The 500 keys that the tests request.
-std::vector<std::string> asked_keys();
+std::vector<std::string> requested_keys();
 
 /// Whether each of 500 requests reaches the member that owns its key.
 bool all_reach_their_owner(int port, backends& all);
@@ -59,7 +59,7 @@ class proxy {
  public:
   explicit proxy(const std::vector<std::string>& words) : process_(words) {}
   ~proxy();
-  process& own() { return process_; }
+  process& child() { return process_; }
 
  private:
   process process_;
@@ -70,9 +70,9 @@ struct proxy_setup {
   std::string kind;       ///< The first argument of proxy_upstreams.
   std::string placement;  ///< The value of the agents' --placement.
 
-  /// Writes the proxy's configuration into a folder, and gives the command line that starts it,
-  /// with the list of servers in FOLDER/servers.
-  std::function<std::vector<std::string>(const std::string& folder, int port)> configure;
+  /// Writes the proxy's configuration into a directory, and gives the command line that starts it,
+  /// with the list of servers in DIRECTORY/servers.
+  std::function<std::vector<std::string>(const std::string& directory, int port)> configure;
   int reload_signal;
 };
 

@@ -1,5 +1,5 @@
-// Members that restart: fast, slowly, elsewhere, all at once, under each other's names and at each
-// other's addresses. Any event that a case doesn't expect is a defect.
+// Members that restart: fast, slowly, elsewhere, all at the same time, under each other's names and
+// at each other's addresses. Any event that a case doesn't expect is a defect.
 #include <signal.h>
 
 #include <algorithm>
@@ -10,9 +10,9 @@
 
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/event_checks.hpp"
 #include "support/key_file.hpp"
 #include "support/sanitized.hpp"
-#include "support/stories.hpp"
 
 using namespace lifering_test;
 
@@ -70,7 +70,7 @@ void check_events_after_both_restarted(agent& reporter, const std::string& name)
 
 }  // namespace
 
-TEST_CASE("a restart that is faster than its detection is one update, wherever it comes up",
+TEST_CASE("a restart that is faster than failure detection is one update event, on any port",
           "[restart]") {
   const bool same_port = GENERATE(true, false);
   const auto time_until_all_know = [same_port] {
@@ -89,16 +89,16 @@ TEST_CASE("a restart that is faster than its detection is one update, wherever i
     await_agreement(all, 4);
     CHECK(all[0]->fingerprint() == fingerprint);
     CHECK(all[0]->epochs().at("n2") > first_epoch);
-    let_pass(std::chrono::seconds(4));  // The old epoch's failure would be found in this time.
+    sleep_for(std::chrono::seconds(4));  // The old epoch's failure would be found in this time.
     for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
       check_restart_events(*all[each], "n2", known - begin);
-    check_nothing_else(all, {"n2"});
+    check_only_joins(all, {"n2"});
     return known - ready;
   };
-  CHECK(is_once_quicker_than(std::chrono::seconds(2), time_until_all_know));
+  CHECK(best_time_is_below(std::chrono::seconds(2), time_until_all_know));
 }
 
-TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival",
+TEST_CASE("a rolling restart reports each member as updated, or as left and then joined",
           "[restart][long]") {
   const words lan{"--profile", "lan"};
   const bool leaves = GENERATE(true, false);
@@ -111,7 +111,7 @@ TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival
     const auto name = all[i]->name();
     auto seeds = addresses_of(all);
     if (leaves) {
-      all[i]->own().write("leave\n");
+      all[i]->child().write("leave\n");
       CHECK(all[i]->exit_code() == 0);
     } else {
       all[i]->kill();
@@ -121,7 +121,7 @@ TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival
     took.push_back(process::clock::now() - begin);
   }
   CHECK(all[0]->fingerprint() == fingerprint);
-  let_pass(std::chrono::seconds(3));
+  sleep_for(std::chrono::seconds(3));
   for (std::size_t i = 0; i < all.size(); ++i) {
     for (std::size_t other = 0; other < all.size(); ++other) {
       if (i == other) continue;
@@ -141,7 +141,8 @@ TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival
   }
 }
 
-TEST_CASE("all killed and started again in any order come together", "[restart]") {
+TEST_CASE("members that are all killed and restarted in any order form one cluster again",
+          "[restart]") {
   std::mt19937 random(7);
   auto all = form_cluster(6);
   const auto fingerprint = all[0]->fingerprint();
@@ -156,34 +157,35 @@ TEST_CASE("all killed and started again in any order come together", "[restart]"
       all[i] = start_agent("n" + std::to_string(i), addresses, addresses[i]);
     await_agreement(all, 6);
     CHECK(all[0]->fingerprint() == fingerprint);
-    check_nothing_else(all);
+    check_only_joins(all);
   }
-  let_pass(std::chrono::seconds(2));
-  check_nothing_else(all);
+  sleep_for(std::chrono::seconds(2));
+  check_only_joins(all);
 }
 
-TEST_CASE("of fifty, three die, two leave and three restart at once; the others are never blamed",
-          "[restart][long]") {
+TEST_CASE(
+    "concurrent crashes, leaves and restarts among 50 members cause no events about the others",
+    "[restart][long]") {
   // Two processors can't carry thirty under ThreadSanitizer: they fail each other.
   constexpr std::size_t count = is_sanitized ? 16 : 50;
   constexpr std::size_t unaffected_count = count - 8;
   const words lan{"--profile", "lan"};
   auto all = form_cluster(count, lan);
-  words concerned;
+  words affected;
   for (std::size_t i = unaffected_count; i < count; ++i)
-    concerned.push_back(all[i]->name());
-  const auto dead = std::span(concerned).first(3);
-  const auto gone = std::span(concerned).subspan(3, 2);
-  const auto restarted = std::span(concerned).last(3);
+    affected.push_back(all[i]->name());
+  const auto dead = std::span(affected).first(3);
+  const auto gone = std::span(affected).subspan(3, 2);
+  const auto restarted = std::span(affected).last(3);
   agents ended;
   for (std::size_t i = 0; i < 5; ++i)
     ended.push_back(std::move(all[unaffected_count + i]));
   std::erase(all, nullptr);
   for (std::size_t i = 0; i < 5; ++i) {
     if (i < dead.size()) {
-      ended[i]->own().signal(SIGKILL);
+      ended[i]->child().signal(SIGKILL);
     } else {
-      ended[i]->own().write("leave\n");
+      ended[i]->child().write("leave\n");
     }
   }
   const auto begin = process::clock::now();
@@ -199,7 +201,7 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
   }
   const auto took = process::clock::now() - begin;
   await_agreement(all, count - 5);
-  let_pass(std::chrono::seconds(2));
+  sleep_for(std::chrono::seconds(2));
   for (const auto& each : unaffected) {
     for (const auto& name : dead)
       check_events_are_one_of(*each, name, {{"joined", "failed"}});
@@ -217,10 +219,10 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
       if (name != each->name()) check_events_after_both_restarted(*each, name);
     }
   }
-  check_nothing_else(all, concerned);
+  check_only_joins(all, affected);
 }
 
-TEST_CASE("of two agents with one name the first stays, and the second exits with 76",
+TEST_CASE("if two agents have the same name, the first stays and the second exits with 76",
           "[restart][long]") {
   const key_file keys(new_key());
   const words more = GENERATE(false, true) ? keys.required() : words{};
@@ -228,16 +230,17 @@ TEST_CASE("of two agents with one name the first stays, and the second exits wit
   for (int restart = 0; restart < 3; ++restart) {
     const auto second = start_agent("n2", {all[0]->address()}, any_port(), more);
     CHECK(second->exit_code() == 76);
-    CHECK(second->own().errors().find("already has the name \"n2\"") != std::string::npos);
+    CHECK(second->child().errors().find("already has the name \"n2\"") != std::string::npos);
   }
   await_agreement(all, 3);
-  check_nothing_else(all);
+  check_only_joins(all);
 }
 
 TEST_CASE(
-    "two that come back elsewhere and meet each other first don't stop for their former epochs",
+    "two members that restart elsewhere and join each other first aren't stopped by their old "
+    "epochs",
     "[restart][long]") {
-  // The former epochs are on silent hosts, and peers consider them alive for a while.
+  // The former epochs are on unresponsive hosts, and peers consider them alive for a while.
   const words lan{"--profile", "lan"};
   auto all = form_cluster(5, lan);
   for (const std::size_t again : {std::size_t{0}, std::size_t{1}}) {  // Raises their epochs.
@@ -245,29 +248,29 @@ TEST_CASE(
     all[again] = start_agent(all[again]->name(), {all[4]->address()}, any_port(), lan);
   }
   await_agreement(all, 5);
-  agents silent;
+  agents frozen;
   for (const std::size_t gone : {std::size_t{0}, std::size_t{1}}) {
-    all[gone]->own().signal(SIGSTOP);
-    silent.push_back(std::move(all[gone]));
+    all[gone]->child().signal(SIGSTOP);
+    frozen.push_back(std::move(all[gone]));
     const words seeds = gone == 0 ? words{} : words{all[0]->address()};
     all[gone] = start_agent("n" + std::to_string(gone), seeds, any_port(), lan);
   }
   all.push_back(start_agent("link", {all[0]->address(), all[4]->address()}, any_port(), lan));
   await_agreement(all, 6);
-  let_pass(std::chrono::seconds(2));
+  sleep_for(std::chrono::seconds(2));
   for (const std::size_t back : {std::size_t{0}, std::size_t{1}})
     CHECK(all[back]->count_events("superseded", all[back]->name()) == 0);
-  check_nothing_else(all, {"n0", "n1", "link"});
+  check_only_joins(all, {"n0", "n1", "link"});
   // When the frozen processes wake, they must stop, and not their replacements.
-  for (auto& each : silent) {
-    each->own().signal(SIGCONT);
+  for (auto& each : frozen) {
+    each->child().signal(SIGCONT);
     each->wait_for_event("superseded", each->name());
     CHECK(each->exit_code() == 76);
   }
   await_agreement(all, 6);
 }
 
-TEST_CASE("two clusters that swap addresses stay two", "[restart][long]") {
+TEST_CASE("two clusters whose members swap addresses don't merge", "[restart][long]") {
   const words lan{"--profile", "lan"};
   const words of_b{"--profile", "lan", "--cluster", "another"};
   auto a = form_cluster(3, lan);
@@ -290,13 +293,13 @@ TEST_CASE("two clusters that swap addresses stay two", "[restart][long]") {
       await_restart_seen(*of->front(), name);
   }
   const auto took = process::clock::now() - begin;
-  let_pass(std::chrono::seconds(2));
+  sleep_for(std::chrono::seconds(2));
   await_agreement(a, 3);
   await_agreement(b, 3);
   for (const auto* of : {&a, &b}) {
     const auto own = addresses_of(*of);
     for (const auto& each : *of) {
-      const json members = each->ask("members")["members"];
+      const json members = each->run_command("members")["members"];
       for (const auto& member : members.items()) {
         CHECK(std::count(own.begin(), own.end(), member["address"].text()) == 1);
       }
@@ -305,11 +308,11 @@ TEST_CASE("two clusters that swap addresses stay two", "[restart][long]") {
       check_restart_events(*of->front(), name, took);
     check_events_after_both_restarted(*(*of)[1], "n2");
     check_events_after_both_restarted(*(*of)[2], "n1");
-    check_nothing_else(*of, {"n1", "n2"});
+    check_only_joins(*of, {"n1", "n2"});
   }
 }
 
-TEST_CASE("two members that swap addresses are found where they are now", "[restart][long]") {
+TEST_CASE("two members that swap addresses are listed at their new addresses", "[restart][long]") {
   const words lan{"--profile", "lan"};
   auto all = form_cluster(4, lan);
   const auto fingerprint = all[0]->fingerprint();
@@ -319,19 +322,19 @@ TEST_CASE("two members that swap addresses are found where they are now", "[rest
   all[2]->kill();
   all[1] = start_agent("n1", {places[0]}, places[2], lan);
   all[2] = start_agent("n2", {places[0]}, places[1], lan);
-  const auto is_right = [&] {
+  const auto addresses_are_current = [&] {
     for (const auto& each : all) {
-      const json members = each->ask("members")["members"];
+      const json members = each->run_command("members")["members"];
       if (members.size() != 4) return false;
       if (members[1]["address"].text() != places[2]) return false;
       if (members[2]["address"].text() != places[1]) return false;
     }
     return true;
   };
-  CHECK(eventually(is_right));
+  CHECK(eventually(addresses_are_current));
   const auto took = process::clock::now() - begin;
-  let_pass(std::chrono::seconds(4));
-  CHECK(is_right());
+  sleep_for(std::chrono::seconds(4));
+  CHECK(addresses_are_current());
   CHECK(all[0]->fingerprint() == fingerprint);
   for (const auto* name : {"n1", "n2"}) {
     for (const std::size_t each : {std::size_t{0}, std::size_t{3}})
@@ -339,20 +342,20 @@ TEST_CASE("two members that swap addresses are found where they are now", "[rest
   }
   check_events_after_both_restarted(*all[1], "n2");
   check_events_after_both_restarted(*all[2], "n1");
-  check_nothing_else(all, {"n1", "n2"});
+  check_only_joins(all, {"n1", "n2"});
 }
 
 TEST_CASE("agents with peers files find each other again without their seed", "[restart]") {
-  const scratch_folder folder;
+  const scratch_directory directory;
   agent seed("seed");
   const auto start = [&](const std::string& name, const std::string& bind) {
-    return start_agent(name, {seed.address()}, bind, {"--peers-file", folder / name});
+    return start_agent(name, {seed.address()}, bind, {"--peers-file", directory / name});
   };
   agents all;
   all.push_back(start("a", any_port()));
   all.push_back(start("b", any_port()));
   REQUIRE(eventually(
-      [&] { return content_of(folder / "b").find(all[0]->address()) != std::string::npos; }));
+      [&] { return content_of(directory / "b").find(all[0]->address()) != std::string::npos; }));
   seed.kill();
   for (auto& each : all)
     each->kill();

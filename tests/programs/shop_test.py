@@ -1,4 +1,4 @@
-"""examples/services/shop.cpp as three processes: how it forwards, and how it ends.
+"""examples/services/shop.cpp as three processes: how it forwards, and how it shuts down.
 
     shop_test.py SHOP [CASE...]
 
@@ -33,79 +33,79 @@ class Shop(unittest.TestCase):
     def send(self, connection, method, path, tenant, **headers):
         connection.request(method, path, headers={"X-Tenant": tenant, **headers})
 
-    def answer(self, connection):
+    def read_response(self, connection):
         response = connection.getresponse()
         return response.status, response.read().decode()
 
-    def ask(self, connection, *request):
+    def exchange(self, connection, *request):
         self.send(connection, *request)
-        return self.answer(connection)
+        return self.read_response(connection)
 
     def tenant_of(self, name):
         """A tenant that this member holds, once all three have their shares."""
         self.shops.wait_until_balanced()
         connection, tenants = self.connect(), (f"tenant-{number}" for number in range(1000))
-        return next(tenant for tenant in tenants if self.ask(connection, "GET", "/cart", tenant)[1].startswith(name))
+        return next(tenant for tenant in tenants if self.exchange(connection, "GET", "/cart", tenant)[1].startswith(name))
 
     def test_rolling_restart_fails_no_request_and_neither_loses_nor_repeats_an_update(self):
         gently = "function delay() return 200 end"
         print(self.shops.add_anvils_through_a_rolling_restart(200, 60, gently, [("timeout server 30s", "timeout server 120s")]))
 
-    def test_forwarding_keeps_connections_and_has_limits(self):
+    def test_forwarding_reuses_connections_and_deduplicates_retries_and_invalid_requests_are_rejected(self):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
         for _ in range(100):
-            self.assertEqual(self.ask(connection, "POST", "/cart/anvil", tenant), (200, "added\n"))
+            self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "added\n"))
         self.assertIn(len(unread_bytes_at(f"{HOSTS['shop-2']}:9946")), range(1, 3))
-        self.assertEqual(self.ask(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
-        self.assertEqual(self.ask(connection, "GET", "/cart", tenant)[1], f"shop-2 holds the cart of {tenant}\n100 anvil at 7\n")
+        self.assertEqual(self.exchange(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
+        self.assertEqual(self.exchange(connection, "GET", "/cart", tenant)[1], f"shop-2 holds the cart of {tenant}\n100 anvil at 7\n")
 
         for name in HOSTS:
             self.send(through := self.connect(name), "POST", "/cart/anvil", tenant, **{"Idempotency-Key": "once"})
-            self.assertEqual(self.answer(through), (200, "added\n"))
+            self.assertEqual(self.read_response(through), (200, "added\n"))
         self.send(connection, "POST", "/cart/rope", tenant, **{"Idempotency-Key": "once"})
-        self.assertEqual(self.answer(connection)[0], 400)
-        self.assertIn("\n101 anvil", self.ask(connection, "GET", "/cart", tenant)[1])
+        self.assertEqual(self.read_response(connection)[0], 400)
+        self.assertIn("\n101 anvil", self.exchange(connection, "GET", "/cart", tenant)[1])
 
         for bad in "", "two words", "x" * 65:
-            self.assertEqual(self.ask(connection, "GET", "/cart", bad)[0], 400)
+            self.assertEqual(self.exchange(connection, "GET", "/cart", bad)[0], 400)
         for path in "/", "/cart/", "/cart//1", "/cart/a/b", "/cart/a/1234567", "/cart/a/{number}", "/cart/a/1/", "/cart/a%20/1":
-            self.assertEqual(self.ask(connection, "PUT", path, tenant)[0], 404, path)
+            self.assertEqual(self.exchange(connection, "PUT", path, tenant)[0], 404, path)
 
-    def test_requests_for_a_frozen_holder_take_no_thread_and_are_applied_once_although_it_wakes(self):
+    def test_requests_for_a_frozen_holder_block_no_thread_and_are_applied_once_even_if_it_resumes(self):
         frozen, local = self.tenant_of("shop-2"), self.tenant_of("shop-1")
         holder, posts, client = self.shops.running["shop-2"], [self.connect() for _ in range(20)], self.connect()
-        self.assertEqual(self.ask(client, "PUT", "/cart/rocket/0", frozen)[0], 200)
+        self.assertEqual(self.exchange(client, "PUT", "/cart/rocket/0", frozen)[0], 200)
         holder.send_signal(signal.SIGSTOP)
         os.waitpid(holder.pid, os.WUNTRACED)
         self.send(client, "PUT", "/cart/rocket/1", frozen)
         for number, connection in enumerate(posts):
             self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
         eventually(lambda: sum(unread_bytes_at(f"{HOSTS['shop-2']}:9946")) > 1000)  # More requests than shop-1 has threads.
-        self.assertEqual(self.ask(self.connect(), "GET", "/cart", local)[0], 200)
+        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", local)[0], 200)
 
-        # On a busy machine the take-over may outlast the timeout of a request.
+        # On a busy machine the takeover may exceed the timeout of a request.
         for number, connection in enumerate(posts):
-            while self.answer(connection)[0] != 200:
+            while self.read_response(connection)[0] != 200:
                 self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
-        self.answer(client)
-        eventually(lambda: self.ask(client, "PUT", "/cart/rocket/2", frozen)[0] == 200)
+        self.read_response(client)
+        eventually(lambda: self.exchange(client, "PUT", "/cart/rocket/2", frozen)[0] == 200)
         holder.send_signal(signal.SIGCONT)
         eventually(lambda: not any(unread_bytes_at(f"{HOSTS['shop-2']}:9946")))
         self.shops.wait_until_balanced()
-        self.assertIn("\n20 anvil\n2 rocket\n", self.ask(client, "GET", "/cart", frozen)[1])
+        self.assertIn("\n20 anvil\n2 rocket\n", self.exchange(client, "GET", "/cart", frozen)[1])
 
-    def test_a_member_that_ends_says_so_in_its_last_response_and_closes_idle_connections(self):
+    def test_a_stopping_member_sends_connection_close_and_closes_idle_connections(self):
         tenant, busy, idle = self.tenant_of("shop-2"), self.connect(), self.connect()
         busy.auto_open = False
         self.shops.running["shop-1"].terminate()
         for added in itertools.count(1):
-            self.assertEqual(self.ask(busy, "POST", "/cart/anvil", tenant), (200, "added\n"))
+            self.assertEqual(self.exchange(busy, "POST", "/cart/anvil", tenant), (200, "added\n"))
             if busy.sock is None:  # The response had "Connection: close".
                 break
             time.sleep(0.01)
         self.assertEqual(idle.sock.recv(1), b"")
         self.assertEqual(self.shops.running["shop-1"].wait(PATIENCE), 0)
-        self.assertIn(f"\n{added} anvil\n", self.ask(self.connect("shop-3"), "GET", "/cart", tenant)[1])
+        self.assertIn(f"\n{added} anvil\n", self.exchange(self.connect("shop-3"), "GET", "/cart", tenant)[1])
 
 
 unittest.main(argv=[sys.argv[0], *sys.argv[2:]], verbosity=2, warnings="ignore")

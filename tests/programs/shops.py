@@ -10,7 +10,7 @@ import time
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / "support"), str(TESTS / "proxies")]
-from proxies import EXAMPLES, PATIENCE, Haproxy, Processes, ask, eventually
+from proxies import EXAMPLES, PATIENCE, Haproxy, Processes, fetch, eventually
 from servers import Postgres
 
 # Loopback addresses of this run alone, so that their fixed ports are free.
@@ -18,7 +18,7 @@ HOSTS = {f"shop-{number}": socket.inet_ntoa((127 << 24 | number << 22 | os.getpi
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
 # Each request adds one anvil, so one that is lost or repeated shows in the sum. After the file `enough` has appeared, wrk only
-# reads, and makes the file `answered` once it has the answers to all additions. wrk discards the first request that it makes.
+# reads, and makes the file `completed` once it has the responses to all additions. wrk discards the first request that it makes.
 ADD_ANVILS = """
 local requests, sent, added, is_enough = 0, 0, 0, false
 function request()
@@ -32,7 +32,7 @@ end
 function response(status, headers, body)
   if body == "added\\n" then added = added + 1 elseif status ~= 200 then print(status, body) end
   if is_enough and added == sent then
-    local file = io.open("answered", "w")
+    local file = io.open("completed", "w")
     file:write(added)
     file:close()
     wrk.thread:stop()
@@ -51,22 +51,22 @@ class Shops(Processes):
     def launch(self, *names):
         """Returns when these members are ready."""
         for name in names:
-            self.running[name] = self.start([self.program], stderr=self.enter_context(open(self.folder / name, "a")), env={
+            self.running[name] = self.start([self.program], stderr=self.enter_context(open(self.directory / name, "a")), env={
                 "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": HOSTS[name],
                 "LIFERING_JOIN": ",".join(HOSTS.values()), "DATABASE": self.database.address, **self.variables})
         for name in names:
-            eventually(lambda: ask(f"{HOSTS[name]}:7947", "/ready")[0] == 200, (self.folder / name).read_text)
+            eventually(lambda: fetch(f"{HOSTS[name]}:7947", "/ready")[0] == 200, (self.directory / name).read_text)
 
     def wait_until_balanced(self):
         def gauges(name):
-            pages = "".join(ask(f"{host}:7947", "/metrics")[1].decode() for host in HOSTS.values())
+            pages = "".join(fetch(f"{host}:7947", "/metrics")[1].decode() for host in HOSTS.values())
             return [int(value) for value in re.findall(rf"^lifering_ownership_{name}{{.*}} (\d+)", pages, re.M)]
 
         eventually(lambda: all(shards := gauges("shards")) and sum(shards) == 1024 and not any(gauges("shards_moving")))
 
     def stop(self, name):
         self.running[name].terminate()
-        assert self.running[name].wait(PATIENCE) == 0, (self.folder / name).read_text()
+        assert self.running[name].wait(PATIENCE) == 0, (self.directory / name).read_text()
 
     def add_anvils_through_a_rolling_restart(self, connections, tenants, script="", edits=()):
         """wrk calls HAProxy, which has the guide's configuration. Fails unless every request has succeeded, and the database
@@ -75,9 +75,9 @@ class Shops(Processes):
             max_connections = connections + 100
 
         proxy = self.enter_context(Proxy([f"{host}:7947" for host in HOSTS.values()], edits, token=""))
-        eventually(lambda: ask(proxy.address, "/cart", headers={"X-Tenant": "acme"})[0] == 200, proxy.log)
-        (self.folder / "add.lua").write_text(ADD_ANVILS.replace("TENANTS", str(tenants)) + script)
-        report, answered = self.folder / "report", self.folder / "answered"
+        eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": "acme"})[0] == 200, proxy.log)
+        (self.directory / "add.lua").write_text(ADD_ANVILS.replace("TENANTS", str(tenants)) + script)
+        report, completed = self.directory / "report", self.directory / "completed"
         wrk = self.start(["wrk", "-t1", f"-c{connections}", "-d1h", f"--timeout={PATIENCE}s", "--latency", "-s", "add.lua",
                           f"http://{proxy.address}"], stdout=self.enter_context(open(report, "w")))
         eventually(lambda: int(self.database.query("SELECT count(*) FROM lifering_tenants")) > tenants // 2)
@@ -85,9 +85,9 @@ class Shops(Processes):
             self.stop(name)
             self.launch(name)
             time.sleep(1)  # So that it serves some requests before the next one goes.
-        (self.folder / "enough").touch()
+        (self.directory / "enough").touch()
         try:
-            eventually(lambda: answered.exists() and answered.read_text(), lambda: "an addition has failed")
+            eventually(lambda: completed.exists() and completed.read_text(), lambda: "an addition has failed")
         finally:
             wrk.send_signal(signal.SIGINT)
             wrk.wait(PATIENCE)
@@ -95,5 +95,5 @@ class Shops(Processes):
         for name in HOSTS:
             self.stop(name)
         stored = sum(map(int, re.findall(r"(\d+) anvil", self.database.query("SELECT encode(state, 'escape') FROM lifering_tenants"))))
-        assert stored == int(answered.read_text()), f"{answered.read_text()} anvils were added, and {stored} are stored"
+        assert stored == int(completed.read_text()), f"{completed.read_text()} anvils were added, and {stored} are stored"
         return f"{report.read_text()}No request has failed, and each of the {stored} additions is stored once."

@@ -1,5 +1,5 @@
-// examples/services/tenant_router as processes, asked by HTTP while its backends restart, die and
-// freeze.
+// examples/services/tenant_router as processes, called over HTTP while its backends restart, die
+// and freeze.
 #include <httplib.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -19,7 +19,7 @@ namespace tenant_router_test {
 using lifering_test::eventually;
 using lifering_test::process;
 using words = std::vector<std::string>;
-constexpr std::chrono::seconds generous{60};
+constexpr std::chrono::seconds patience{60};
 
 /// A router and the backends "1", "2" and so on, on a loopback address of their own.
 class deployment {
@@ -39,7 +39,7 @@ class deployment {
 
   void await(const std::string& name, const std::string& text) {
     const auto line =
-        (*this)[name].wait_for_line([&](auto& each) { return each == text; }, generous);
+        (*this)[name].wait_for_line([&](auto& each) { return each == text; }, patience);
     INFO((*this)[name].errors());
     REQUIRE(line);
   }
@@ -47,21 +47,21 @@ class deployment {
   httplib::Response send(const std::string& method, const std::string& tenant,
                          const std::string& session = "") const {
     httplib::Client client(host_, 18000);
-    client.set_read_timeout(generous);
+    client.set_read_timeout(patience);
     httplib::Request request;
     request.method = method;
     request.path = "/";
     request.headers = {{"X-Tenant", tenant}, {"X-Session", session}};
-    const auto answer = client.send(request);
-    return answer ? *answer : httplib::Response{};
+    const auto response = client.send(request);
+    return response ? *response : httplib::Response{};
   }
 
-  /// The name of the backend that answered, or the status of a failure.
-  std::string ask(const std::string& method, const std::string& tenant,
-                  const std::string& session = "") const {
-    const auto answer = send(method, tenant, session);
-    return answer.status == 200 ? answer.get_header_value("X-Instance")
-                                : std::to_string(answer.status);
+  /// The name of the backend that responded, or the status of a failure.
+  std::string served_by(const std::string& method, const std::string& tenant,
+                        const std::string& session = "") const {
+    const auto response = send(method, tenant, session);
+    return response.status == 200 ? response.get_header_value("X-Instance")
+                                  : std::to_string(response.status);
   }
 
   /// Returns once all threads of the backend have stopped.
@@ -88,15 +88,16 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
           "[examples]") {
   deployment service(5, {"--timeout", "60000"});
   for (const std::string name : {"1", "2", "3", "4", "5"}) {
-    std::map<std::string, words> history;  // By tenant: the answers, without repetitions.
+    std::map<std::string, words> history;  // By tenant: the responses, without repetitions.
     std::atomic<int> rounds = 0;
     std::jthread load([&](const std::stop_token& stop) {
       for (; !stop.stop_requested(); ++rounds) {
         for (int i = 0; i < 30; ++i) {
           const std::string tenant = "tenant-" + std::to_string(i);
-          const std::string answer = service.ask("POST", tenant);  // Not repeated once it is sent.
-          words& answers = history[tenant];
-          if (answers.empty() || answers.back() != answer) answers.push_back(answer);
+          const std::string backend =
+              service.served_by("POST", tenant);  // Not repeated once it is sent.
+          words& backends = history[tenant];
+          if (backends.empty() || backends.back() != backend) backends.push_back(backend);
         }
       }
     });
@@ -106,7 +107,7 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
     };
     await_whole_round();
     service[name].signal(SIGTERM);
-    REQUIRE(service[name].wait(generous) == 0);
+    REQUIRE(service[name].wait(patience) == 0);
     await_whole_round();
     service.start(name);
     await_whole_round();
@@ -114,83 +115,85 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
 
     int moved = 0;
     for (const auto& each : history) {
-      const words& answers = each.second;
-      CAPTURE(name, each.first, answers);
-      moved += answers.front() == name ? 1 : 0;
-      CHECK(answers.size() == (answers.front() == name ? 3 : 1));
-      CHECK(answers.back() == answers.front());
-      CHECK(answers[answers.size() / 2].size() == 1);  // A name, not a status.
+      const words& backends = each.second;
+      CAPTURE(name, each.first, backends);
+      moved += backends.front() == name ? 1 : 0;
+      CHECK(backends.size() == (backends.front() == name ? 3 : 1));
+      CHECK(backends.back() == backends.front());
+      CHECK(backends[backends.size() / 2].size() == 1);  // A name, not a status.
     }
     CHECK(moved > 0);
   }
 }
 
-TEST_CASE("a session ends on the backend where it began, which drains until then", "[examples]") {
+TEST_CASE("a session stays on its backend, which delays its shutdown until the session ends",
+          "[examples]") {
   deployment service(2, {"--timeout", "60000"});
-  const std::string owner = service.ask("GET", "acme");
+  const std::string owner = service.served_by("GET", "acme");
   CHECK(service.send("HEAD", "acme").get_header_value("Content-Length") == "7");
   const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
   service[owner].signal(SIGTERM);
   service.await(owner, "drained");
-  CHECK(service.ask("GET", "acme") == (owner == "1" ? "2" : "1"));
-  CHECK(service.ask("GET", "acme", session) == owner);
-  CHECK(service.ask("DELETE", "acme", session) == owner);
-  REQUIRE(service[owner].wait(generous) == 0);
+  CHECK(service.served_by("GET", "acme") == (owner == "1" ? "2" : "1"));
+  CHECK(service.served_by("GET", "acme", session) == owner);
+  CHECK(service.served_by("DELETE", "acme", session) == owner);
+  REQUIRE(service[owner].wait(patience) == 0);
 
   service.start(owner);
-  CHECK(service.ask("GET", "acme", "new") == owner);
-  CHECK(service.ask("GET", "acme", session) == "410");
+  CHECK(service.served_by("GET", "acme", "new") == owner);
+  CHECK(service.served_by("GET", "acme", session) == "410");
 }
 
 TEST_CASE("a tenant can neither use nor crowd out the sessions of another", "[examples]") {
   const deployment service(1, {"--timeout", "60000"});
   const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
-  CHECK(service.ask("GET", "mallory", session) == "410");
-  CHECK(service.ask("DELETE", "mallory", session) == "410");
-  CHECK(service.ask("GET", "acme", session) == "1");
+  CHECK(service.served_by("GET", "mallory", session) == "410");
+  CHECK(service.served_by("DELETE", "mallory", session) == "410");
+  CHECK(service.served_by("GET", "acme", session) == "1");
 
   int opened = 0;
-  while (opened < 1000 && service.ask("GET", "mallory", "new") == "1")
+  while (opened < 1000 && service.served_by("GET", "mallory", "new") == "1")
     ++opened;
   CHECK(opened >= 256);  // More if some have expired meanwhile.
   CHECK(opened < 1000);
-  CHECK(service.ask("GET", "acme", "new") == "1");
-  CHECK(service.ask("GET", "zenith", "new") == "1");
-  CHECK(service.ask("GET", std::string(257, 'x'), "new") == "400");
+  CHECK(service.served_by("GET", "acme", "new") == "1");
+  CHECK(service.served_by("GET", "zenith", "new") == "1");
+  CHECK(service.served_by("GET", std::string(257, 'x'), "new") == "400");
 }
 
-TEST_CASE("tenant_router moves on from a backend that is killed or frozen", "[examples]") {
+TEST_CASE("tenant_router fails over from a backend that is killed or frozen", "[examples]") {
   deployment service(2, {"--timeout", "3000"});
-  const std::string owner = service.ask("GET", "acme");
+  const std::string owner = service.served_by("GET", "acme");
   const std::string other = owner == "1" ? "2" : "1";
   service.freeze(owner);
-  CHECK(service.ask("GET", "acme") == other);
+  CHECK(service.served_by("GET", "acme") == other);
   service[owner].signal(SIGCONT);
-  CHECK(eventually([&] { return service.ask("GET", "acme") == owner; }));
+  CHECK(eventually([&] { return service.served_by("GET", "acme") == owner; }));
 
   service[owner].signal(SIGKILL);
-  service[owner].wait(generous);
-  CHECK(service.ask("POST", "acme") == other);
+  service[owner].wait(patience);
+  CHECK(service.served_by("POST", "acme") == other);
 }
 
 TEST_CASE("requests spill over from a backend that has more than its share", "[examples]") {
   deployment service(2, {"--timeout", "60000", "--busy", "2"});
-  const std::string owner = service.ask("GET", "acme");
+  const std::string owner = service.served_by("GET", "acme");
   const std::string other = owner == "1" ? "2" : "1";
   service.freeze(owner);  // Its requests stay in flight.
   std::atomic<int> spilled = 0;
   std::vector<std::jthread> requests;
   for (int i = 0; i < 12; ++i) {
-    requests.emplace_back([&] { spilled += service.ask("GET", "acme") == other ? 1 : 0; });
+    requests.emplace_back([&] { spilled += service.served_by("GET", "acme") == other ? 1 : 0; });
   }
   CHECK(eventually([&] { return spilled >= 4; }));  // 1.25 times half of 12 is 8, rounded up.
   service[owner].signal(SIGCONT);
 }
 
-TEST_CASE("tenant_router explains what it can't do", "[examples]") {
+TEST_CASE("tenant_router reports errors for unroutable requests and invalid arguments",
+          "[examples]") {
   const deployment empty(0, {});
-  CHECK(empty.ask("GET", "") == "400");
-  CHECK(empty.ask("GET", "acme") == "503");
+  CHECK(empty.served_by("GET", "") == "400");
+  CHECK(empty.served_by("GET", "acme") == "503");
 
   const std::map<words, std::string> rows{
       {{"", "127.0.0.1:0", "127.0.0.1:1"}, "NAME is required"},
@@ -206,7 +209,7 @@ TEST_CASE("tenant_router explains what it can't do", "[examples]") {
     words command{TENANT_ROUTER, "router"};
     command.insert(command.end(), row.first.begin(), row.first.end());
     process wrong(command);
-    CHECK(wrong.wait(generous) == 2);
+    CHECK(wrong.wait(patience) == 2);
     INFO(wrong.errors());
     CHECK(wrong.errors().find(row.second) != std::string::npos);
   }

@@ -1,6 +1,6 @@
 """examples/services/tenant_service as three processes, with a PostgreSQL server of their own.
 
-    python3 tenant_service_test.py PROGRAM FOLDER_OF_GENERATED_MODULES [CASE...]
+    python3 tenant_service_test.py PROGRAM DIRECTORY_OF_GENERATED_MODULES [CASE...]
 
 The lease is long, so that a busy machine doesn't cost the group a member before a case takes one.
 """
@@ -67,22 +67,22 @@ class DelayingProxy:
 
     def __init__(self, database, cleanup):
         self.marker = None
-        self.is_holding, self.may_pass, self.answer = threading.Event(), threading.Event(), queue.Queue()
-        folder = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
-        self.address = database.address_in(folder)
+        self.is_holding, self.may_pass, self.response = threading.Event(), threading.Event(), queue.Queue()
+        directory = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
+        self.address = database.address_in(directory)
         listener = cleanup.enter_context(socket.socket(socket.AF_UNIX))
-        listener.bind(f"{folder}/.s.PGSQL.5432")
+        listener.bind(f"{directory}/.s.PGSQL.5432")
         listener.listen()
-        in_background(self.accept, listener, f"{database.folder}/.s.PGSQL.5432")
+        in_background(self.accept, listener, f"{database.directory}/.s.PGSQL.5432")
 
     def accept(self, listener, path):
         while True:
             client, server, was_held = listener.accept()[0], socket.socket(socket.AF_UNIX), threading.Event()
             server.connect(path)
-            in_background(self.carry_statements, client, server, was_held)
-            in_background(self.carry_answers, server, client, was_held)
+            in_background(self.forward_statements, client, server, was_held)
+            in_background(self.forward_responses, server, client, was_held)
 
-    def carry_statements(self, client, server, was_held):
+    def forward_statements(self, client, server, was_held):
         while data := client.recv(65536):
             if self.marker and self.marker in data and not self.is_holding.is_set():
                 self.is_holding.set()
@@ -90,19 +90,19 @@ class DelayingProxy:
                 was_held.set()
             server.sendall(data)
 
-    def carry_answers(self, server, client, was_held):
+    def forward_responses(self, server, client, was_held):
         while data := server.recv(65536):
             if was_held.is_set():
-                self.answer.put(data)
+                self.response.put(data)
             client.sendall(data)
 
     def let_pass(self):
-        """Delivers the statement, and returns PostgreSQL's answer up to its message ReadyForQuery."""
+        """Delivers the statement, and returns PostgreSQL's response up to its message ReadyForQuery."""
         self.may_pass.set()
-        answer = b""
-        while not answer.endswith(b"Z\0\0\0\5I"):
-            answer += self.answer.get(timeout=PATIENCE)
-        return answer
+        response = b""
+        while not response.endswith(b"Z\0\0\0\5I"):
+            response += self.response.get(timeout=PATIENCE)
+        return response
 
 
 class Member:
@@ -118,7 +118,7 @@ class Member:
         self.service = TenantsStub(self.channel)
 
     def is_healthy(self):
-        """Asks gRPC's health service. The request is empty, and the answer's only field is 1 for SERVING."""
+        """Calls gRPC's health service. The request is empty, and the response's only field is 1 for SERVING."""
         return self.channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=PATIENCE) == b"\x08\x01"
 
     def wait_until_ready(self):
@@ -138,7 +138,7 @@ class Member:
 
 
 class Load:
-    """Adds items through all members in turn, and never repeats a call. As a load balancer would, it stops calling a member before that is stopped."""
+    """Adds items through all members in turn, and never retries a call. As a load balancer would, it stops calling a member before that is stopped."""
 
     def __init__(self, members):
         self.added = {tenant: set() for tenant in TENANTS}
@@ -185,7 +185,7 @@ class TenantService(unittest.TestCase):
         self.database.query("TRUNCATE tenants; DROP TABLE IF EXISTS lifering_leases")
         self.control = self.cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp")) + "/control"
 
-    def ask_control(self, request):
+    def control_request(self, request):
         with socket.socket(socket.AF_UNIX) as connection:
             connection.connect(self.control)
             connection.sendall(f"{request} HTTP/1.0\r\nContent-Length: 0\r\n\r\n".encode())
@@ -210,7 +210,7 @@ class TenantService(unittest.TestCase):
         member.process.terminate()
         self.assertEqual(member.process.wait(PATIENCE), 0)
 
-    def test_member_whose_name_is_taken_ends(self):
+    def test_member_with_a_duplicate_name_exits(self):
         first = self.start("a")
         first.wait_until_ready()
         self.start("a", first.gossip).process.wait(PATIENCE)
@@ -245,12 +245,12 @@ class TenantService(unittest.TestCase):
         self.assertFalse(a.is_healthy())
         self.database.start()
         wait_until(a.is_healthy, "a has its lease")
-        self.ask_control("POST /drain")
+        self.control_request("POST /drain")
         wait_until(lambda: not a.is_healthy(), "a is draining")
-        self.ask_control("POST /leave")
+        self.control_request("POST /leave")
         self.assertEqual(a.process.wait(PATIENCE), 0)
 
-    def test_waiting_calls_take_no_thread_and_a_call_in_doubt_is_repeated_only_if_it_reads(self):
+    def test_waiting_calls_block_no_thread_and_an_interrupted_call_is_retried_only_if_it_is_a_read(self):
         a, _, c = self.start_three()
         tenant = next(tenant for tenant in TENANTS if a.add(tenant, "first") == "c")
         a.add(tenant, "second")
@@ -272,18 +272,18 @@ class TenantService(unittest.TestCase):
             self.assertEqual(change.code(), grpc.StatusCode.UNAVAILABLE)
             self.assertIn("the call to member c was interrupted", change.details())
             self.assertNotIn("lifering-not-executed", dict(change.trailing_metadata()))
-        for each in lists:  # On a busy machine the take-over may outlast the 15 s for which a repeats a call.
+        for each in lists:  # On a busy machine the takeover may exceed the 15 s for which a retries a call.
             self.assertTrue(each.exception() or each.result().items == ["second", "third"])
         self.assertEqual(a.list(tenant).items, ["second", "third"])
 
     def test_items_in_memory_survive_an_outage_of_the_database(self):
-        get = lambda path: self.ask_control(f"GET {path}")
+        get = lambda path: self.control_request(f"GET {path}")
         members = self.start_three("--control", self.control)
         holders = {tenant: members[0].add(tenant, "anvil", durable=False) for tenant in TENANTS}
         for tenant in TENANTS[:10]:
-            wait_until(lambda: f'"owner":"{holders[tenant]}"' in get(f"/owner?key={tenant}"), "/owner names the holder")
+            wait_until(lambda: f'"owner":"{holders[tenant]}"' in get(f"/owner?key={tenant}"), "/owner reports the holder")
         self.database.stop()
-        wait_until(lambda: '"stage":"paused"' in get("/held"), "the lease has run out")
+        wait_until(lambda: '"stage":"paused"' in get("/held"), "the lease has expired")
         self.assertIn('"ready":true', get("/ready"))
         self.database.start()
         for member in members:
@@ -302,7 +302,7 @@ class TenantService(unittest.TestCase):
 
     def stall_c(self, marker):
         """Freezes c while its statement with this marker is on the way, and lets a successor write the tenant's row.
-        Returns what the database answers to the late statement."""
+        Returns the database's response to the late statement."""
         proxy = DelayingProxy(self.database, self.cleanup)
         a, _, c = self.start_three(database_of_c=proxy)
         proxy.marker = marker
@@ -316,23 +316,23 @@ class TenantService(unittest.TestCase):
         c.process.send_signal(signal.SIGSTOP)
         wait_until(lambda: not a.service.List.future(ListRequest(tenant=tenant)).exception(), "c has a successor")
         self.assertIn(a.add(tenant, "successor"), ("a", "b"))
-        answer = proxy.let_pass()
+        response = proxy.let_pass()
         self.assertIn("successor", self.database.items(tenant))
 
-        # When c wakes, its call fails, unless it was still waiting for the tenant and can be repeated.
+        # When c wakes, its call fails, unless it was still waiting for the tenant and can be retried.
         c.process.send_signal(signal.SIGCONT)
         if late_call.exception(PATIENCE):
             c.add(tenant, "late")
         self.assertEqual(self.database.items(tenant), {"late", "successor"})
-        return answer
+        return response
 
-    def test_database_refuses_the_write_of_a_stalled_holder(self):
+    def test_database_rejects_the_write_of_a_stalled_holder(self):
         self.assertIn(b"INSERT 0 0\0", self.stall_c(b"UPDATE SET items"))
 
-    def test_stalled_acquire_does_not_shut_out_the_successor(self):
+    def test_stalled_acquire_does_not_lock_out_the_successor(self):
         self.assertIn(b"INSERT 0 0\0", self.stall_c(b"INSERT INTO tenants"))
 
-    def test_holder_loads_again_after_a_refused_write(self):
+    def test_holder_reloads_the_tenant_after_a_rejected_write(self):
         a = self.start("a")
         a.add("acme", "first")
         self.database.query("UPDATE tenants SET token = token + 1, items = items || E'foreign\\n'")
@@ -351,7 +351,7 @@ class TenantService(unittest.TestCase):
         for tenant in "missing", "old":
             self.assertEqual(self.database.items(tenant), {"before", "after"})
 
-    def test_stream_follows_its_tenant_and_ends_when_that_moves(self):
+    def test_stream_delivers_updates_from_the_holder_and_ends_when_the_tenant_moves(self):
         a, _, c = self.start_three()
         tenant = next(tenant for tenant in TENANTS if a.add(tenant, "first") == "c")
         watch_at_a = lambda: a.service.Watch(ListRequest(tenant=tenant), timeout=PATIENCE)
@@ -366,7 +366,7 @@ class TenantService(unittest.TestCase):
         self.assertIn("the tenant is moving", stream.details())
         self.assertEqual(a.list(tenant).items, ["first", "second"])
 
-    def test_limits_and_client(self):
+    def test_invalid_names_and_forwarding_loops_are_rejected_and_the_example_client_works(self):
         a, _, _ = self.start_three()
 
         def error_of(call, *arguments, **options):
@@ -380,9 +380,9 @@ class TenantService(unittest.TestCase):
             self.assertIn("1 to 256 bytes", error_of(a.add, name, "item"))
             self.assertIn("1 to 256 bytes", error_of(a.add, "acme", name))
         calls = [a.take(tenant, metadata=[("lifering-forwarded", "1")] * 4) for tenant in TENANTS]
-        refused = next(call for call in calls if call.exception())
-        self.assertIn("too many times", refused.details())
-        self.assertIn("lifering-not-executed", dict(refused.trailing_metadata()))
+        rejected = next(call for call in calls if call.exception())
+        self.assertIn("too many times", rejected.details())
+        self.assertIn("lifering-not-executed", dict(rejected.trailing_metadata()))
         printed = subprocess.check_output([sys.executable, "-B", f"{MODULES}/client.py", a.address, "acme", "anvil"], text=True)
         self.assertRegex(printed, "^acme is held by [abc]: anvil\n$")
 

@@ -9,8 +9,8 @@ import threading
 import time
 import unittest
 
-from proxies import EXAMPLES, HOST, PROXIES, TOKEN, Processes, ask, eventually, skip_without
-from table_server import Table, TableServer, hostile_answers, response, series_of_tables
+from proxies import EXAMPLES, HOST, PROXIES, TOKEN, Processes, fetch, eventually, skip_without
+from table_server import Table, TableServer, hostile_responses, response, series_of_tables
 
 sys.path.insert(0, str(EXAMPLES / "basics"))
 import ring_client
@@ -43,7 +43,7 @@ class Following(unittest.TestCase):
         return self.enterContext(Proxy(*arguments, **more))
 
     def start_agent(self, number, *options):
-        token = self.processes.folder / "token"
+        token = self.processes.directory / "token"
         token.touch(0o600)
         token.write_text(TOKEN)
         agent = self.processes.start(
@@ -54,7 +54,7 @@ class Following(unittest.TestCase):
         return agent
 
     def control(self, target, method="GET", number=4):
-        return ask(f"{HOST}:{7100 + number}", target, method, {"Authorization": "Bearer " + TOKEN})
+        return fetch(f"{HOST}:{7100 + number}", target, method, {"Authorization": "Bearer " + TOKEN})
 
     def members_table(self, size, query=""):
         """Waits until the ring has so many members."""
@@ -63,7 +63,7 @@ class Following(unittest.TestCase):
             return status == 200 and len((table := ring_client.Table(body)).members) == size and table
         return eventually(look)
 
-    def test_no_key_differs_from_the_members_through_a_pin_a_join_and_a_crash(self):
+    def test_the_proxy_agrees_with_the_members_on_every_key_after_a_pin_a_join_and_a_crash(self):
         agents = {number: self.start_agent(number) for number in (4, 1, 2, 3)}
         proxy = self.start_proxy([f"{HOST}:7101", f"{HOST}:7102"])
 
@@ -122,7 +122,7 @@ class Following(unittest.TestCase):
             server, service = TableServer(host="::1"), TableServer(host="::1")
         except OSError:
             self.skipTest("this machine has no IPv6")
-        service.answer = lambda request: response(b"<%d>" % port_of(service.address)).replace(b"\r\n", b"\r\nConnection: close\r\n", 1)
+        service.respond = lambda request: response(b"<%d>" % port_of(service.address)).replace(b"\r\n", b"\r\nConnection: close\r\n", 1)
         server.table = even_table([service.address, SERVICES[0]])
         server.table.services.update({f"without-keys-{number}": "" for number in range(500)})  # A large table.
         server.table = Table(server.table.services, server.table.owners)
@@ -130,7 +130,7 @@ class Following(unittest.TestCase):
         proxy.await_ring(server.table.tag)
         self.assertEqual([proxy.ports_of([key])[0] for key in KEYS[:20]], ports_by(server.table, KEYS[:20]))
 
-    def test_only_changes_are_fetched_also_around_255_members(self):
+    def test_only_deltas_are_fetched_even_when_the_cluster_crosses_255_members(self):
         server = TableServer(next(series_of_tables(SERVICES)))
         proxy = self.start_proxy([server.address])
         for server.table in series_of_tables(SERVICES):
@@ -138,7 +138,7 @@ class Following(unittest.TestCase):
             self.assertEqual(proxy.ports_of(KEYS[:2000]), ports_by(server.table, KEYS[:2000]))
         self.assertEqual(server.whole_tables, 1)
 
-    def test_shared_and_keyless_requests_are_spread_but_spare_a_dedicated_member(self):
+    def test_shared_segments_are_load_balanced_and_keyless_requests_avoid_a_dedicated_member(self):
         segment = ring_client.hash_of(b"hot") >> 22
         owners = ["a", "b"] * 512
         owners[segment] = "c"
@@ -149,9 +149,9 @@ class Following(unittest.TestCase):
         ports = collections.Counter(proxy.ports_of([""] * 400, "GET /%s HTTP/1.1\r\nHost: x\r\n\r\n"))
         self.assertTrue(ports[8080] > 100 and ports[8081] > 100 and ports[8082] < 10 and ports[8083] == 0, ports)
 
-    def test_a_request_goes_to_another_member_if_its_own_refuses_or_hangs_up(self):
+    def test_a_request_is_retried_on_another_member_if_the_port_is_closed_or_a_get_is_disconnected(self):
         hangs_up, seen = TableServer(), []
-        hangs_up.answer = lambda request: seen.append(request) or b""
+        hangs_up.respond = lambda request: seen.append(request) or b""
         server = TableServer(even_table([f"{HOST}:1", *SERVICES[:3]]))
         proxy = self.start_proxy([server.address])
         post = "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nX-Tenant: %s\r\n\r\n"
@@ -167,42 +167,42 @@ class Following(unittest.TestCase):
         self.assertEqual(len(seen), 1)
         self.assertEqual(proxy.ports_of([its_key], post), [0])  # It may have had an effect there.
 
-    def test_bad_answers_leave_the_table_alone_and_no_message_has_the_token(self):
+    def test_bad_responses_neither_change_the_table_nor_leak_the_bearer_token_into_errors(self):
         server = TableServer(even_table(SERVICES))
         proxy = self.start_proxy([server.address])
         proxy.await_ring(server.table.tag)
-        answers = {**hostile_answers(), "no Content-Length": lambda _: b"HTTP/1.0 200 X\r\n\r\n" + server.table.whole()}
-        for part, server.answer in answers.items():
-            proxy.await_text(part)
+        handlers = {**hostile_responses(), "no Content-Length": lambda _: b"HTTP/1.0 200 X\r\n\r\n" + server.table.whole()}
+        for substring, server.respond in handlers.items():
+            proxy.await_text(substring)
             self.assertNotIn(TOKEN[:8], proxy.metrics() + proxy.log())
         self.assertGreater(proxy.gauge("age_seconds"), 2)
         self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(server.table, KEYS[:200]))
         self.assertIn("failed to fetch the ring table from " + server.address, proxy.log())
-        server.answer = server.answer_as_member
+        server.respond = server.respond_as_member
         eventually(lambda: proxy.gauge("age_seconds") < 2)
 
-    def test_the_cluster_of_the_first_table_is_kept(self):
+    def test_the_proxy_keeps_the_cluster_id_of_the_first_table(self):
         first = even_table(SERVICES[:3])
         first = Table({**first.services, **{f"without-keys-{number}": "" for number in range(500)}}, first.owners)  # A large table.
         followed, spare = (TableServer(first, cluster="our own; 100%") for _ in range(2))
-        spare.answer = lambda request: response(b"", 503)
+        spare.respond = lambda request: response(b"", 503)
         proxy = self.start_proxy([followed.address, spare.address])
         proxy.await_ring(first.tag)
-        followed.answer = TableServer(even_table(SERVICES[3:]), cluster="other").answer_as_member
+        followed.respond = TableServer(even_table(SERVICES[3:]), cluster="other").respond_as_member
         eventually(lambda: "belongs to the cluster other" in proxy.log(), proxy.metrics)
         self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(first, KEYS[:200]))
-        spare.table, spare.answer = even_table(SERVICES[:2]), spare.answer_as_member
+        spare.table, spare.respond = even_table(SERVICES[:2]), spare.respond_as_member
         proxy.await_ring(spare.table.tag)
 
-    def test_a_silent_member_is_left(self):
-        silent, server = self.enterContext(socket.create_server(("127.0.0.1", 0))), TableServer(even_table(SERVICES))
-        server.answer = lambda request: response(b"", 503)
-        proxy = self.start_proxy(["%s:%d" % silent.getsockname(), server.address])
-        self.enterContext(silent.accept()[0])
-        server.answer = server.answer_as_member
+    def test_the_proxy_fails_over_from_an_unresponsive_member(self):
+        unresponsive, server = self.enterContext(socket.create_server(("127.0.0.1", 0))), TableServer(even_table(SERVICES))
+        server.respond = lambda request: response(b"", 503)
+        proxy = self.start_proxy(["%s:%d" % unresponsive.getsockname(), server.address])
+        self.enterContext(unresponsive.accept()[0])
+        server.respond = server.respond_as_member
         proxy.await_ring(server.table.tag)
 
-    def test_a_member_whose_answer_trickles_is_left(self):
+    def test_the_proxy_fails_over_if_a_member_sends_its_response_too_slowly(self):
         def trickle(length):
             yield b"HTTP/1.1 200 X\r\nContent-Length: %d\r\n\r\n" % length
             while True:
@@ -210,9 +210,9 @@ class Following(unittest.TestCase):
                 yield b"x"
 
         slow, server = TableServer(), TableServer(even_table(SERVICES))
-        server.answer = lambda request: response(b"", 503)
+        server.respond = lambda request: response(b"", 503)
         for length in (4000, 100_000):  # HAProxy has another way to fetch a large body.
-            slow.answer = lambda request: trickle(length)
+            slow.respond = lambda request: trickle(length)
             with Proxy([slow.address, server.address]) as proxy:
                 for each in (slow, server, slow, server):
                     eventually(lambda seen=each.requests: each.requests > seen, proxy.metrics)
@@ -221,7 +221,7 @@ class Following(unittest.TestCase):
         ended = threading.Event()
 
         def flood(request):
-            # HAProxy asks a second time for a large body, then by HTTP/1.1.
+            # HAProxy requests a large body a second time, then by HTTP/1.1.
             yield b"HTTP/1.1 200 X\r\nContent-Length: %d\r\n\r\n" % (9000 if b" HTTP/1.0" in request else 1 << 40)
             try:
                 for _ in range(600):
@@ -233,31 +233,31 @@ class Following(unittest.TestCase):
         server = TableServer(even_table(SERVICES))
         proxy = self.start_proxy([server.address])
         proxy.await_ring(server.table.tag)
-        server.answer = flood
+        server.respond = flood
         eventually(ended.is_set, proxy.metrics)
-        server.answer, server.table = server.answer_as_member, even_table(SERVICES[:3])
+        server.respond, server.table = server.respond_as_member, even_table(SERVICES[:3])
         proxy.await_ring(server.table.tag)
         self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(server.table, KEYS[:200]))
 
-    def test_the_first_requests_wait_until_every_member_has_been_asked(self):
-        # Whatever the order, the first two members that are asked hang.
+    def test_the_first_requests_wait_until_every_member_has_been_tried(self):
+        # Whatever the order, the first two members that are tried hang.
         servers, turns = [TableServer(even_table(SERVICES)) for _ in range(3)], itertools.count()
 
-        def silence():
+        def hang():
             time.sleep(60)
             yield b""
 
         for server in servers:
-            server.answer = lambda request: silence() if next(turns) < 2 else server.answer_as_member(request)
+            server.respond = lambda request: hang() if next(turns) < 2 else server.respond_as_member(request)
         proxy = self.start_proxy([each.address for each in servers])
         if Proxy.file == "nginx.conf":  # It keeps its table through a reload, and so its requests never wait.
             proxy.await_ring(server.table.tag)
         self.assertEqual(proxy.ports_of(KEYS[:20]), ports_by(server.table, KEYS[:20]))
 
-    def test_a_minority_is_believed_only_if_no_larger_side_answers(self):
+    def test_a_minority_table_is_used_only_if_no_larger_side_responds(self):
         large, medium, small = even_table(SERVICES), even_table(SERVICES[:3], True), even_table(SERVICES[:2], True)
         server, sides = TableServer(), itertools.cycle([small] * 5 + [large])
-        server.answer = lambda request: server.answer_as_member(request, next(sides))
+        server.respond = lambda request: server.respond_as_member(request, next(sides))
         proxy = self.start_proxy([server.address])
         proxy.await_ring(large.tag)
         for expected in (large, medium):
@@ -277,7 +277,7 @@ class Following(unittest.TestCase):
         # A worker that ends closes its connections between two requests, so each request has its own.
         self.assertEqual([proxy.ports_of([key])[0] for key in KEYS[:200]], ports_by(server.table, KEYS[:200]))
 
-    def test_a_service_that_is_no_ip_address_is_reported(self):
+    def test_a_service_address_that_is_not_an_ip_address_is_reported(self):
         server = TableServer(even_table(["shop.example:80", SERVICES[0]]))
         proxy = self.start_proxy([server.address])
         proxy.await_ring(server.table.tag)

@@ -7,13 +7,13 @@ import subprocess
 import sys
 import time
 
-from proxies import HOST, PATIENCE, PROXIES, Processes, ask, eventually, skip_without
+from proxies import HOST, PATIENCE, PROXIES, Processes, fetch, eventually, skip_without
 
 Proxy, TENANT_ROUTER = PROXIES[sys.argv[1]], sys.argv[2]
 skip_without(*Proxy.needs, "wrk")
 NUMBERS = range(5)
 
-# Draws 300 tenants by Zipf's law, and prints who has answered each request. The delay leaves the processors to other tests.
+# Draws 300 tenants by Zipf's law, and prints which instance has served each request. The delay leaves the processors to other tests.
 SCRIPT = """
 local sums, total = {}, 0
 for rank = 1, 300 do total = total + rank ^ -1.3; sums[rank] = total end
@@ -39,18 +39,18 @@ def start_instance(number):
     return instance
 
 
-def answers():
-    """The instance, or else the status, of every answer so far."""
-    return re.findall(r"^from (\w+)\n", (processes.folder / "wrk").read_text(), re.M)
+def responses():
+    """The instance, or else the status, of every response so far."""
+    return re.findall(r"^from (\w+)\n", (processes.directory / "wrk").read_text(), re.M)
 
 
-def next_answers(count):
-    first, deadline = len(answers()), time.monotonic() + 2 * PATIENCE
-    while len(answers()) < first + count:
+def next_responses(count):
+    first, deadline = len(responses()), time.monotonic() + 2 * PATIENCE
+    while len(responses()) < first + count:
         assert wrk.poll() is None, "wrk has ended"
-        assert time.monotonic() < deadline, "the answers have stopped"
+        assert time.monotonic() < deadline, "the responses have stopped"
         time.sleep(0.2)
-    return collections.Counter(answers()[first:])
+    return collections.Counter(responses()[first:])
 
 
 def busiest(counts):
@@ -61,27 +61,27 @@ with contextlib.ExitStack() as stack:
     processes = stack.enter_context(Processes())
     instances = [start_instance(number) for number in NUMBERS]
     proxy = stack.enter_context(Proxy([f"{HOST}:{7100 + number}" for number in NUMBERS]))
-    eventually(lambda: proxy.gauge("members") == 5 and ask(proxy.address, "/")[0] == 200)
-    (processes.folder / "tenants.lua").write_text(SCRIPT)
+    eventually(lambda: proxy.gauge("members") == 5 and fetch(proxy.address, "/")[0] == 200)
+    (processes.directory / "tenants.lua").write_text(SCRIPT)
     wrk = processes.start(["wrk", "-t1", "-c16", "-d1h", "--timeout", "60s", "-s", "tenants.lua", f"http://{proxy.address}/"],
-                          stdout=stack.enter_context(open(processes.folder / "wrk", "w")))
+                          stdout=stack.enter_context(open(processes.directory / "wrk", "w")))
 
-    peaks = [busiest(next_answers(400))]
+    peaks = [busiest(next_responses(400))]
     assert peaks[0] > 1.3, f"the tenants are too even to show anything: {peaks}"
-    eventually(lambda: peaks.append(busiest(next_answers(4000))) or peaks[-1] <= 1.2, lambda: f"no balance: {peaks}")
+    eventually(lambda: peaks.append(busiest(next_responses(4000))) or peaks[-1] <= 1.2, lambda: f"no balance: {peaks}")
     print("busiest instance / mean:", ", ".join(f"{peak:.2f}" for peak in peaks))
 
     for number in NUMBERS:
         instances[number].terminate()
         instances[number].wait()
         instances[number] = start_instance(number)
-        eventually(lambda: next_answers(100)[f"n{number}"] > 0)
+        eventually(lambda: next_responses(100)[f"n{number}"] > 0)
     instances[2].kill()
     eventually(lambda: proxy.gauge("members") == 4)
-    next_answers(500)
+    next_responses(500)
 
     wrk.send_signal(signal.SIGINT)
     wrk.wait()
-    failures = re.findall(r"Socket errors.*|Non-2xx.*", (processes.folder / "wrk").read_text())
-    print(f"{len(answers())} requests through a rolling restart and a kill; failures: {failures or 'none'}")
+    failures = re.findall(r"Socket errors.*|Non-2xx.*", (processes.directory / "wrk").read_text())
+    print(f"{len(responses())} requests through a rolling restart and a kill; failures: {failures or 'none'}")
     assert not failures, proxy.log()

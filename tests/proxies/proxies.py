@@ -31,7 +31,7 @@ def skip_without(*needs):
             raise SystemExit
 
 
-def ask(address, target, method="GET", headers={}):
+def fetch(address, target, method="GET", headers={}):
     """Returns the status and the body of the response, or 0 and nothing if there is none."""
     with contextlib.closing(http.client.HTTPConnection(address, timeout=PATIENCE)) as connection:
         try:
@@ -43,30 +43,30 @@ def ask(address, target, method="GET", headers={}):
 
 
 class Processes(contextlib.ExitStack):
-    """Owns a temporary folder, and processes that end with it."""
+    """Owns a temporary directory, and processes that end with it."""
 
     def __init__(self):
         super().__init__()
-        self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self.folder.chmod(0o755)  # nginx's workers give up root's rights.
+        self.directory = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
+        self.directory.chmod(0o755)  # nginx's workers give up root's rights.
 
     def start(self, words, **how):
-        process = self.enter_context(subprocess.Popen(words, cwd=self.folder, start_new_session=True, **how))
+        process = self.enter_context(subprocess.Popen(words, cwd=self.directory, start_new_session=True, **how))
         self.callback(lambda: process.poll() is None and os.killpg(process.pid, signal.SIGKILL))
         return process
 
     def start_nginx(self, name, text, **how):
-        # The folders for temporary files that nginx has by default belong to root.
-        folders = "".join(f" {kind}_temp_path {name}.{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-        (self.folder / name).write_text(text.replace("\nhttp {", "\nhttp {" + folders))
-        return self.start(["nginx", "-e", "stderr", "-p", self.folder, "-c", name, "-g", "daemon off;"], **how)
+        # The directories for temporary files that nginx has by default belong to root.
+        temp_paths = "".join(f" {kind}_temp_path {name}.{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+        (self.directory / name).write_text(text.replace("\nhttp {", "\nhttp {" + temp_paths))
+        return self.start(["nginx", "-e", "stderr", "-p", self.directory, "-c", name, "-g", "daemon off;"], **how)
 
     def start_services(self, addresses):
-        """One process listens at all these addresses, and answers every request with the port that it came to."""
+        """One process listens at all these addresses, and responds to every request with the port that it came to."""
         listeners = "".join(f"listen {address}; " for address in addresses)
         self.start_nginx("services.conf", "master_process off; pid services.pid; events {}\nhttp { access_log off; "
                          f'keepalive_requests 1000000; server {{ {listeners} return 200 "<$server_port>"; }} }}')
-        eventually(lambda: ask(addresses[-1], "/")[0] == 200)
+        eventually(lambda: fetch(addresses[-1], "/")[0] == 200)
 
 
 class Proxy(Processes):
@@ -76,10 +76,10 @@ class Proxy(Processes):
 
     def __init__(self, members, edits=(), token=TOKEN):
         super().__init__()
-        shutil.copytree(EXAMPLES.parent / "lib/proxies/lifering", self.folder / "lifering")
+        shutil.copytree(EXAMPLES.parent / "lib/proxies/lifering", self.directory / "lifering")
         self.text = (EXAMPLES / "deploy" / self.file).read_text()
         self.text = re.sub(r"(?s)" + self.members_pattern, self.list_of(members), self.text)
-        for old, new in [("/usr/local/share/lifering/proxies", str(self.folder)), ("127.0.0.1:8000", self.address),
+        for old, new in [("/usr/local/share/lifering/proxies", str(self.directory)), ("127.0.0.1:8000", self.address),
                          ("127.0.0.1:8001", self.metrics_address),
                          ("500ms", "60s"),  # A busy machine must not make a connection seem to fail.
                          *edits]:
@@ -87,16 +87,16 @@ class Proxy(Processes):
             self.text = self.text.replace(old, new)
         # The killed worker of the previous proxy may still listen, and HAProxy would share the ports with it.
         self.metrics()  # This returns when that worker has closed its sockets.
-        log = self.enter_context(open(self.folder / "log", "w"))
+        log = self.enter_context(open(self.directory / "log", "w"))
         self.process = self.run(env={**os.environ, "LIFERING_READ_TOKEN": token}, stderr=log, stdout=log)
         eventually(lambda: self.metrics() or self.process.poll() is not None)
         assert self.process.poll() is None, self.log()
 
     def log(self):
-        return (self.folder / "log").read_text(errors="replace")
+        return (self.directory / "log").read_text(errors="replace")
 
     def metrics(self):
-        return ask(self.metrics_address, "/metrics")[1].decode()
+        return fetch(self.metrics_address, "/metrics")[1].decode()
 
     def gauge(self, name):
         return float(re.search(rf'^lifering_table_{name}{{backend="tenants"}} (.*)', eventually(self.metrics), re.M)[1])
@@ -109,7 +109,7 @@ class Proxy(Processes):
         time.sleep(0.02)  # Each worker of nginx looks for a new table every 10 ms.
 
     def ports_of(self, keys, request="GET / HTTP/1.1\r\nHost: x\r\nX-Tenant: %s\r\n\r\n"):
-        """Sends a request for each key, and returns the port of the service that has answered, or 0."""
+        """Sends a request for each key, and returns the port of the service that has responded, or 0."""
         ports = []
         for first in range(0, len(keys), 200):
             batch = keys[first:first + 200]
@@ -117,8 +117,8 @@ class Proxy(Processes):
             requests[-1] = requests[-1][:-2] + "Connection: close\r\n\r\n"
             with socket.create_connection((HOST, 8000), PATIENCE) as connection:
                 connection.sendall("".join(requests).encode())
-                answers = connection.makefile("rb").read().split(b"HTTP/1.1 ")[1:]
-            found = [int(each[each.rindex(b"<") + 1:-1]) if each.startswith(b"200") else 0 for each in answers]
+                responses = connection.makefile("rb").read().split(b"HTTP/1.1 ")[1:]
+            found = [int(each[each.rindex(b"<") + 1:-1]) if each.startswith(b"200") else 0 for each in responses]
             ports += found + [0] * (len(batch) - len(found))
         return ports
 
@@ -147,7 +147,7 @@ class Haproxy(Proxy):
         return "".join(f"  server m{number} {address}\n" for number, address in enumerate(members))
 
     def run(self, **how):
-        (self.folder / self.file).write_text(self.text.replace("global\n", f"global\n  maxconn {self.max_connections}\n"))
+        (self.directory / self.file).write_text(self.text.replace("global\n", f"global\n  maxconn {self.max_connections}\n"))
         return self.start(["haproxy", "-W", "-db", "-f", self.file], **how)
 
 

@@ -59,8 +59,8 @@ def series_of_tables(services):
         yield Table({name: services[int(name) % len(services)] for name in names}, owners)
 
 
-def hostile_answers():
-    """Functions that take a request and answer it, by a part of the message that a client should give."""
+def hostile_responses():
+    """Functions that return a bad response to a request, by a substring of the error that a client should report."""
     good = Table({"a": "10.0.0.1:80", "b": "10.0.0.2:80"}, ["a", "b"])
     body = good.whole()[:-4]
     fixed = {"checksum": response(body[:-1] + b"\1" + good.whole()[-4:]),
@@ -71,24 +71,24 @@ def hostile_answers():
              "out of range": response(sealed(body[:21] + b"\37" + body[22:])),
              "delta does not apply": response(good.changes(good)),
              "larger than 16 MiB": b"HTTP/1.1 200 X\r\nContent-Length: 99999999999\r\n\r\n" + bytes(17 << 20)}
-    return {**{part: lambda request, answer=answer: answer for part, answer in fixed.items()},
+    return {**{substring: lambda request, raw_response=raw_response: raw_response for substring, raw_response in fixed.items()},
             "not HTTP": lambda request: request[request.index(b"Bearer"):],
             "Bearer [token]": lambda request: response(request[request.index(b"Bearer"):], 400)}
 
 
 class TableServer:
-    """Answers each request with `answer(request)`. By default that is `table`, after a short wait if the client has it.
-    An answer is bytes, or an iterator of pieces, which a thread of their own sends."""
+    """Responds to each request with `respond(request)`. By default that is `table`, after a short wait if the client has it.
+    A response is bytes, or an iterator of pieces, which a separate thread sends."""
 
     def __init__(self, table=None, host="127.0.0.1", cluster="shop"):
         self.cluster = cluster
         self.listener = socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
         self.address = ("[%s]:%d" if ":" in host else "%s:%d") % self.listener.getsockname()[:2]
-        self.table, self.answer, self.sent_tables = table, self.answer_as_member, {}
+        self.table, self.respond, self.sent_tables = table, self.respond_as_member, {}
         self.requests = self.whole_tables = 0
         threading.Thread(target=self.run, daemon=True).start()
 
-    def answer_as_member(self, request, table=None):
+    def respond_as_member(self, request, table=None):
         if urllib.parse.unquote_plus(re.search(rb"cluster=([^& ]*)", request)[1].decode()) not in ("", self.cluster):
             return response(b"this member belongs to the cluster " + self.cluster.encode(), 409)
         table, after = table or self.table, re.search(rb"after=(\w*)", request)[1].decode()
@@ -107,11 +107,11 @@ class TableServer:
                 request = b""
                 while not request.endswith(b"\r\n\r\n") and (more := client.recv(4096)):
                     request += more
-                answer = self.answer(request) if request else b""
-                if isinstance(answer, bytes):
-                    client.sendall(answer)
+                raw_response = self.respond(request) if request else b""
+                if isinstance(raw_response, bytes):
+                    client.sendall(raw_response)
                 else:
-                    threading.Thread(target=self.send_pieces, args=(client.dup(), answer), daemon=True).start()
+                    threading.Thread(target=self.send_pieces, args=(client.dup(), raw_response), daemon=True).start()
                 self.requests += 1
 
     def send_pieces(self, client, pieces):

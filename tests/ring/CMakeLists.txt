@@ -20,7 +20,7 @@ if(TARGET ring_test)
   target_include_directories(ring_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()
 
-# This test replaces operator new, so it needs a program of its own.
+# This test replaces operator new, so it needs a separate program.
 lifering_test(ring_allocation
   SOURCES allocation_test.cpp
   LAYERS base ring

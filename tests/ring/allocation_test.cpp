@@ -11,7 +11,7 @@ using namespace ring_test;
 using lifering_test::allocations;
 using lifering_test::max_allocations;
 
-TEST_CASE("a lookup takes nothing from the heap", "[ring]") {
+TEST_CASE("a lookup does not allocate", "[ring]") {
   for (const placement_options& placement : all_placements()) {
     auto nodes = address_nodes(40);
     for (std::size_t i = 0; i < nodes.size(); ++i) {
@@ -43,7 +43,7 @@ TEST_CASE("a lookup takes nothing from the heap", "[ring]") {
   }
 }
 
-TEST_CASE("a change that finds no memory leaves the ring as it was", "[ring]") {
+TEST_CASE("a change that fails to allocate memory leaves the ring unchanged", "[ring]") {
   const std::vector<std::pair<const char*, std::function<void(hash_ring&)>>> changes{
       {"add", [](hash_ring& ring) { ring.add({"a newcomer with a long name"}); }},
       {"remove", [](hash_ring& ring) { ring.remove("10.0.0.7:6379"); }},

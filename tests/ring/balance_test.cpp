@@ -46,7 +46,7 @@ placement_options slots_of(std::uint32_t segments) {
 
 }  // namespace
 
-TEST_CASE("plain CRC-32 is uneven for names of equal length, and mixing fixes that",
+TEST_CASE("names of equal length get uneven shares with classic, but even shares with mixed",
           "[ring][balance]") {
   const auto nodes = address_nodes(100);
   const spread classic = spread_of(placement_options::classic(), nodes);
@@ -59,8 +59,9 @@ TEST_CASE("plain CRC-32 is uneven for names of equal length, and mixing fixes th
   CHECK(mixed.busiest < 1.35);
 }
 
-TEST_CASE("shares of slots vary as ranks promise: half the variance of independent draws",
-          "[ring][balance]") {
+TEST_CASE(
+    "with slots, shares have half the variance of independent random draws, as theory predicts",
+    "[ring][balance]") {
   for (const std::size_t count : {10U, 100U, 400U}) {
     const double n = static_cast<double>(count);
     const double theory = std::sqrt(n * (n - 1) / (2 * n - 1) / std::exp2(16));
@@ -75,7 +76,7 @@ TEST_CASE("shares of slots vary as ranks promise: half the variance of independe
   }
 }
 
-TEST_CASE("weights in the thousands, as load balancers have them, are kept as exactly",
+TEST_CASE("with slots, very large weights also get proportional shares, to within 2%",
           "[ring][balance]") {
   std::vector<ring_node> nodes = address_nodes(9);
   constexpr std::uint64_t weights[] = {130'000, 1'000'000, 400'000};
@@ -93,7 +94,7 @@ TEST_CASE("weights in the thousands, as load balancers have them, are kept as ex
   }
 }
 
-TEST_CASE("shares of slots are in proportion to the weights", "[ring][balance]") {
+TEST_CASE("with slots, shares are proportional to weights", "[ring][balance]") {
   std::vector<ring_node> nodes = address_nodes(12);
   constexpr std::uint64_t weights[] = {250, 500, 1000, 2000, 8000, 100};
   for (std::size_t i = 0; i < nodes.size(); ++i) {
@@ -114,7 +115,7 @@ TEST_CASE("shares of slots are in proportion to the weights", "[ring][balance]")
   }
 }
 
-TEST_CASE("with two nodes, of which one weighs twice, shares are a third and two thirds",
+TEST_CASE("two nodes with weights 1 and 2 get one third and two thirds of the hashes",
           "[ring][balance]") {
   // Ranks divided by weights would give a quarter and three quarters, so scores need the logarithm.
   const hash_ring ring = ring_of(slots_of(20), {{"light"}, {"heavy", weight_of(2000)}});
@@ -122,7 +123,8 @@ TEST_CASE("with two nodes, of which one weighs twice, shares are a third and two
   CHECK(share == Approx(2.0 / 3).margin(0.003));
 }
 
-TEST_CASE("the keys of a node that leaves scatter over the others", "[ring][balance]") {
+TEST_CASE("the keys of a removed node are spread over many of the remaining nodes",
+          "[ring][balance]") {
   const auto largest_successor_share = [](const placement_options& placement) {
     hash_ring ring = ring_of(placement, address_nodes(100));
     const auto before = ring.snapshot();

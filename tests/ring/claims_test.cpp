@@ -48,15 +48,15 @@ ring_node random_node(std::mt19937& random, bool has_zones) {
 
 /// The ring of the same nodes without claims, and without those that take only their overrides.
 ring_snapshot without_overrides(const ring_table& ring) {
-  std::vector<ring_node> all, undedicated, willing;
+  std::vector<ring_node> all, undedicated, placed;
   for (const ring_node* node : ring.nodes()) {
     if (node->weight.owns_nothing()) continue;
     all.push_back({node->name, node->weight, node->zone});
     if (!node->claims.dedicated) undedicated.push_back(all.back());
-    if (!node->claims.dedicated && !node->claims.claims_only) willing.push_back(all.back());
+    if (!node->claims.dedicated && !node->claims.claims_only) placed.push_back(all.back());
   }
-  if (willing.empty()) willing = undedicated;
-  return ring_with(willing.empty() ? all : willing, ring.placement().segments);
+  if (placed.empty()) placed = undedicated;
+  return ring_with(placed.empty() ? all : placed, ring.placement().segments);
 }
 
 void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32_t segment) {
@@ -103,7 +103,7 @@ void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32
   }
 }
 
-TEST_CASE("after any changes, pins outrank claims and claims outrank the placement",
+TEST_CASE("after random changes, pins override claims, and claims override the placement",
           "[ring][claims]") {
   const std::uint32_t bits = GENERATE(3U, 10U);
   const bool has_zones = GENERATE(false, true);
@@ -150,7 +150,8 @@ TEST_CASE("a dedicated node owns only the segments of its pins, until it is the 
   CHECK(ring.pick("big", busy, 1250)->name == "c");
 }
 
-TEST_CASE("a claimed key spills from a busy node, but a pinned key does not", "[ring][claims]") {
+TEST_CASE("pick() diverts a claimed key from an overloaded node, but not a pinned key",
+          "[ring][claims]") {
   const ring_snapshot plain = ring_with({{"a"}, {"b"}});
   const auto busy = [](const ring_node& node) { return std::uint64_t{node.name == "c" ? 9U : 0U}; };
   const auto claimed = plain.with({.name = "c", .claims = {.segments = {plain.segment("big")}}});
@@ -160,7 +161,7 @@ TEST_CASE("a claimed key spills from a busy node, but a pinned key does not", "[
   CHECK(pinned.without("c").pick("big", busy, 1250) != nullptr);
 }
 
-TEST_CASE("the fingerprint covers the generations of pins", "[ring][claims]") {
+TEST_CASE("changing a pin's generation changes the fingerprint", "[ring][claims]") {
   const auto with_generation = [](std::uint64_t of_b) {
     return ring_with({{.name = "a", .claims = {.pins = {{"big", 2}}}},
                       {.name = "b", .claims = {.pins = {{"big", of_b}}}}});
@@ -180,7 +181,7 @@ TEST_CASE("requests for a shared segment go to its claimants in turn", "[ring][c
   CHECK(ring.route("", 1) == nullptr);
 }
 
-TEST_CASE("claims are accepted up to each limit, and refused with a message beyond it",
+TEST_CASE("claims are accepted up to each limit, and rejected with an error message beyond it",
           "[ring][claims]") {
   const auto first_segments = [](std::uint32_t count) {
     ring_claims claims{.segments = std::vector<std::uint32_t>(count)};
@@ -209,7 +210,7 @@ TEST_CASE("claims are accepted up to each limit, and refused with a message beyo
   }
 }
 
-TEST_CASE("only the placement slots takes overrides", "[ring][claims]") {
+TEST_CASE("the classic placement rejects pins and dedicated nodes", "[ring][claims]") {
   for (const ring_claims& claims : {ring_claims{.pins = {{"k", 0}}}, {.dedicated = true}}) {
     hash_ring ring(placement_options::classic());
     CHECK(ring_test::thrown_by([&] { ring.add({.name = "a", .claims = claims}); }).error ==
@@ -217,7 +218,7 @@ TEST_CASE("only the placement slots takes overrides", "[ring][claims]") {
   }
 }
 
-TEST_CASE("overrides can be printed", "[ring][claims]") {
+TEST_CASE("to_string() describes pins and claims", "[ring][claims]") {
   const ring_claims all{
       .pins = {{"k", 0}}, .segments = {1, 2}, .dedicated = true, .claims_only = true};
   CHECK(to_string(all) == "1 pins and 2 claimed segments, dedicated, claims only");
@@ -230,7 +231,7 @@ TEST_CASE("bytes() counts names, zones, pins and claims", "[ring][claims]") {
   const auto bytes_with = [](ring_node node) { return ring_with({std::move(node)}).bytes(); };
   const std::size_t plain = bytes_with({"a"});
   CHECK(plain > 1024 * sizeof(std::uint16_t) + sizeof(ring_node));
-  CHECK(bytes_with({"ab"}) == plain);  // A short string needs no memory of its own.
+  CHECK(bytes_with({"ab"}) == plain);  // A short string needs no heap memory.
   CHECK(bytes_with({std::string(200, 'a'), {}, std::string(50, 'z')}) >= plain + 250);
   // The overrides of a node of weight 0 have no effect, so they add no second table.
   const weight zero = *weight::from_thousandths(0);

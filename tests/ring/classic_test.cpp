@@ -17,7 +17,7 @@ TEST_CASE("a well-known example of consistent hashing has its expected owners", 
   CHECK(ring.owner("user:12345") == "10.0.0.1:6379");
 }
 
-TEST_CASE("a node has 150 points unless told otherwise, and 0 means 150", "[ring][classic]") {
+TEST_CASE("a node has 150 points by default, and also if vnodes is 0", "[ring][classic]") {
   hash_ring ring{lifering::placement_options::classic()};
   ring.add({"a"});
   CHECK(ring.points() == 150);
@@ -48,7 +48,7 @@ TEST_CASE("an empty ring and an empty key have no owner", "[ring][classic]") {
   }
 }
 
-TEST_CASE("a node of weight 0 is known and owns nothing", "[ring][classic]") {
+TEST_CASE("a node of weight 0 is in the ring but owns no keys", "[ring][classic]") {
   for (const placement_options& placement : all_placements()) {
     hash_ring ring = ring_of(placement, {{"observer", weight_of(0)}});
     CHECK(ring.size() == 1);
@@ -64,39 +64,40 @@ TEST_CASE("a node of weight 0 is known and owns nothing", "[ring][classic]") {
   }
 }
 
-TEST_CASE("a change that is refused changes nothing", "[ring][classic]") {
+TEST_CASE("an invalid change throws and leaves the ring unchanged", "[ring][classic]") {
   hash_ring ring{lifering::placement_options::classic()};
   ring.add({"a"});
   const auto before = ring.snapshot();
-  const auto check_refused = [](auto change, errc code, const std::string& message) {
+  const auto check_rejected = [](auto change, errc code, const std::string& message) {
     const auto thrown = thrown_by(change);
     CHECK(thrown.error == code);
     CHECK_THAT(thrown.message, Catch::Matchers::ContainsSubstring(message));
   };
-  check_refused([&] { ring.add({""}); }, errc::empty_name,
-                "name is empty: expected 1 to 255 bytes");
-  check_refused([&] { ring.add({"a"}); }, errc::duplicate_node,
-                "node \"a\" is specified more than once");
-  check_refused([&] { ring.add({std::string(256, 'x')}); }, errc::name_too_long,
-                "is too long: 256 bytes, but the limit is 255");
-  check_refused([&] { ring.remove("b"); }, errc::unknown_node, "no node named \"b\"");
-  check_refused([&] { ring.remove(""); }, errc::empty_name, "no node named \"\"");
-  check_refused([&] { ring.set_weight("b", {}); }, errc::unknown_node, "no node named \"b\"");
-  check_refused(
+  check_rejected([&] { ring.add({""}); }, errc::empty_name,
+                 "name is empty: expected 1 to 255 bytes");
+  check_rejected([&] { ring.add({"a"}); }, errc::duplicate_node,
+                 "node \"a\" is specified more than once");
+  check_rejected([&] { ring.add({std::string(256, 'x')}); }, errc::name_too_long,
+                 "is too long: 256 bytes, but the limit is 255");
+  check_rejected([&] { ring.remove("b"); }, errc::unknown_node, "no node named \"b\"");
+  check_rejected([&] { ring.remove(""); }, errc::empty_name, "no node named \"\"");
+  check_rejected([&] { ring.set_weight("b", {}); }, errc::unknown_node, "no node named \"b\"");
+  check_rejected(
       [&] {
         ring.add({"b", {}, std::string(65, 'z')});
       },
       errc::zone_too_long, "the zone of node \"b\" is too long: 65 bytes, but the limit is 64");
-  check_refused([&] { ring.assign({{"b"}, {"c"}, {"b"}}); }, errc::duplicate_node, "node \"b\"");
-  check_refused([&] { ring.assign({{"b"}, {""}}); }, errc::empty_name, "name is empty");
-  check_refused([&] { before.with({""}); }, errc::empty_name, "name is empty");
+  check_rejected([&] { ring.assign({{"b"}, {"c"}, {"b"}}); }, errc::duplicate_node, "node \"b\"");
+  check_rejected([&] { ring.assign({{"b"}, {""}}); }, errc::empty_name, "name is empty");
+  check_rejected([&] { before.with({""}); }, errc::empty_name, "name is empty");
   CHECK(same_ring(before, ring.view()));
   CHECK(ring.view().version() == before.version());
 
   CHECK(ring.add({std::string(255, 'x'), {}, std::string(64, 'z')}).changed);
 }
 
-TEST_CASE("more points than the limit are refused", "[ring][classic]") {
+TEST_CASE("a change that would exceed the maximum number of points is rejected",
+          "[ring][classic]") {
   auto options = placement_options::classic();
   options.vnodes = 65'536;
   hash_ring ring{options};
@@ -131,7 +132,7 @@ TEST_CASE("every value type of the ring can be printed", "[ring]") {
   CHECK(printed(placement_kind::mixed) == "mixed");
 }
 
-TEST_CASE("a change that makes no difference publishes nothing", "[ring][classic]") {
+TEST_CASE("a change that has no effect does not publish a new version", "[ring][classic]") {
   hash_ring ring{lifering::placement_options::classic()};
   CHECK(ring.add({"a"}).version == 1);
   const ring_change same = ring.assign({{"a"}});
@@ -145,7 +146,7 @@ TEST_CASE("a change that makes no difference publishes nothing", "[ring][classic
   CHECK(ring.view().version() == 2);
 }
 
-TEST_CASE("the owner is a node of the ring", "[ring][classic]") {
+TEST_CASE("find() and owns() agree with the node that owner() returns", "[ring][classic]") {
   const hash_ring ring = ring_of(placement_options::classic(), address_nodes(5));
   const auto view = ring.view();
   for (const std::string& key : some_keys(10'000)) {
@@ -155,7 +156,8 @@ TEST_CASE("the owner is a node of the ring", "[ring][classic]") {
   }
 }
 
-TEST_CASE("a third node takes about a third, and its removal restores all", "[ring][classic]") {
+TEST_CASE("adding a third node moves about a third of the keys, and removing it restores the ring",
+          "[ring][classic]") {
   hash_ring ring = ring_of(placement_options::classic(), {{"A"}, {"B"}});
   const auto two = ring.snapshot();
   const ring_change join = ring.add({"C"});
@@ -166,7 +168,7 @@ TEST_CASE("a third node takes about a third, and its removal restores all", "[ri
   CHECK(same_ring(two, ring.view()));
 }
 
-TEST_CASE("a hundred thousand keys on five nodes: each has some", "[ring][classic]") {
+TEST_CASE("each of five nodes owns between 10% and 34% of 100,000 keys", "[ring][classic]") {
   const hash_ring ring = ring_of(placement_options::classic(), address_nodes(5));
   const auto view = ring.view();
   std::map<std::string, int> counts;
@@ -181,7 +183,7 @@ TEST_CASE("a hundred thousand keys on five nodes: each has some", "[ring][classi
   }
 }
 
-TEST_CASE("a key whose hash is a point belongs to it, and the next hash to the next point",
+TEST_CASE("a hash equal to a point belongs to that point, and the next hash to the next point",
           "[ring][classic]") {
   // A hash that reads the number out of the text puts points where the test wants them.
   auto options = placement_options::classic();
@@ -203,7 +205,7 @@ TEST_CASE("a key whose hash is a point belongs to it, and the next hash to the n
   CHECK(ring.owner("4294967295") == "10");
 }
 
-TEST_CASE("a view keeps its answers while the ring moves on", "[ring][classic]") {
+TEST_CASE("a view keeps returning the old owners after the ring changes", "[ring][classic]") {
   hash_ring ring = ring_of(placement_options::classic(), {{"a"}});
   const auto old = ring.view();
   const auto kept = old.keep();
@@ -214,14 +216,14 @@ TEST_CASE("a view keeps its answers while the ring moves on", "[ring][classic]")
   CHECK(old.version() + 1 == ring.view().version());
 }
 
-TEST_CASE("a snapshot outlives its ring", "[ring][classic]") {
+TEST_CASE("a snapshot stays valid after its ring is destroyed", "[ring][classic]") {
   const auto kept = ring_of(placement_options::classic(), {{"a"}, {"b"}}).snapshot();
   CHECK(kept.size() == 2);
   CHECK(kept.owner("key") != nullptr);
   CHECK(kept.placement().kind == placement_kind::classic);
 }
 
-TEST_CASE("a thread may hold many views at once, of several rings", "[ring][classic]") {
+TEST_CASE("a thread can hold many views of several rings at the same time", "[ring][classic]") {
   hash_ring first = ring_of(placement_options::classic(), {{"a"}});
   hash_ring second = ring_of(placement_options::classic(), {{"x"}});
   std::vector<lifering::ring_view> views;
@@ -237,7 +239,7 @@ TEST_CASE("a thread may hold many views at once, of several rings", "[ring][clas
   }
 }
 
-TEST_CASE("a view that was moved from holds nothing", "[ring][classic]") {
+TEST_CASE("moving a view transfers its ring state to the target", "[ring][classic]") {
   hash_ring ring = ring_of(placement_options::classic(), {{"a"}});
   auto first = ring.view();
   auto second = std::move(first);

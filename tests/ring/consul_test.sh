@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# examples/basics/ring_from_consul beside Consul itself: instances come, go and change weight while it runs, and each change is its
-# ring's, as `lifering ring` names the owners.
+# examples/basics/ring_from_consul against a real Consul. Instances are added, removed and reweighted while it runs. After each
+# change, it must report the same owners as `lifering ring`.
 #
-#   consul_test.sh RING_FROM_CONSUL LIFERING WORK_FOLDER
+#   consul_test.sh RING_FROM_CONSUL LIFERING WORK_DIRECTORY
 set -euo pipefail
 
 example=$1 tool=$2 work=$3
@@ -34,8 +34,8 @@ export CONSUL_HTTP_ADDR=127.0.0.1:$port
 "$consul" agent -dev -bind 127.0.0.1 -http-port $port -server-port $((port + 1)) -serf-lan-port $((port + 2)) \
   -serf-wan-port $((port + 3)) -dns-port -1 -grpc-port -1 >"$work/consul.log" 2>&1 &
 running+=($!)
-leads() { "$consul" operator raft list-peers 2>/dev/null | grep -q leader; }
-within leads
+has_leader() { "$consul" operator raft list-peers 2>/dev/null | grep -q leader; }
+within has_leader
 
 register() { # NUMBER WEIGHT [ID]
   printf '{"service": {"name": "cache", "id": "%s", "address": "10.0.0.%s", "port": 80, "weights": {"passing": %s, "warning": 1}}}' \
@@ -48,8 +48,8 @@ exec {keys}<>"$work/keys"
 "$example" cache "http://127.0.0.1:$port" <"$work/keys" >"$work/owners" 2>"$work/example.log" &
 running+=($!)
 
-asked=0
-# agrees WEIGHT...: the example names the owners of a ring of 10.0.0.1, 10.0.0.2 and so on with these weights; - is none.
+keys_sent=0
+# agrees WEIGHT...: the example reports the owners of a ring of 10.0.0.1, 10.0.0.2 and so on with these weights; - is none.
 agrees() {
   local number=0 weight
   : >"$work/nodes"
@@ -58,9 +58,9 @@ agrees() {
     [[ $weight == - ]] || printf '10.0.0.%s:80\t%s\n' $number "$weight" >>"$work/nodes"
   done
   printf 'key-%s\n' {1..50} >&$keys
-  asked=$((asked + 50))
-  has_answered() { (($(wc -l <"$work/owners") == asked)); }
-  within has_answered
+  keys_sent=$((keys_sent + 50))
+  has_responded() { (($(wc -l <"$work/owners") == keys_sent)); }
+  within has_responded
   "$tool" ring owner --nodes-file "$work/nodes" key-{1..50} | cut -f2 >"$work/expected"
   tail -n 50 "$work/owners" | cmp -s - "$work/expected"
 }

@@ -13,7 +13,7 @@ using lifering::crc32_append;
 using lifering::ring_detail::crc32_implementation;
 using lifering::ring_detail::crc32_implementations;
 
-// Computes the CRC bit by bit, as its definition says.
+// Computes the CRC bit by bit, following its definition.
 std::uint32_t by_definition(std::uint32_t crc, std::string_view bytes) {
   std::uint32_t state = ~crc;
   for (const char c : bytes) {
@@ -27,7 +27,7 @@ std::uint32_t by_definition(std::uint32_t crc, std::string_view bytes) {
 
 }  // namespace
 
-TEST_CASE("CRC-32 is that of IEEE 802.3", "[ring][crc32]") {
+TEST_CASE("crc32() returns the known values of the IEEE 802.3 CRC", "[ring][crc32]") {
   CHECK(crc32("123456789") == 0xcbf4'3926U);
   CHECK(crc32("") == 0);
   CHECK(crc32("a") == 0xe8b7'be43U);
@@ -36,7 +36,8 @@ TEST_CASE("CRC-32 is that of IEEE 802.3", "[ring][crc32]") {
   CHECK(crc32(std::string(32, '\xff')) == 0xff6c'ab0bU);
 }
 
-TEST_CASE("a CRC can be continued", "[ring][crc32]") {
+TEST_CASE("crc32_append() gives the CRC of the whole text, wherever the text is split",
+          "[ring][crc32]") {
   ring_test::random_source random{1};
   const std::string text = random.bytes(300);
   for (std::size_t cut = 0; cut <= text.size(); ++cut) {
@@ -45,7 +46,7 @@ TEST_CASE("a CRC can be continued", "[ring][crc32]") {
   }
 }
 
-TEST_CASE("every CRC implementation agrees for each length to 4096 at each alignment",
+TEST_CASE("every CRC implementation is correct for each length up to 4096 and each alignment",
           "[ring][crc32][long]") {
   ring_test::random_source random{2};
   const std::string text = random.bytes(4096 + 64);
@@ -68,7 +69,7 @@ TEST_CASE("every CRC implementation agrees for each length to 4096 at each align
   }
 }
 
-TEST_CASE("every CRC implementation continues one", "[ring][crc32]") {
+TEST_CASE("every CRC implementation can continue from an arbitrary earlier CRC", "[ring][crc32]") {
   ring_test::random_source random{3};
   const std::string text = random.bytes(1500);
   for (const crc32_implementation& implementation : crc32_implementations()) {
@@ -83,7 +84,8 @@ TEST_CASE("every CRC implementation continues one", "[ring][crc32]") {
   }
 }
 
-TEST_CASE("the CRCs of keys, one by one and many at once, are those of each", "[ring][crc32]") {
+TEST_CASE("every CRC implementation hashes keys correctly, both singly and in a batch",
+          "[ring][crc32]") {
   ring_test::random_source random{4};
   std::vector<std::string> texts;
   for (std::size_t size = 0; size < 600; ++size) {
@@ -103,8 +105,8 @@ TEST_CASE("the CRCs of keys, one by one and many at once, are those of each", "[
   }
 }
 
-TEST_CASE("no CRC implementation reads outside the bytes", "[ring][crc32]") {
-  // Each text fills an allocation of its own, so that AddressSanitizer sees a byte too many.
+TEST_CASE("no CRC implementation reads outside its input", "[ring][crc32]") {
+  // Each text fills a separate allocation, so that AddressSanitizer detects a read past its end.
   for (const crc32_implementation& implementation : crc32_implementations()) {
     if (implementation.supported()) {
       for (std::size_t size = 1; size < 700; ++size) {
@@ -128,7 +130,7 @@ TEST_CASE("CRC instructions are used if the processor has them", "[ring][crc32]"
 #endif
 }
 
-TEST_CASE("the finaliser is a bijection", "[ring][crc32]") {
+TEST_CASE("mix32() is a bijection", "[ring][crc32]") {
   // We can't try all 2^32 values, but we can show an inverse, which undoes each step in turn.
   const auto inverse = [](std::uint32_t x) {
     x ^= x >> 16;

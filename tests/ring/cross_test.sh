@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Builds the ring and its tests for another processor and runs them under qemu-user: ARMv8 for its CRC instructions,
-# IBM Z for its big-endian memory, i686 for its 32 bits. The frozen values in the tests make owners and fingerprints the
-# same as everywhere.
+# IBM Z for its big-endian memory, i686 for its 32 bits. The recorded values in the tests check that owners and fingerprints
+# are the same on every processor.
 #
-#   cross_test.sh aarch64|s390x|i686 WORK_FOLDER
+#   cross_test.sh aarch64|s390x|i686 WORK_DIRECTORY
 #
-# Exit code 77, with a line that says why, where the compiler or qemu is missing.
+# Prints the reason and exits with code 77 if the compiler or qemu is missing.
 set -euo pipefail
 
 arch=$1

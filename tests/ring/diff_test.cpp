@@ -40,7 +40,7 @@ void check_ranges(const lifering::ring_diff& moves, const ring_table& before,
 
 }  // namespace
 
-TEST_CASE("a diff holds exactly the hashes that changed owner", "[ring][diff]") {
+TEST_CASE("a diff contains exactly the hashes that changed owner", "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     for (std::uint64_t seed = 0; seed < 8; ++seed) {
       random_source random{seed};
@@ -57,7 +57,8 @@ TEST_CASE("a diff holds exactly the hashes that changed owner", "[ring][diff]") 
   }
 }
 
-TEST_CASE("ranges are sorted, apart and merged", "[ring][diff]") {
+TEST_CASE("a diff's ranges are sorted and disjoint, and adjacent ones with equal owners are merged",
+          "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     hash_ring ring = ring_of(placement, address_nodes(30));
     const auto before = ring.snapshot();
@@ -80,7 +81,8 @@ TEST_CASE("ranges are sorted, apart and merged", "[ring][diff]") {
   }
 }
 
-TEST_CASE("what moved to and from a node are its parts of the diff", "[ring][diff]") {
+TEST_CASE("moved_to() and moved_from() return the ranges that a node gained and lost",
+          "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     hash_ring ring = ring_of(placement, {{"a"}, {"b"}, {"c"}});
     const auto before = ring.snapshot();
@@ -110,7 +112,7 @@ TEST_CASE("what moved to and from a node are its parts of the diff", "[ring][dif
   }
 }
 
-TEST_CASE("from and to an empty ring everything moves", "[ring][diff]") {
+TEST_CASE("adding the first node or removing the last node moves all hashes", "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     hash_ring ring{placement};
     const auto empty = ring.snapshot();
@@ -127,7 +129,8 @@ TEST_CASE("from and to an empty ring everything moves", "[ring][diff]") {
   }
 }
 
-TEST_CASE("a diff outlives the ring and compares different placements", "[ring][diff]") {
+TEST_CASE("a diff can compare different placements, and stays valid after its rings are destroyed",
+          "[ring][diff]") {
   const auto moves = [] {
     const hash_ring classic = ring_of(placement_options::classic(), {{"a"}, {"b"}});
     const hash_ring slots = ring_of(placement_options::slots(), {{"a"}, {"b"}});
@@ -138,7 +141,7 @@ TEST_CASE("a diff outlives the ring and compares different placements", "[ring][
   CHECK(!moves.ranges()[0].new_owner->name.empty());
 }
 
-TEST_CASE("shares add up to the circle", "[ring][diff]") {
+TEST_CASE("the shares of all nodes add up to 2^32", "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     const hash_ring ring = ring_of(placement, address_nodes(17));
     const auto view = ring.view();
@@ -183,7 +186,7 @@ TEST_CASE("a restart moves no key and keeps the fingerprint, and a diff reports 
   }
 }
 
-TEST_CASE("a change counts the moved hashes exactly, also of adjacent and equal points",
+TEST_CASE("a change counts the moved hashes exactly, even if points are adjacent or equal",
           "[ring][diff]") {
   // All points lie within 16 hashes of the circle's end, on both sides of it.
   hash_ring ring(

@@ -1,5 +1,5 @@
 // Values that may never change: peers of different versions and machines must agree on them. If a
-// placement must change, raise `revision` in placement.cpp and update these values.
+// placement must change, increase `revision` in placement.cpp and update these values.
 #include "ring/hashing/mix64.hpp"
 #include "ring_support.hpp"
 #include "support/catch.hpp"
@@ -9,7 +9,7 @@ using lifering::ring_detail::hash64;
 
 namespace {
 
-struct frozen {
+struct recorded_values {
   const char* name;
   placement_options placement;
   std::uint64_t id;
@@ -17,7 +17,7 @@ struct frozen {
   std::uint64_t owners;  ///< A digest of who owns 20,000 keys, with two replicas for each.
 };
 
-std::vector<ring_node> the_nodes() {
+std::vector<ring_node> sample_nodes() {
   std::vector<ring_node> nodes = address_nodes(60);
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     constexpr std::uint64_t weights[] = {1000, 1000, 2500, 10, 0, 100'000, 333};
@@ -42,7 +42,7 @@ std::uint64_t digest_of_owners(const ring_table& ring) {
   return sum.value();
 }
 
-std::vector<frozen> all_frozen() {
+std::vector<recorded_values> all_recorded_values() {
   placement_options groupcache = placement_options::classic();
   groupcache.label = "{i}{node}";
   groupcache.vnodes = 50;
@@ -62,18 +62,19 @@ std::vector<frozen> all_frozen() {
 
 }  // namespace
 
-TEST_CASE("ids, fingerprints and owners are what they were, on every machine", "[ring][frozen]") {
-  for (const frozen& f : all_frozen()) {
+TEST_CASE("placement ids, fingerprints and owners match the recorded values", "[ring][frozen]") {
+  for (const recorded_values& f : all_recorded_values()) {
     CAPTURE(f.name);
-    const hash_ring ring = ring_of(f.placement, the_nodes());
+    const hash_ring ring = ring_of(f.placement, sample_nodes());
     CHECK(f.placement.id() == f.id);
     CHECK(ring.fingerprint() == f.fingerprint);
     CHECK(digest_of_owners(ring.view()) == f.owners);
   }
 }
 
-TEST_CASE("fingerprints and replicas with pins and claims are what they were", "[ring][frozen]") {
-  std::vector<ring_node> nodes = the_nodes();
+TEST_CASE("with pins and claims, the fingerprint and the replicas match the recorded values",
+          "[ring][frozen]") {
+  std::vector<ring_node> nodes = sample_nodes();
   for (std::uint32_t i = 0; i < 20; ++i) {
     nodes[i].claims = {
         .segments = {i % 4, 4 + i % 7}, .dedicated = i % 9 == 1, .claims_only = i % 5 == 2};

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs `lifering ring` as a person does, and compares what it says.
+# Runs `lifering ring` as a user would, and checks its output.
 #
 #   lifering_ring_test.sh PROGRAM ORACLES
 set -uo pipefail
@@ -16,19 +16,19 @@ fail() {
   failures=$((failures + 1))
 }
 
-# says EXPECTED ARGUMENT...: exit code 0, that text on stdout, nothing on stderr.
-says() {
+# expect_output EXPECTED ARGUMENT...: exit code 0, that text on stdout, nothing on stderr.
+expect_output() {
   local expected=$1
   shift
   "$program" ring "$@" >out 2>err
   local code=$?
   if [[ $code != 0 || $(cat out) != "$expected" || -s err ]]; then
-    fail "$*: exit $code, said '$(cat out)', expected '$expected'; stderr: $(cat err)"
+    fail "$*: exit $code, printed '$(cat out)', expected '$expected'; stderr: $(cat err)"
   fi
 }
 
-# refuses MESSAGE ARGUMENT...: exit code 2, that one line on stderr, nothing on stdout.
-refuses() {
+# expect_error MESSAGE ARGUMENT...: exit code 2, that one line on stderr, nothing on stdout.
+expect_error() {
   local expected="lifering ring: $1"
   shift
   "$program" ring "$@" >out 2>err
@@ -41,36 +41,36 @@ refuses() {
 tab=$'\t'
 three=10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379
 
-# Owners: by a cluster's default, and by the rule that other programs have.
+# Owners: with a cluster's default placement, and with the classic placement that other programs use.
 "$program" ring owner --nodes $three --placement slots user:{1..50} >by_name
 "$program" ring owner --nodes $three user:{1..50} >by_default
 cmp -s by_name by_default || fail "without a placement the owners aren't those of slots"
-says "user:12345${tab}10.0.0.2:6379" owner --placement classic --nodes $three user:12345
-says "user:12345${tab}10.0.0.1:6379" owner --placement classic --nodes 10.0.0.1:6379,10.0.0.3:6379 user:12345
-says "user:12345${tab}10.0.0.2:6379${tab}10.0.0.1:6379${tab}10.0.0.3:6379" owner --placement classic --nodes $three --replicas 5 user:12345
-says "a${tab}x"$'\n'"b${tab}x" owner a --nodes x b
-says "-5${tab}x"$'\n'"-k${tab}x"$'\n'"[a,b]${tab}x" owner -5 --nodes x -k '[a,b]'
-LIFERING_NODES=x says "k${tab}x" owner k
-says "--nodes${tab}x" owner --nodes x -- --nodes
-says "${tab}" owner --nodes x ""
-says "757365723a3132333435${tab}10.0.0.2:6379" owner --placement classic --nodes $three --hex 757365723A3132333435
-says "\\x20\\x5c\\xc3\\xb8${tab}n\\xc3\\xb8\\x20de" owner --nodes 'n\xc3\xb8\x20de' $' \\\xc3\xb8'
+expect_output "user:12345${tab}10.0.0.2:6379" owner --placement classic --nodes $three user:12345
+expect_output "user:12345${tab}10.0.0.1:6379" owner --placement classic --nodes 10.0.0.1:6379,10.0.0.3:6379 user:12345
+expect_output "user:12345${tab}10.0.0.2:6379${tab}10.0.0.1:6379${tab}10.0.0.3:6379" owner --placement classic --nodes $three --replicas 5 user:12345
+expect_output "a${tab}x"$'\n'"b${tab}x" owner a --nodes x b
+expect_output "-5${tab}x"$'\n'"-k${tab}x"$'\n'"[a,b]${tab}x" owner -5 --nodes x -k '[a,b]'
+LIFERING_NODES=x expect_output "k${tab}x" owner k
+expect_output "--nodes${tab}x" owner --nodes x -- --nodes
+expect_output "${tab}" owner --nodes x ""
+expect_output "757365723a3132333435${tab}10.0.0.2:6379" owner --placement classic --nodes $three --hex 757365723A3132333435
+expect_output "\\x20\\x5c\\xc3\\xb8${tab}n\\xc3\\xb8\\x20de" owner --nodes 'n\xc3\xb8\x20de' $' \\\xc3\xb8'
 printf 'n\\xc3\\xb8de\nheavy\t50\nidle\t0\tz\\x20ne\n' >nodes
 printf 'one\ntwo\n' >keys
-says "one${tab}heavy"$'\n'"two${tab}heavy" owner --nodes-file nodes --keys-file keys
+expect_output "one${tab}heavy"$'\n'"two${tab}heavy" owner --nodes-file nodes --keys-file keys
 for placement in classic mixed slots; do
-  says "k${tab}only" owner --nodes only --placement $placement k
+  expect_output "k${tab}only" owner --nodes only --placement $placement k
 done
-says "k${tab}only" owner --nodes only --placement slots --segments 10 k
+expect_output "k${tab}only" owner --nodes only --placement slots --segments 10 k
 
-# Files as other systems' editors leave them, flags with a `=`.
+# Files with a byte order mark and CRLF line endings, and flags in the form --name=value.
 printf '\xef\xbb\xbfone\t1\r\ntwo\t0.5\tz\r\n' >nodes
 "$program" ring owner --nodes-file nodes --replicas 2 a b c | cut -f2- | tr '\t' '\n' | sort -u >names
 [[ $(tr '\n' ' ' <names) == "one two " ]] || fail "line ends and byte order mark: $(cat names)"
-says "k${tab}a#0" owner --nodes=a#0 --placement=classic --label={node}={i} --replicas=1 k
+expect_output "k${tab}a#0" owner --nodes=a#0 --placement=classic --label={node}={i} --replicas=1 k
 
-# Every recorded set, with all its keys in one call: what the other implementation said, but for rows without an owner
-# here and sets made of shared points.
+# Every recorded set, with all its keys in one call, must match the other implementation. Rows without an owner here, and
+# sets made of shared points, are skipped.
 awk -F'\t' '/^#config/ && $2 !~ /tie/ && $0 !~ /nodes=[^\t]*,,/ { print $2 "\t" $3 "\t" $4 "\t" $5 }' \
   "$oracles/crc32-node-hash-i.tsv" >configs
 rows=0
@@ -82,79 +82,79 @@ while IFS=$tab read -r id scheme points nodes; do
   python3 -c 'import sys; [print(line[:-1].decode("unicode_escape").encode("latin-1").hex()) for line in sys.stdin.buffer]' <escaped >hex
   "$program" ring owner --placement classic --nodes-file nodes --keys-file hex --hex --vnodes "${points#replicas=}" --label "${scheme#scheme=}" |
     cut -f2 >owners
-  paste escaped owners >answers
-  cmp -s answers expected || fail "$id: $(diff answers expected | head -3)"
+  paste escaped owners >actual
+  cmp -s actual expected || fail "$id: $(diff actual expected | head -3)"
   rows=$((rows + $(wc -l <expected)))
 done <configs
 [[ $rows -gt 800 ]] || fail "only $rows rows were compared"
 
-# Errors of a person.
-refuses "missing command: expected owner, slot, report or diff (see --help)"
-refuses 'unknown command "own": expected owner, slot, report or diff (see --help)' own
-refuses "no nodes specified; use --nodes a,b,c or --nodes-file FILE" owner key
-refuses "no keys specified; pass keys as arguments or use --keys-file FILE" owner --nodes a
-refuses 'node "a" is specified more than once; node names must be unique' owner --nodes a,b,a key
-refuses "node name is empty: expected 1 to 255 bytes" owner --nodes a,,b key
-refuses '--nodes: "\x20b" contains a byte that must be escaped as \x20' owner --nodes 'a, b' key
-refuses "unknown option \"--node\"; run 'lifering ring --help' for usage" owner --node a key
-refuses 'invalid value "x" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes x key
-refuses 'invalid value "-1" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes -1 key
-refuses 'invalid value "4294967296" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes 4294967296 key
-refuses '--vnodes requires a value, but "--label" was parsed as another option; to pass it as the value, use --vnodes=--label' owner --nodes a --vnodes --label x key
-refuses '--vnodes requires a value' owner --nodes a key --vnodes
-refuses 'invalid vnodes value 70000: expected 1 to 65536, or 0 for the default of 150' owner --placement classic --nodes a --vnodes 70000 key
-refuses 'invalid value "rendezvous" for --placement: expected slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka' \
+# Usage errors.
+expect_error "missing command: expected owner, slot, report or diff (see --help)"
+expect_error 'unknown command "own": expected owner, slot, report or diff (see --help)' own
+expect_error "no nodes specified; use --nodes a,b,c or --nodes-file FILE" owner key
+expect_error "no keys specified; pass keys as arguments or use --keys-file FILE" owner --nodes a
+expect_error 'node "a" is specified more than once; node names must be unique' owner --nodes a,b,a key
+expect_error "node name is empty: expected 1 to 255 bytes" owner --nodes a,,b key
+expect_error '--nodes: "\x20b" contains a byte that must be escaped as \x20' owner --nodes 'a, b' key
+expect_error "unknown option \"--node\"; run 'lifering ring --help' for usage" owner --node a key
+expect_error 'invalid value "x" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes x key
+expect_error 'invalid value "-1" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes -1 key
+expect_error 'invalid value "4294967296" for --vnodes: expected an integer from 0 to 4294967295' owner --nodes a --vnodes 4294967296 key
+expect_error '--vnodes requires a value, but "--label" was parsed as another option; to pass it as the value, use --vnodes=--label' owner --nodes a --vnodes --label x key
+expect_error '--vnodes requires a value' owner --nodes a key --vnodes
+expect_error 'invalid vnodes value 70000: expected 1 to 65536, or 0 for the default of 150' owner --placement classic --nodes a --vnodes 70000 key
+expect_error 'invalid value "rendezvous" for --placement: expected slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka' \
   owner --nodes a --placement rendezvous key
 for own in classic mixed slots; do
   for text in "$own:vnodes=3" "$own:"; do
-    refuses "--placement: $own does not accept options after a colon; use --vnodes, --label or --segments" \
+    expect_error "--placement: $own does not accept options after a colon; use --vnodes, --label or --segments" \
       owner --nodes a --placement "$text" key
   done
 done
-refuses 'invalid label "x": expected exactly one {node} and one {i}' owner --nodes a --placement classic --label x key
-refuses 'invalid segments value 30: expected 1 to 22 (the base-2 logarithm of the segment count)' owner --nodes a --placement slots --segments 30 k
-refuses 'invalid value "0" for --replicas: expected an integer from 1 to 4294967295' owner --nodes a --replicas 0 key
-refuses 'invalid key "zz": expected pairs of hexadecimal digits' owner --nodes a --hex zz
-refuses 'failed to read file "absent"; check that it exists and is readable' owner --nodes-file absent key
-refuses 'failed to read file "absent"; check that it exists and is readable' owner --nodes a --keys-file absent
+expect_error 'invalid label "x": expected exactly one {node} and one {i}' owner --nodes a --placement classic --label x key
+expect_error 'invalid segments value 30: expected 1 to 22 (the base-2 logarithm of the segment count)' owner --nodes a --placement slots --segments 30 k
+expect_error 'invalid value "0" for --replicas: expected an integer from 1 to 4294967295' owner --nodes a --replicas 0 key
+expect_error 'invalid key "zz": expected pairs of hexadecimal digits' owner --nodes a --hex zz
+expect_error 'failed to read file "absent"; check that it exists and is readable' owner --nodes-file absent key
+expect_error 'failed to read file "absent"; check that it exists and is readable' owner --nodes a --keys-file absent
 printf 'a\nb\theavy\n' >nodes
-refuses 'nodes, line 2: invalid weight "heavy": expected 0, or 0.01 to 1000000 with at most three decimals' owner --nodes-file nodes k
+expect_error 'nodes, line 2: invalid weight "heavy": expected 0, or 0.01 to 1000000 with at most three decimals' owner --nodes-file nodes k
 printf 'a\tno\r\n' >nodes
-refuses 'nodes, line 1: invalid weight "no": expected 0, or 0.01 to 1000000 with at most three decimals' owner --nodes-file nodes k
+expect_error 'nodes, line 1: invalid weight "no": expected 0, or 0.01 to 1000000 with at most three decimals' owner --nodes-file nodes k
 printf 'a\n\n' >nodes
-refuses 'nodes, line 2: node name is empty: expected 1 to 255 bytes' owner --nodes-file nodes k
-refuses 'ring is too large: with vnodes=65536, the weights require 67174400 points, but the limit is 67108864; reduce vnodes or the weights' \
+expect_error 'nodes, line 2: node name is empty: expected 1 to 255 bytes' owner --nodes-file nodes k
+expect_error 'ring is too large: with vnodes=65536, the weights require 67174400 points, but the limit is 67108864; reduce vnodes or the weights' \
   report --placement classic --nodes 1025 --vnodes 65536
 printf 'a\\y\n' >nodes
-refuses 'nodes, line 1: "a\y" contains an invalid escape sequence: expected \xHH' owner --nodes-file nodes k
+expect_error 'nodes, line 1: "a\y" contains an invalid escape sequence: expected \xHH' owner --nodes-file nodes k
 printf 'a\n\nb\n' >nodes
-refuses "nodes, line 2: node name is empty: expected 1 to 255 bytes" owner --nodes-file nodes k
+expect_error "nodes, line 2: node name is empty: expected 1 to 255 bytes" owner --nodes-file nodes k
 printf 'a\nb 2 z1\n' >nodes
-refuses 'nodes, line 2: "b\x202\x20z1" contains a byte that must be escaped as \x20' owner --nodes-file nodes k
+expect_error 'nodes, line 2: "b\x202\x20z1" contains a byte that must be escaped as \x20' owner --nodes-file nodes k
 printf 'a\t1\tz\tid\tmore\n' >nodes
-refuses 'nodes, line 1: found 5 fields, but expected at most 4 tab-separated fields (name, weight, zone, id)' owner --nodes-file nodes k
-refuses 'missing node count; specify --nodes N (1 to 100000)' report
-refuses 'missing node count; specify --nodes N (1 to 100000)' report --names pod
-refuses 'invalid value "0" for --nodes: expected an integer from 1 to 100000' report --nodes 0
-refuses 'invalid value "100001" for --nodes: expected an integer from 1 to 100000' report --nodes 100001
-refuses 'invalid value "cats" for --names: expected ip, pod, padded or uuid' report --nodes 5 --names cats
-refuses 'failed to write file "no/such/folder.svg"; check that the directory exists and is writable, and that the path is not a symbolic link' report --nodes 5 --plot no/such/folder.svg
+expect_error 'nodes, line 1: found 5 fields, but expected at most 4 tab-separated fields (name, weight, zone, id)' owner --nodes-file nodes k
+expect_error 'missing node count; specify --nodes N (1 to 100000)' report
+expect_error 'missing node count; specify --nodes N (1 to 100000)' report --names pod
+expect_error 'invalid value "0" for --nodes: expected an integer from 1 to 100000' report --nodes 0
+expect_error 'invalid value "100001" for --nodes: expected an integer from 1 to 100000' report --nodes 100001
+expect_error 'invalid value "cats" for --names: expected ip, pod, padded or uuid' report --nodes 5 --names cats
+expect_error 'failed to write file "no/such/folder.svg"; check that the directory exists and is writable, and that the path is not a symbolic link' report --nodes 5 --plot no/such/folder.svg
 ln -sf victim.svg planted.svg
-refuses 'failed to write file "planted.svg"; check that the directory exists and is writable, and that the path is not a symbolic link' report --nodes 5 --plot planted.svg
+expect_error 'failed to write file "planted.svg"; check that the directory exists and is writable, and that the path is not a symbolic link' report --nodes 5 --plot planted.svg
 
-# What the placement doesn't use, whichever flag comes first.
+# Options that the placement doesn't use are rejected, whichever flag comes first.
 for other in classic mixed; do
-  refuses "the $other placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement" owner --nodes a --segments 12 --placement $other k
+  expect_error "the $other placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement" owner --nodes a --segments 12 --placement $other k
 done
-refuses 'the classic placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement' report --placement classic --nodes 5 --segments 12
-refuses 'the slots placement does not support the vnodes option (set to 5); use segments instead, or switch to the classic or mixed placement' report --nodes 5 --placement slots --vnodes 5
-refuses 'the slots placement does not support the label option (set to "{i}{node}"); use segments instead, or switch to the classic or mixed placement' owner --nodes a --label '{i}{node}' --placement slots k
+expect_error 'the classic placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement' report --placement classic --nodes 5 --segments 12
+expect_error 'the slots placement does not support the vnodes option (set to 5); use segments instead, or switch to the classic or mixed placement' report --nodes 5 --placement slots --vnodes 5
+expect_error 'the slots placement does not support the label option (set to "{i}{node}"); use segments instead, or switch to the classic or mixed placement' owner --nodes a --label '{i}{node}' --placement slots k
 
-# One line, whatever bytes are in it; nothing before an error; and an error when nobody takes the answers.
-refuses 'unknown option "--no\x0ade"'"; run 'lifering ring --help' for usage" owner $'--no\nde' a key
+# An error is one line, whatever bytes it quotes, and no output precedes it. A failure to write the output is an error.
+expect_error 'unknown option "--no\x0ade"'"; run 'lifering ring --help' for usage" owner $'--no\nde' a key
 printf '61\n6\n' >keys
-refuses 'invalid key "6": expected pairs of hexadecimal digits' owner --nodes a --hex --keys-file keys
-refuses '--hex does not accept a value' owner --nodes a --hex=61 62
+expect_error 'invalid key "6": expected pairs of hexadecimal digits' owner --nodes a --hex --keys-file keys
+expect_error '--hex does not accept a value' owner --nodes a --hex=61 62
 if [[ -w /dev/full ]]; then
   "$program" ring owner --nodes a k 2>err >/dev/full
   [[ $? == 1 && $(cat err) == "lifering ring: failed to write to stdout" ]] || fail "full device: $(cat err)"
@@ -173,19 +173,19 @@ done
 "$program" ring report --placement classic --nodes 100 >report
 grep -qE '"share_max":2\.0[0-9]*' report || fail "plain CRC-32 should give the busiest of 100 addresses twice its share: $(cat report)"
 
-# reports EXPECTED ARGUMENT...: the report has these values, cut after four places. Its time and memory are left out.
-reports() {
+# expect_report EXPECTED ARGUMENT...: the report has these values, cut after four places. Its time and memory are left out.
+expect_report() {
   local expected=$1 values
   shift
   values=$("$program" ring report "$@" | sed -E 's/,"build_ms.*//; s/^\{|"[a-z_]+"://g; s/(\.[0-9]{4})[0-9]+/\1/g')
   [[ $values == "$expected" ]] || fail "report $*: $values, expected $expected"
 }
-reports '"slots",50,1.0192,0.9830,0.0076,0.0097,0.0193,0.0200,0.0,0.0196,0.0247' --nodes 50 --set 3
-reports '"slots",1,1.0,1.0,0.0,0.0,0.5000,1.0,0.0,0.5,0.0' --nodes 1
-reports '"mixed",7,1.1617,0.9123,0.0999,0.0755,0.1198,0.1428,0.0,0.125,0.2429' --nodes 7 --names pod --placement mixed
-reports '"classic",9,1.5227,0.2298,0.4105,0.2102,0.1273,0.1111,0.0,0.1,0.5301' --nodes 9 --names padded --placement classic --vnodes 20
-reports '"nginx",5,1.0958,0.9017,0.0653,0.0706,0.1619,0.2,0.0,0.1666,0.3331' --nodes 5 --names uuid --placement nginx
-reports '"maglev:size=101",6,1.0099,0.9504,0.0221,0.2370,0.1782,0.2260,0.0594,0.1428,0.2769' --nodes 6 --placement maglev:size=101
+expect_report '"slots",50,1.0192,0.9830,0.0076,0.0097,0.0193,0.0200,0.0,0.0196,0.0247' --nodes 50 --set 3
+expect_report '"slots",1,1.0,1.0,0.0,0.0,0.5000,1.0,0.0,0.5,0.0' --nodes 1
+expect_report '"mixed",7,1.1617,0.9123,0.0999,0.0755,0.1198,0.1428,0.0,0.125,0.2429' --nodes 7 --names pod --placement mixed
+expect_report '"classic",9,1.5227,0.2298,0.4105,0.2102,0.1273,0.1111,0.0,0.1,0.5301' --nodes 9 --names padded --placement classic --vnodes 20
+expect_report '"nginx",5,1.0958,0.9017,0.0653,0.0706,0.1619,0.2,0.0,0.1666,0.3331' --nodes 5 --names uuid --placement nginx
+expect_report '"maglev:size=101",6,1.0099,0.9504,0.0221,0.2370,0.1782,0.2260,0.0594,0.1428,0.2769' --nodes 6 --placement maglev:size=101
 "$program" ring report --nodes 3 --placement classic --vnodes 2 --plot picture.svg >report
 grep -qE '"build_ms":[0-9.e-]*[1-9]' report || fail "the report has no build time: $(cat report)"
 [[ $(cksum <picture.svg) == "968437951 2469" ]] || fail "the picture has changed: $(cat picture.svg)"
@@ -193,58 +193,58 @@ grep -qE '"build_ms":[0-9.e-]*[1-9]' report || fail "the report has no build tim
 # Differences between two sets of nodes.
 printf 'a\n' >from
 printf 'a\t0\n' >to
-says "1.000000${tab}a${tab}"$'\n'"1.000000${tab}total" diff --from-file from --to-file to
-says "0.000000${tab}total" diff --from a,b --to b,a
-refuses 'diff requires two sets of nodes; use --from a,b --to a,b,c' diff --from a
+expect_output "1.000000${tab}a${tab}"$'\n'"1.000000${tab}total" diff --from-file from --to-file to
+expect_output "0.000000${tab}total" diff --from a,b --to b,a
+expect_error 'diff requires two sets of nodes; use --from a,b --to a,b,c' diff --from a
 
 # The limits of a nodes file.
-refuses 'nodes specified more than once; use one --nodes or one --nodes-file' owner --nodes a --nodes-file from k
-says "k${tab}!~\\x5cx" owner --nodes '!~\x5cx' k
-refuses '--nodes: "a\x4" contains an invalid escape sequence: expected \xHH' owner --nodes 'a\x4' k
+expect_error 'nodes specified more than once; use one --nodes or one --nodes-file' owner --nodes a --nodes-file from k
+expect_output "k${tab}!~\\x5cx" owner --nodes '!~\x5cx' k
+expect_error '--nodes: "a\x4" contains an invalid escape sequence: expected \xHH' owner --nodes 'a\x4' k
 printf 'a\t1\tx\nb\t1\tx\nc\t1\tx\nd\t0.01\ty\n' >nodes
 [[ $("$program" ring owner --nodes-file nodes --replicas 2 k) == *d* ]] || fail "the zones of a nodes file are ignored"
 : >keys
-says "" owner --nodes a --keys-file keys
+expect_output "" owner --nodes a --keys-file keys
 
-# Other systems' placements: the order and the ids of a file, slots without nodes, traps.
+# Other systems' placements: the order and the ids of a file, slots without nodes, and common mistakes.
 printf 's1\t1\t\t7\ns2\t1\t\t100\ns3\t1\t\t2000\ns4\t1\t\t65535\n' >nodes
 awk -F'\t' '$1 == "ids" && $2 !~ /\\/ { print $2 }' "$oracles/haproxy-consistent.tsv" >keys
 awk -F'\t' '$1 == "ids" && $2 !~ /\\/ { print $2 "\t" $3 }' "$oracles/haproxy-consistent.tsv" >expected
-"$program" ring owner --nodes-file nodes --keys-file keys --placement haproxy:hash=sdbm,avalanche=on,key=id >answers
-cmp -s answers expected || fail "haproxy with ids: $(diff answers expected | head -3)"
-[[ $(wc -l <answers) -gt 10 ]] || fail "only $(wc -l <answers) keys were asked with ids"
+"$program" ring owner --nodes-file nodes --keys-file keys --placement haproxy:hash=sdbm,avalanche=on,key=id >actual
+cmp -s actual expected || fail "haproxy with ids: $(diff actual expected | head -3)"
+[[ $(wc -l <actual) -gt 10 ]] || fail "only $(wc -l <actual) keys were looked up with ids"
 awk -F'\t' '$1 == "mod-w123" && $2 !~ /\\/ { print $2 }' "$oracles/nginx-hash-consistent.tsv" >keys
 awk -F'\t' '$1 == "mod-w123" && $2 !~ /\\/ { print $2 "\t" $3 }' "$oracles/nginx-hash-consistent.tsv" >expected
 printf '127.0.0.1:9001\n127.0.0.2:9001\t2\n127.0.0.3:9001\t3\n' >nodes
-"$program" ring owner --nodes-file nodes --keys-file keys --placement nginx:method=modulo >answers
-cmp -s answers expected || fail "nginx modulo: $(diff answers expected | head -3)"
-tac nodes >turned
-"$program" ring owner --nodes-file turned --keys-file keys --placement nginx:method=modulo >answers
-cmp -s answers expected && fail "the order of a nodes file should decide under modulo"
-says "123456789${tab}12739"$'\n'"{user}1${tab}5474"$'\n'"${tab}0" slot 123456789 '{user}1' ""
-says "313233${tab}5970" slot --hex 313233
+"$program" ring owner --nodes-file nodes --keys-file keys --placement nginx:method=modulo >actual
+cmp -s actual expected || fail "nginx modulo: $(diff actual expected | head -3)"
+tac nodes >reversed
+"$program" ring owner --nodes-file reversed --keys-file keys --placement nginx:method=modulo >actual
+cmp -s actual expected && fail "the order of a nodes file should decide under modulo"
+expect_output "123456789${tab}12739"$'\n'"{user}1${tab}5474"$'\n'"${tab}0" slot 123456789 '{user}1' ""
+expect_output "313233${tab}5970" slot --hex 313233
 printf '313233\r\n' >keys
-says "313233${tab}5970" slot --hex --keys-file keys
-says "313233${tab}5970" slot --hex 313233 --placement redis_slots:tags=off
-says "key-16${tab}9" slot --placement kafka:partitions=12,hash=consistent key-16
-says "key-16${tab}9" owner --placement kafka:partitions=12,hash=consistent key-16
-says "key-16${tab}b" owner --nodes a,b --placement kafka:partitions=12,hash=consistent key-16
-refuses 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or maglev' slot --placement haproxy k
-refuses 'no keys specified; pass keys as arguments or use --keys-file FILE' slot
-refuses '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
-refuses '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
-refuses 'the vnodes, label, segments and hash options are not supported by placement nginx; leave them at their defaults' \
+expect_output "313233${tab}5970" slot --hex --keys-file keys
+expect_output "313233${tab}5970" slot --hex 313233 --placement redis_slots:tags=off
+expect_output "key-16${tab}9" slot --placement kafka:partitions=12,hash=consistent key-16
+expect_output "key-16${tab}9" owner --placement kafka:partitions=12,hash=consistent key-16
+expect_output "key-16${tab}b" owner --nodes a,b --placement kafka:partitions=12,hash=consistent key-16
+expect_error 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or maglev' slot --placement haproxy k
+expect_error 'no keys specified; pass keys as arguments or use --keys-file FILE' slot
+expect_error '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
+expect_error '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
+expect_error 'the vnodes, label, segments and hash options are not supported by placement nginx; leave them at their defaults' \
   owner --nodes a --placement nginx --vnodes 5 k
-refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
+expect_error 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k
 "$program" ring owner --placement classic --nodes 12.0.0.1:80,2.0.0.1:80 --label '{i}{node}' k 2>err >/dev/null
 grep -q '^lifering ring: warning: nodes .* label template "{i}{node}" is ambiguous' err || fail "no warning of an ambiguous label: $(cat err)"
 printf 'b:1\t2\na:1\t1\t\t7\r\n' >nodes
 for placement in nginx nginx:method=modulo haproxy haproxy:number=name ketama 'ketama:client=twemproxy,hash_tag="<' \
   envoy_ring:min=1024,max=4096 maglev:size=5003 redis_slots kafka:partitions=40; do
-  "$program" ring owner --nodes-file nodes --placement "$placement" k >answers 2>err || fail "owner $placement: $(cat err)"
+  "$program" ring owner --nodes-file nodes --placement "$placement" k >actual 2>err || fail "owner $placement: $(cat err)"
   [[ $placement != redis* && $placement != kafka* ]] || sed -i '/ignores weights/d' err
-  [[ $(cat answers) == "k${tab}"[ab]:1 && ! -s err ]] || fail "owner $placement: $(cat answers err)"
+  [[ $(cat actual) == "k${tab}"[ab]:1 && ! -s err ]] || fail "owner $placement: $(cat actual err)"
   "$program" ring report --placement "$placement" --nodes 20 --plot picture.svg >report 2>err || fail "report $placement: $(cat err)"
   grep -q '"moved_others":' report || fail "report $placement: $(cat report)"
   ! grep -q '"<' picture.svg || fail "a picture of $placement isn't XML"
@@ -254,9 +254,9 @@ help=$("$program" ring --help)
 [[ $help == *'lifering ring owner'* ]] || fail "--help"
 for command in help 'owner --help' 'slot --help' 'report --nodes 5 --help' 'diff --help'; do
   # shellcheck disable=SC2086
-  says "$help" $command
+  expect_output "$help" $command
 done
-says "--help${tab}x" owner --nodes x -- --help
+expect_output "--help${tab}x" owner --nodes x -- --help
 "$program" ring --version | grep -qE '^lifering ring [0-9]+\.[0-9]+\.[0-9]+\+[0-9a-f]{8}$' || fail "--version"
 
 [[ $failures == 0 ]] && echo "all as expected, $rows recorded rows among them"

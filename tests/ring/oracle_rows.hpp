@@ -115,12 +115,12 @@ agreement compare_with_oracle(const std::string& file, Make make, Skips skips) {
   agreement result;
   for (const oracle_config& config : read_oracle(file)) {
     CAPTURE(config.id);
-    const std::optional<oracle_ring> asked = make(config);
-    if (!asked) {
+    const std::optional<oracle_ring> setup = make(config);
+    if (!setup) {
       result.left_out += config.rows.size();
       continue;
     }
-    const hash_ring ring = ring_of(asked->placement, asked->nodes);
+    const hash_ring ring = ring_of(setup->placement, setup->nodes);
     const auto view = ring.view();
     for (const oracle_row& row : config.rows) {
       if (skips(config, row)) {
@@ -129,7 +129,7 @@ agreement compare_with_oracle(const std::string& file, Make make, Skips skips) {
       }
       const ring_node* owner = view.owner_at(view.token(row.key));
       REQUIRE(owner != nullptr);
-      if (asked->name_in_rows(owner->name) != row.owner) {
+      if (setup->name_in_rows(owner->name) != row.owner) {
         FAIL("key " << row.key << " is " << row.owner << "'s, but here " << owner->name << "'s");
       }
       const std::string_view keys[] = {row.key};

@@ -9,7 +9,8 @@
 
 using namespace ring_test;
 
-TEST_CASE("owners are groupcache's in every row", "[ring][oracle]") {
+TEST_CASE("owners match those recorded from groupcache, except where nodes share a point",
+          "[ring][oracle]") {
   const auto [file, agreed, differing] =
       GENERATE(table<std::string, int, int>({{"crc32-node-hash-i.tsv", 1047, 24},
                                              {"crc32-node-dash-i.tsv", 129, 0},
@@ -21,7 +22,7 @@ TEST_CASE("owners are groupcache's in every row", "[ring][oracle]") {
     options.vnodes = config.number("replicas");
     std::vector<ring_node> nodes;
     for (const std::string& name : split(config.value("nodes"), ',')) {
-      // Our ring refuses an empty name. Leaving that node out moves no other point.
+      // Our ring rejects an empty name. Leaving that node out moves no other point.
       if (!name.empty()) nodes.push_back({unescape(name)});
     }
     const hash_ring ring = ring_of(options, std::move(nodes));
@@ -38,7 +39,7 @@ TEST_CASE("owners are groupcache's in every row", "[ring][oracle]") {
   CHECK(rows[false] == differing);
 }
 
-TEST_CASE("of nodes that share a point the smaller name owns it, in any order of joins",
+TEST_CASE("if two nodes share a point, the smaller name owns it, regardless of the join order",
           "[ring][oracle]") {
   // Points that the recorded sets share: crc32("cache-ncmwp8cxq-gnnjp#86") and so on.
   const std::string a = "cache-ncmwp8cxq-gnnjp";

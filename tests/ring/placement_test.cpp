@@ -41,13 +41,13 @@ std::string label(std::string format, std::string node, std::uint32_t index) {
 
 }  // namespace
 
-TEST_CASE("the three ready-made placements are valid", "[ring][placement]") {
+TEST_CASE("the three predefined placements are valid", "[ring][placement]") {
   CHECK(problem_text(placement_options::classic()).empty());
   CHECK(problem_text(placement_options::mixed()).empty());
   CHECK(problem_text(placement_options::slots()).empty());
 }
 
-TEST_CASE("points that would fill memory are refused with their number before a ring is made",
+TEST_CASE("validate() rejects nodes that require too many points, and reports the number",
           "[ring][placement]") {
   const std::vector<lifering::ring_node> nodes(1025, {"n"});  // The names don't affect the count.
   auto options = placement_options::classic();
@@ -62,7 +62,7 @@ TEST_CASE("points that would fill memory are refused with their number before a 
   CHECK_FALSE(placement_options::slots().validate(nodes));
 }
 
-TEST_CASE("what is wrong with a placement is one message with the value and the right ones",
+TEST_CASE("the error for an invalid placement option states the value and what was expected",
           "[ring][placement]") {
   auto options = placement_options::classic();
   options.vnodes = 65'537;
@@ -101,8 +101,10 @@ TEST_CASE("what is wrong with a placement is one message with the value and the 
   CHECK(problem_text(options) == "unknown placement kind 9: expected classic, mixed or slots");
 }
 
-TEST_CASE("a placement's id differs for all that decides and for nothing else",
-          "[ring][placement]") {
+TEST_CASE(
+    "a placement's id changes with each option that affects owners, but not with an explicit "
+    "default",
+    "[ring][placement]") {
   std::set<std::uint64_t> ids;
   std::size_t count = 0;
   const auto differs = [&](const placement_options& options) {
@@ -131,13 +133,13 @@ TEST_CASE("a placement's id differs for all that decides and for nothing else",
   CHECK(options.id() == placement_options::classic().id());
 }
 
-TEST_CASE("a placement is slots unless it says otherwise", "[ring][placement]") {
+TEST_CASE("the default placement is slots", "[ring][placement]") {
   CHECK(placement_options{} == placement_options::slots());
   CHECK(placement_options{.segments = 12} == placement_options::slots(12));
   CHECK(problem_text({.segments = 12}).empty());
 }
 
-TEST_CASE("what another kind of placement uses is refused, as it would do nothing",
+TEST_CASE("an option that applies only to another kind of placement is rejected",
           "[ring][placement]") {
   for (auto options : {placement_options::classic(), placement_options::mixed()}) {
     const std::string kind{to_string(options.kind)};
@@ -161,7 +163,8 @@ TEST_CASE("what another kind of placement uses is refused, as it would do nothin
         "segments instead, or switch to the classic or mixed placement");
 }
 
-TEST_CASE("the words for placements read back", "[ring][placement]") {
+TEST_CASE("parse_placement() accepts the names of the built-in placements and rejects other words",
+          "[ring][placement]") {
   for (const auto kind : {placement_kind::classic, placement_kind::mixed, placement_kind::slots}) {
     CHECK(lifering::parse_placement(to_string(kind)) == kind);
   }
@@ -169,15 +172,17 @@ TEST_CASE("the words for placements read back", "[ring][placement]") {
   CHECK(!lifering::parse_placement(""));
 }
 
-TEST_CASE("a label is the format with name and number filled in", "[ring][placement]") {
+TEST_CASE("a point's label is the template with the node's name and the point's index substituted",
+          "[ring][placement]") {
   CHECK(label("{node}#{i}", "a", 0) == "a#0");
   CHECK(label("{node}-{i}", "10.0.0.1:80", 149) == "10.0.0.1:80-149");
   CHECK(label("{i}{node}", "x", 12) == "12x");
   CHECK(label("v1/{i}/{node}!", "{i}", 65535) == "v1/65535/{i}!");
 }
 
-TEST_CASE("points are in proportion to the weight, rounded, and at least one",
-          "[ring][placement]") {
+TEST_CASE(
+    "a node of positive weight gets a proportional number of points, rounded, and at least one",
+    "[ring][placement]") {
   const auto points_of = [](std::uint32_t vnodes, lifering::weight weight) {
     return ring_of({.kind = lifering::placement_kind::classic, .vnodes = vnodes}, {{"a", weight}})
         .points();
@@ -192,7 +197,7 @@ TEST_CASE("points are in proportion to the weight, rounded, and at least one",
   CHECK_THROWS_AS(points_of(65'536, weight_of(65'536'000)), std::system_error);
 }
 
-TEST_CASE("nodes for which no segment is left are named", "[ring][placement]") {
+TEST_CASE("a warning lists the nodes that get no segment", "[ring][placement]") {
   placement_options few = placement_options::slots();
   few.segments = 10;
   const auto nodes = address_nodes(300);
@@ -227,7 +232,7 @@ TEST_CASE("each option is valid at both ends of its range", "[ring][placement]")
   CHECK(invalid.validate(std::span<const ring_node>{}));
 }
 
-TEST_CASE("a warning names two nodes whose labels can be equal", "[ring][placement]") {
+TEST_CASE("a warning reports two nodes whose labels can collide", "[ring][placement]") {
   struct row {
     const char *label, *longer, *shorter;
     bool collide;

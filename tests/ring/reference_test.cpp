@@ -74,7 +74,8 @@ std::size_t wrong_segments(const hash_ring& ring) {
 
 }  // namespace
 
-TEST_CASE("a ring of points finds what a sorted map finds", "[ring][reference]") {
+TEST_CASE("classic and mixed return the same owners as a reference model based on a sorted map",
+          "[ring][reference]") {
   for (const placement_options& placement : all_placements()) {
     if (placement.kind == placement_kind::slots) {
       continue;
@@ -100,7 +101,7 @@ TEST_CASE("a ring of points finds what a sorted map finds", "[ring][reference]")
   }
 }
 
-TEST_CASE("a node's order of segments is a bijection, and its inverse inverts it",
+TEST_CASE("a node's permutation of the segments is a bijection, and inverse_permutation undoes it",
           "[ring][reference]") {
   random_source random{1};
   for (const unsigned bits : {10U, 11U, 17U, 18U}) {
@@ -121,7 +122,7 @@ TEST_CASE("a node's order of segments is a bijection, and its inverse inverts it
   }
 }
 
-TEST_CASE("exponential() is minus the binary logarithm, and never falls", "[ring][reference]") {
+TEST_CASE("exponential() approximates -log2(1 - u), and never decreases", "[ring][reference]") {
   STATIC_REQUIRE(exponential(0, 50) == 0);
   STATIC_REQUIRE(exponential(std::uint64_t{1} << 49, 50) == std::uint64_t{1} << log_fraction_bits);
   random_source random{2};
@@ -129,16 +130,16 @@ TEST_CASE("exponential() is minus the binary logarithm, and never falls", "[ring
     const unsigned bits = 42 + static_cast<unsigned>(random.below(13));
     const std::uint64_t draw =
         (random.next() >> random.below(40)) & ((std::uint64_t{1} << bits) - 2);
-    const std::uint64_t clock = exponential(draw, bits);
-    REQUIRE(exponential(draw + 1, bits) >= clock);
+    const std::uint64_t result = exponential(draw, bits);
+    REQUIRE(exponential(draw + 1, bits) >= result);
     const double u = std::ldexp(static_cast<double>(draw), -static_cast<int>(bits));
     const double exact = -std::log1p(-u) / std::log(2.0);
-    REQUIRE(std::ldexp(static_cast<double>(clock), -static_cast<int>(log_fraction_bits)) ==
+    REQUIRE(std::ldexp(static_cast<double>(result), -static_cast<int>(log_fraction_bits)) ==
             Approx(exact).epsilon(0.0005).margin(1e-9));
   }
 }
 
-TEST_CASE("the table of segments is that of scoring every node for every segment",
+TEST_CASE("with slots, each segment belongs to the node with the lowest score",
           "[ring][reference]") {
   constexpr unsigned bits = 11;
   for (const std::size_t count : {1U, 2U, 9U, 31U, 32U, 33U, 70U, 300U}) {
@@ -157,7 +158,7 @@ TEST_CASE("the table of segments is that of scoring every node for every segment
   }
 }
 
-TEST_CASE("nodes of equal weights give the same table by their ranks alone",
+TEST_CASE("with equal weights, the rank-based fast path also picks the node with the lowest score",
           "[ring][reference][long]") {
   // In a table of 2^10 segments many ranks are equal.
   for (const unsigned bits : {10U, 13U}) {
@@ -209,7 +210,8 @@ TEST_CASE("lowest_scores() gives the first nodes of a full sort by score", "[rin
   }
 }
 
-TEST_CASE("a table that is built incrementally is right after each change", "[ring][reference]") {
+TEST_CASE("an incrementally built segment table is correct after each change",
+          "[ring][reference]") {
   random_source random{5};
   auto nodes = random_nodes(random, 60);
   hash_ring ring = slots_ring(12, nodes);

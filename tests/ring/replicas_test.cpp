@@ -17,14 +17,14 @@ std::vector<ring_node> without_zones(std::vector<ring_node> nodes) {
   return nodes;
 }
 
-std::size_t owning(const std::vector<ring_node>& nodes) {
+std::size_t count_with_positive_weight(const std::vector<ring_node>& nodes) {
   return static_cast<std::size_t>(std::count_if(
       nodes.begin(), nodes.end(), [](const ring_node& n) { return !n.weight.owns_nothing(); }));
 }
 
 }  // namespace
 
-TEST_CASE("the list for n is a prefix of the list for n + 1, and begins with the owner",
+TEST_CASE("a preference list begins with the owner, and is a prefix of every longer list",
           "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
@@ -37,7 +37,7 @@ TEST_CASE("the list for n is a prefix of the list for n + 1, and begins with the
       const auto view = ring.view();
       for (const std::string& key : some_keys(100)) {
         const auto all = view.owners(key, 1000);
-        REQUIRE(all.size() == owning(nodes));
+        REQUIRE(all.size() == count_with_positive_weight(nodes));
         REQUIRE(std::set<const ring_node*>(all.begin(), all.end()).size() == all.size());
         REQUIRE(all.front() == view.owner(key));
         for (std::size_t n = 0; n <= all.size(); ++n) {
@@ -50,7 +50,8 @@ TEST_CASE("the list for n is a prefix of the list for n + 1, and begins with the
   }
 }
 
-TEST_CASE("when the first dies the second takes over, without zones", "[ring][replicas]") {
+TEST_CASE("without zones, removing a node moves up the later nodes of each preference list",
+          "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     random_source random{3};
     const auto nodes = without_zones(random_nodes(random, 25));
@@ -68,7 +69,8 @@ TEST_CASE("when the first dies the second takes over, without zones", "[ring][re
   }
 }
 
-TEST_CASE("a filter gives the list of a ring without those nodes", "[ring][replicas]") {
+TEST_CASE("owners() with a filter returns the same list as a ring without the skipped nodes",
+          "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
       random_source random{4};
@@ -115,12 +117,12 @@ std::vector<std::string> in_rounds(const std::vector<ring_node>& nodes,
 
 }  // namespace
 
-TEST_CASE("any number of replicas is spread over the zones as evenly as these have nodes",
+TEST_CASE("replicas are spread over the zones as evenly as the zone sizes allow",
           "[ring][replicas]") {
-  const std::vector<std::vector<std::size_t>> shapes{{6, 6},       {4, 4, 4}, {20, 9, 1},
-                                                     {1, 1, 1, 1}, {7, 1},    {10}};
+  const std::vector<std::vector<std::size_t>> zone_layouts{{6, 6},       {4, 4, 4}, {20, 9, 1},
+                                                           {1, 1, 1, 1}, {7, 1},    {10}};
   for (const placement_options& placement : all_placements()) {
-    for (const auto& sizes : shapes) {
+    for (const auto& sizes : zone_layouts) {
       std::size_t count = 0;
       for (const std::size_t size : sizes)
         count += size;
@@ -141,8 +143,7 @@ TEST_CASE("any number of replicas is spread over the zones as evenly as these ha
   }
 }
 
-TEST_CASE("when a node goes, one other takes each of its replicas, also with zones",
-          "[ring][replicas]") {
+TEST_CASE("with zones, removing a node moves only that node's replicas", "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     std::vector<ring_node> nodes = address_nodes(14);
     for (std::size_t i = 0; i < nodes.size(); ++i)
@@ -157,14 +158,15 @@ TEST_CASE("when a node goes, one other takes each of its replicas, also with zon
         const auto stayed = std::count_if(had.begin(), had.end(), [&](const std::string& name) {
           return std::find(have.begin(), have.end(), name) != have.end();
         });
-        const bool concerned = std::find(had.begin(), had.end(), gone.name) != had.end();
-        REQUIRE(stayed == (concerned ? 3 : 4));
+        const bool was_replica = std::find(had.begin(), had.end(), gone.name) != had.end();
+        REQUIRE(stayed == (was_replica ? 3 : 4));
       }
     }
   }
 }
 
-TEST_CASE("a list is cut to the span that it is given", "[ring][replicas]") {
+TEST_CASE("owners() truncates the preference list to the size of the output span",
+          "[ring][replicas]") {
   const hash_ring ring = ring_of(placement_options::classic(), address_nodes(10));
   const auto view = ring.view();
   std::array<const ring_node*, 4> out{};
@@ -174,7 +176,7 @@ TEST_CASE("a list is cut to the span that it is given", "[ring][replicas]") {
   CHECK(view.owners("key", 4) == std::vector<const ring_node*>(out.begin(), out.end()));
 }
 
-TEST_CASE("pick takes the owner while its load is below its bound, then the next",
+TEST_CASE("pick() returns the owner while its load is below the bound, and otherwise the next node",
           "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     const hash_ring ring = ring_of(placement, {{"a"}, {"b"}, {"c"}, {"d"}});
@@ -197,7 +199,7 @@ TEST_CASE("pick takes the owner while its load is below its bound, then the next
   }
 }
 
-TEST_CASE("pick tries nodes in the order of owners(), zones and weights included",
+TEST_CASE("pick() tries nodes in the order of owners(), even with zones and weights",
           "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
@@ -223,7 +225,7 @@ TEST_CASE("pick tries nodes in the order of owners(), zones and weights included
   }
 }
 
-TEST_CASE("pick counts weights: twice the weight may carry twice the load", "[ring][replicas]") {
+TEST_CASE("pick() allows twice the load on a node with twice the weight", "[ring][replicas]") {
   hash_ring ring = ring_of(placement_options::classic(), {{"heavy", weight_of(2000)}, {"light"}});
   std::string key = "k";
   while (ring.owner(key) != "heavy") {
@@ -239,7 +241,7 @@ TEST_CASE("pick counts weights: twice the weight may carry twice the load", "[ri
   CHECK(ring.view().pick(key, load, 1100)->name == "light");
 }
 
-TEST_CASE("with picks no load exceeds the bound, and few keys leave their owner",
+TEST_CASE("if all requests are routed by pick(), no node's load exceeds the bound",
           "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     const hash_ring ring = ring_of(placement, address_nodes(20));

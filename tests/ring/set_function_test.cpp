@@ -18,7 +18,8 @@ std::string name_of_placement(const placement_options& options) {
 
 }  // namespace
 
-TEST_CASE("all orders of joins and leaves give one ring", "[ring][property]") {
+TEST_CASE("any order of joins and leaves that ends with the same nodes gives the same ring",
+          "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
@@ -26,34 +27,35 @@ TEST_CASE("all orders of joins and leaves give one ring", "[ring][property]") {
       auto nodes = random_nodes(random, 1 + random.below(40));
       const hash_ring expected = ring_of(placement, nodes);
 
-      hash_ring walked{placement};
+      hash_ring incremental{placement};
       random.shuffle(nodes);
       const auto transient_nodes = random_nodes(random, 5);  // These join and leave again.
-      const auto remove_if_present = [&walked](const std::string& name) {
-        if (walked.snapshot().find(name) != nullptr) walked.remove(name);
+      const auto remove_if_present = [&incremental](const std::string& name) {
+        if (incremental.snapshot().find(name) != nullptr) incremental.remove(name);
       };
       for (std::size_t i = 0; i < nodes.size(); ++i) {
         const ring_node& transient = transient_nodes[i % transient_nodes.size()];
-        if (walked.snapshot().find(transient.name) == nullptr) walked.add(transient);
+        if (incremental.snapshot().find(transient.name) == nullptr) incremental.add(transient);
         remove_if_present(nodes[i].name);  // In case a transient node had the same name.
         ring_node first = nodes[i];
         first.weight = weight_of(100 + random.below(3000));
-        walked.add(first);
-        walked.set_weight(first.name, nodes[i].weight);
+        incremental.add(first);
+        incremental.set_weight(first.name, nodes[i].weight);
         remove_if_present(transient_nodes[random.below(transient_nodes.size())].name);
-        walked.assign([&] {
+        incremental.assign([&] {
           std::vector<ring_node> so_far(nodes.begin(),
                                         nodes.begin() + static_cast<std::ptrdiff_t>(i) + 1);
           random.shuffle(so_far);
           return so_far;
         }());
       }
-      REQUIRE(same_ring(expected, walked));
+      REQUIRE(same_ring(expected, incremental));
     }
   }
 }
 
-TEST_CASE("a removal gives exactly the ring without that node", "[ring][property]") {
+TEST_CASE("removing a node gives the same ring as building one without that node",
+          "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
@@ -97,7 +99,7 @@ TEST_CASE("a batch gives the same ring as its changes one by one", "[ring][prope
   }
 }
 
-TEST_CASE("many joins, leaves and changes of weight in one batch give the ring of the set",
+TEST_CASE("a large batch of joins, leaves or weight changes gives the same ring as a full rebuild",
           "[ring][property][long]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
@@ -107,7 +109,7 @@ TEST_CASE("many joins, leaves and changes of weight in one batch give the ring o
         before[i].weight = weight_of(500 + i % 5 * 400);
       }
       hash_ring ring = ring_of(placement, before);
-      const auto steps = [&](std::vector<ring_node> after) {
+      const auto assign_and_check = [&](std::vector<ring_node> after) {
         const auto old = ring.snapshot();
         const ring_change change = ring.assign(after);
         REQUIRE(change.moved == diff(old, ring.view()).moved());
@@ -115,20 +117,21 @@ TEST_CASE("many joins, leaves and changes of weight in one batch give the ring o
       };
       auto fewer = before;
       fewer.erase(fewer.begin() + 100, fewer.begin() + 330);
-      steps(fewer);
-      steps(before);
+      assign_and_check(fewer);
+      assign_and_check(before);
       auto lighter = before;
       for (std::size_t i = 0; i < 230; ++i) {
         lighter[i * 7].weight = weight_of(300);
       }
-      steps(lighter);
-      steps(before);
+      assign_and_check(lighter);
+      assign_and_check(before);
     }
   }
 }
 
-TEST_CASE("a join takes keys only to the new node, and a leave only from the old one",
-          "[ring][property]") {
+TEST_CASE(
+    "a join moves keys only to the new node, and a leave moves keys only from the removed node",
+    "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
@@ -156,7 +159,7 @@ TEST_CASE("a join takes keys only to the new node, and a leave only from the old
   }
 }
 
-TEST_CASE("a change of weight moves keys only to that node or from it", "[ring][property]") {
+TEST_CASE("changing a node's weight moves keys only to or from that node", "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     random_source random{300};
@@ -180,7 +183,7 @@ TEST_CASE("a change of weight moves keys only to that node or from it", "[ring][
   }
 }
 
-TEST_CASE("a change of zone moves no key, and is seen in the fingerprint", "[ring][property]") {
+TEST_CASE("changing a node's zone moves no keys, but changes the fingerprint", "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     hash_ring ring = ring_of(placement, {{"a"}, {"b"}});
     const std::uint64_t before = ring.fingerprint();
@@ -191,7 +194,7 @@ TEST_CASE("a change of zone moves no key, and is seen in the fingerprint", "[rin
   }
 }
 
-TEST_CASE("fingerprints differ wherever name, weight, zone or placement differ",
+TEST_CASE("fingerprints differ if a name, a weight, a zone or the placement differs",
           "[ring][property]") {
   std::map<std::uint64_t, int> seen;
   const std::vector<std::vector<ring_node>> sets{
@@ -217,7 +220,7 @@ TEST_CASE("fingerprints differ wherever name, weight, zone or placement differ",
   CHECK(seen.size() == sets.size() * placements.size());
 }
 
-TEST_CASE("every way to look a key up gives the same owner", "[ring][property]") {
+TEST_CASE("all lookup functions return the same owner for a key", "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     for (const std::size_t count : {1U, 2U, 17U, 300U}) {
@@ -252,7 +255,7 @@ TEST_CASE("every way to look a key up gives the same owner", "[ring][property]")
   }
 }
 
-TEST_CASE("5000 nodes whose points all collide are a ring like any other",
+TEST_CASE("5000 nodes whose points all collide give the same ring in any order of changes",
           "[ring][property][long]") {
   for (const std::uint32_t distinct : {1U, 64U}) {
     CAPTURE(distinct);
@@ -308,7 +311,8 @@ TEST_CASE("with() and without() give the ring that the change would publish", "[
                   hash_ring{lifering::placement_options::classic()}.view()));
 }
 
-TEST_CASE("a table of segments grows past 65,535 nodes and shrinks again", "[ring][property]") {
+TEST_CASE("a segment table stays correct when the ring grows past 65,535 nodes and shrinks again",
+          "[ring][property]") {
   placement_options placement = placement_options::slots();
   placement.segments = 10;
   auto nodes = address_nodes(65'535);

@@ -5,11 +5,11 @@
 
 using lifering::weight;
 
-TEST_CASE("a weight is 1 unless said otherwise", "[ring][weight]") {
+TEST_CASE("the default weight is 1", "[ring][weight]") {
   STATIC_REQUIRE(weight{}.thousandths() == 1000);
 }
 
-TEST_CASE("a weight is 0, or 0.01 to 1000000 and nothing beside", "[ring][weight]") {
+TEST_CASE("a weight must be 0, or between 0.01 and 1000000", "[ring][weight]") {
   STATIC_REQUIRE(weight::from_thousandths(0).has_value());
   STATIC_REQUIRE(!weight::from_thousandths(1));
   STATIC_REQUIRE(!weight::from_thousandths(9));
@@ -19,7 +19,8 @@ TEST_CASE("a weight is 0, or 0.01 to 1000000 and nothing beside", "[ring][weight
   STATIC_REQUIRE(!weight::from_thousandths(~std::uint64_t{0}));
 }
 
-TEST_CASE("a weight is read from a decimal with at most three places", "[ring][weight]") {
+TEST_CASE("weight::parse() accepts a decimal number with at most three decimal places",
+          "[ring][weight]") {
   struct row {
     const char* text;
     std::uint32_t thousandths;
@@ -33,7 +34,7 @@ TEST_CASE("a weight is read from a decimal with at most three places", "[ring][w
   }
 }
 
-TEST_CASE("no other text is a weight", "[ring][weight]") {
+TEST_CASE("weight::parse() rejects malformed and out-of-range text", "[ring][weight]") {
   for (const char* text :
        {"",      ".",     "1.",        ".5",      "-1",    "+1",     "1e2",
         " 1",    "1 ",    "0x1",       "1,5",     "1.2.3", "0.0001", "1.2345",
@@ -43,7 +44,8 @@ TEST_CASE("no other text is a weight", "[ring][weight]") {
   }
 }
 
-TEST_CASE("a weight's text is the shortest that reads back", "[ring][weight]") {
+TEST_CASE("a weight is printed as the shortest text that parses to the same value",
+          "[ring][weight]") {
   CHECK(to_string(weight{}) == "1");
   CHECK(to_string(*weight::from_thousandths(0)) == "0");
   CHECK(to_string(*weight::from_thousandths(10)) == "0.01");

@@ -1,4 +1,4 @@
-# The simulator: the real protocol, life cycle and codec in a world whose clock and network are simulated.
+# The simulator: the real protocol, lifecycle and codec in a world whose clock and network are simulated.
 
 foreach(layer base ring swim wire lifecycle)
   if(NOT TARGET lifering_${layer})
@@ -68,13 +68,13 @@ if(NOT LIFERING_BUILD_TESTS)
   return()
 endif()
 
-# The simulator's own parts.
+# Tests of the simulator itself.
 lifering_test(sim
   SOURCES self_tests/checkers_test.cpp self_tests/guarantees_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
     self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
   LAYERS base ring swim wire lifecycle sim
   LABELS unit long)
-target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
+target_compile_definitions(sim_test PRIVATE SIM_DIRECTORY="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
 if(NOT LIFERING_SANITIZE)
@@ -91,11 +91,11 @@ set(manual_scenarios bootstrap-2000 hour-loss-20 hour-loss-5 hour-lossy-receiver
   lossy-senders-1000 one-change-10000 random random64)
 # These take seconds, and run with one seed.
 set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy
-  lossy-receiver lossy-senders one-change-1000 partition-half partition-three troubled vanish-after-mass-start)
+  lossy-receiver lossy-senders many-faults one-change-1000 partition-half partition-three power-off-after-mass-start)
 # These take milliseconds, and reproduce bugs that only one seed in many has shown.
 set(rare_scenarios crash-any-moment leave-after-two-admissions leave-during-merge leave-through-a-leaver
   leave-while-finding-seed leave-while-reconnecting leaver-suspects-its-peer port-closes-after-takeover
-  vanish-any-moment witness-too-early)
+  power-off-any-moment witness-too-early)
 
 file(GLOB_RECURSE scenario_files CONFIGURE_DEPENDS scenarios/*.scenario)
 foreach(file IN LISTS scenario_files)
@@ -110,7 +110,7 @@ foreach(file IN LISTS scenario_files)
   set(last_seed 20)
   if(scenario IN_LIST rare_scenarios)
     set(last_seed 500)
-  elseif(file MATCHES "/(guarantees|conflict)/[^/]*$" OR scenario STREQUAL jerky-waking)
+  elseif(file MATCHES "/(guarantees|conflict)/[^/]*$" OR scenario STREQUAL stutter-and-pause)
     set(last_seed 50)
   endif()
   lifering_add_test(sim.${scenario} COMMAND ${sweep} 1..1)
@@ -130,7 +130,7 @@ else()
   lifering_add_test(sim.sweep.long COMMAND ${random_sweep} --seeds 201..3000 LABELS long)
 endif()
 
-# The program: what fails says how to repeat it, what is wrong says where.
+# The program: a failed run prints its replay command, and a syntax error prints its line number.
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/unmet.scenario "nodes 2\nuntil 5s\nexpect at most 0 packets per second\n")
 lifering_add_test(sim.unmet
   COMMAND lifering-sim run unmet.scenario --seed 3 LABELS long

@@ -10,18 +10,18 @@ namespace {
 
 // With a temporary in the constructor's initializer, g++ 12 falsely warns of an uninitialized
 // value.
-cluster_options options_of(member_id size, std::uint64_t seed, duration ring_gather) {
+cluster_options options_of(member_id size, std::uint64_t seed, duration ring_coalescing_time) {
   cluster_options options;
   options.member_count = size;
   options.seed = seed;
-  options.ring_gather = ring_gather;
+  options.ring_coalescing_time = ring_coalescing_time;
   return options;
 }
 
 }  // namespace
 
-crowd::crowd(member_id size, std::uint64_t seed, duration ring_gather)
-    : all(options_of(size, seed, ring_gather)), random_(seed) {
+crowd::crowd(member_id size, std::uint64_t seed, duration ring_coalescing_time)
+    : all(options_of(size, seed, ring_coalescing_time)), random_(seed) {
   all.start_formed();
   all.watch(*this);
 }
@@ -49,16 +49,16 @@ bool crowd::views_agree() const {
 bool crowd::rings_agree() const {
   std::uint64_t ring = 0;
   for (member_id which = 1; which <= all.size(); ++which)
-    if (all.running(which)) ring += share_of(*all.at(which).life().self());
+    if (all.running(which)) ring += share_of(*all.at(which).lifecycle().self());
   for (member_id which = 1; which <= all.size(); ++which)
     if (all.running(which) && all.at(which).published().ring != ring) return false;
   return views_agree();
 }
 
 void crowd::on_event(member_id, const swim::member_changed& what) {
-  const member_id subject = id_of_name(what.subject->name());
-  if (what.kind == event_kind::failed && all.running(subject) &&
-      all.at(subject).machine().self()->epoch == what.subject->epoch)
+  const member_id target = id_of_name(what.record->name());
+  if (what.kind == event_kind::failed && all.running(target) &&
+      all.at(target).machine().self()->epoch == what.record->epoch)
     ++counted.false_failures;
 }
 
@@ -76,7 +76,7 @@ void crowd::roll(double rate, duration time, unsigned crash_every) {
       // The rollout has come round to a member that is not back yet.
     } else if (crash_every != 0 && count % crash_every == 0) {
       restarting_.insert(last_rolled_);
-      all.stop(last_rolled_, presence::refusing);
+      all.stop(last_rolled_, presence::port_closed);
     } else {
       leave(last_rolled_, true);
     }

@@ -16,8 +16,10 @@ namespace lifering::sim {
 
 class crowd final : observer {
  public:
-  /// Begins with a formed cluster. A member publishes its rings at most once in `ring_gather`.
-  crowd(member_id size, std::uint64_t seed, duration ring_gather = extension::ring_gather());
+  /// Begins with a formed cluster. A member publishes its rings at most once in
+  /// `ring_coalescing_time`.
+  crowd(member_id size, std::uint64_t seed,
+        duration ring_coalescing_time = extension::ring_coalescing_time());
 
   sim::cluster all;
 

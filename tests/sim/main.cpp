@@ -27,7 +27,7 @@ using programs::usage_error;
 
 struct command_line {
   std::string command;
-  std::string subject;
+  std::string path;
   std::uint64_t seed = 1;
   std::uint64_t first = 0;
   std::uint64_t last = 0;
@@ -74,12 +74,12 @@ std::optional<command_line> parse_command_line(int argc, char** argv) {
   if (operands->words.size() != 2 || !operands->rest.empty())
     throw usage_error{"a command and one scenario are needed"};
   to.command = operands->words[0];
-  to.subject = operands->words[1];
+  to.path = operands->words[1];
   return to;
 }
 
 scenario load(const command_line& given) {
-  scenario loaded = load_scenario(given.subject);
+  scenario loaded = load_scenario(given.path);
   if (given.masked.empty()) return loaded;
   if (!loaded.random) throw usage_error{"only a random scenario has faults to mask"};
   if (const auto unknown = unknown_fault(given.masked); !unknown.empty()) {

@@ -20,7 +20,7 @@ cluster_options options_of(const scenario& given, std::uint64_t seed) {
 std::string plural_of(kind what) {
   switch (what) {
     case kind::crash:
-    case kind::vanish:
+    case kind::power_off:
       return "crashes";
     case kind::cut:
       return "cuts";
@@ -33,7 +33,7 @@ std::string plural_of(kind what) {
       return "member_losses";
     case kind::pause:
       return "pauses";
-    case kind::jerk:
+    case kind::stutter:
       return "jerks";
     case kind::block:
       return "blocks";
@@ -45,7 +45,7 @@ std::string plural_of(kind what) {
       return "broadcasts";
     case kind::drain:
       return "drains";
-    case kind::ready:
+    case kind::uncordon:
       return "readies";
     default:
       return "other_changes";
@@ -55,8 +55,9 @@ std::string plural_of(kind what) {
 }  // namespace
 
 bool result::passed() const {
-  return violation_count == 0 && std::all_of(expectations.begin(), expectations.end(),
-                                             [](const verdict& item) { return item.met; });
+  return violation_count == 0 &&
+         std::all_of(expectations.begin(), expectations.end(),
+                     [](const expectation_result& item) { return item.met; });
 }
 
 simulation::simulation(const scenario& given, std::uint64_t seed)
@@ -118,8 +119,8 @@ void simulation::begin() {
   }
 }
 
-void simulation::start(member_id which, bool moved, misconfiguration mistake) {
-  cluster_.start(which, moved, mistake);
+void simulation::start(member_id which, bool moved, misconfiguration misconfig) {
+  cluster_.start(which, moved, misconfig);
   if (scenario_.serving_when_joined.contains(which)) cluster_.serve_when_joined(which);
 }
 
@@ -139,35 +140,36 @@ void simulation::perform(const scenario_action& what) {
 }
 
 void simulation::perform_on(const scenario_action& what, member_id which) {
-  // The member to forget has usually stopped.
-  if (what.what == kind::forget) return forget(what.other, which);
+  // The target of a force-leave has usually stopped.
+  if (what.what == kind::force_leave) return force_leave(what.other, which);
   const bool runs = cluster_.running(which);
   // Restarting a running member or crashing a stopped one has no effect.
   const bool starts = what.what == kind::restart || what.what == kind::start;
   if (runs == starts) return;
   tally_.add(plural_of(what.what));
-  if (what.disturbs() && what.what != kind::crash && what.what != kind::vanish)
+  if (what.disturbs() && what.what != kind::crash && what.what != kind::power_off)
     guarantees_.on_command();
   swim::update_command change{};
   switch (what.what) {
     case kind::crash:
-    case kind::vanish:
+    case kind::power_off:
       history_.crashed(which, cluster_.at(which).machine().self()->epoch);
-      return cluster_.stop(which, what.what == kind::crash ? presence::refusing : presence::silent);
+      return cluster_.stop(
+          which, what.what == kind::crash ? presence::port_closed : presence::unreachable);
     case kind::loss_in:
     case kind::loss_out:
       return set_loss(what, which);
     case kind::pause:
       return cluster_.pause(which, *what.length);
-    case kind::jerk:
-      return cluster_.jerk(which, what.awake, what.asleep, *what.length);
+    case kind::stutter:
+      return cluster_.stutter(which, what.awake, what.asleep, *what.length);
     case kind::throttle:
       return cluster_.throttle(which, what.awake, what.awake + what.asleep, *what.length);
     case kind::block:
       return cluster_.block(which, *what.length);
     case kind::start:
     case kind::restart:
-      return start(which, what.flag, what.mistake);
+      return start(which, what.flag, what.misconfig);
     case kind::readdress:
       cluster_.faults.disturb(cluster_.world.now(), which);
       return cluster_.readdress(which, !what.flag);
@@ -181,13 +183,13 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
     case kind::metadata:
       change.metadata = what.text;
       return cluster_.update(which, std::move(change));
-    case kind::ready:
+    case kind::uncordon:
       return cluster_.set_phase(which, member_phase::serving);
     case kind::drain:
       return cluster_.set_phase(which, member_phase::draining);
     case kind::broadcast:
       return cluster_.broadcast(which, what.text);
-    case kind::forget:
+    case kind::force_leave:
     case kind::cut:
     case kind::refuse:
     case kind::unroute:
@@ -197,13 +199,13 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
   }
 }
 
-void simulation::forget(const member_set& by, member_id which) {
+void simulation::force_leave(const member_set& by, member_id which) {
   guarantees_.on_command();
   for (const member_id holder : by.members(scenario_.member_count)) {
     const auto held = views_.of(holder, which);
     if (held && (held->state == member_state::failed || held->state == member_state::suspect))
       tally_.add("forgets");
-    cluster_.forget(holder, which);
+    cluster_.force_leave(holder, which);
   }
 }
 
@@ -211,7 +213,7 @@ void simulation::cut(const scenario_action& what) {
   tally_.add(plural_of(what.what));
   auto& faults = cluster_.faults;
   const passage instead = what.what == kind::cut      ? passage::dropped
-                          : what.what == kind::refuse ? passage::refused
+                          : what.what == kind::refuse ? passage::rejected
                                                       : passage::no_route;
   const auto one_way = [&](const member_set& from, const member_set& to) {
     return faults.cut(cluster_.world.now(), from, to, what.protocol, instead);

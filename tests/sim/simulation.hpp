@@ -46,7 +46,7 @@ struct result {
   distribution bytes_per_s;
   std::uint64_t largest_datagram = 0;
   double disagreement_s = 0;
-  std::vector<verdict> expectations;
+  std::vector<expectation_result> expectations;
   std::vector<violation> violations;
   std::uint64_t violation_count = 0;
 
@@ -70,10 +70,10 @@ class simulation {
 
  private:
   void begin();
-  void start(member_id which, bool moved = false, misconfiguration mistake = {});
+  void start(member_id which, bool moved = false, misconfiguration misconfig = {});
   void perform(const scenario_action& what);
   void perform_on(const scenario_action& what, member_id which);
-  void forget(const member_set& by, member_id which);
+  void force_leave(const member_set& by, member_id which);
   void cut(const scenario_action& what);
   void set_loss(const scenario_action& what, member_id which);
   std::vector<base::duration> disturbances() const;

@@ -131,11 +131,11 @@ class sweeper {
     while ((end = item.unread.find('\n')) != std::string::npos) {
       const std::string line = item.unread.substr(0, end);
       item.unread.erase(0, end + 1);
-      understand(item, line);
+      parse_line(item, line);
     }
   }
 
-  void understand(worker& item, const std::string& line) {
+  void parse_line(worker& item, const std::string& line) {
     std::istringstream words(line);
     std::string word;
     words >> word;
@@ -208,7 +208,7 @@ sweep_result run_sweep(const scenario& given, const sweep_options& options) {
   return sweeper(given, options).run();
 }
 
-std::string unseen(const sweep_result& of, const random_part& drawn) {
+std::string unseen(const sweep_result& of, const random_options& drawn) {
   const auto masked = [&](std::string_view fault) {
     return std::find(drawn.masked.begin(), drawn.masked.end(), fault) != drawn.masked.end();
   };
@@ -221,15 +221,15 @@ std::string unseen(const sweep_result& of, const random_part& drawn) {
       {"crashes", "crash"},
       {"restarts", ""},
       {"pauses", "pause"},
-      {"jerks", "jerk"},
-      {"late_wakes", "jerk"},
+      {"jerks", "stutter"},
+      {"late_wakes", "stutter"},
       {"blocks", "block"},
       {"leaves", "leave"},
       {"member_losses", "member_loss"},
       {"broadcasts", "broadcast"},
       {"drains", "drain"},
-      {"readies", "ready"},
-      {"forgets", "forget"},
+      {"readies", "uncordon"},
+      {"forgets", "force-leave"},
       {"suspicions_raised", ""},
       {"suspicions_confirmed", ""},
       {"refutations", ""},

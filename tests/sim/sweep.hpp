@@ -1,4 +1,4 @@
-// Many seeds of one scenario, each a run of its own, in as many processes as wanted. A process that
+// Many seeds of one scenario, each a separate run, in as many processes as wanted. A process that
 // dies fails only its current seed, whose replay command is printed.
 #pragma once
 
@@ -33,6 +33,6 @@ struct sweep_result {
 sweep_result run_sweep(const scenario& given, const sweep_options& options);
 
 /// The counters that a sweep of random scenarios must have seen, and didn't.
-std::string unseen(const sweep_result& of, const random_part& drawn);
+std::string unseen(const sweep_result& of, const random_options& drawn);
 
 }  // namespace lifering::sim

@@ -9,7 +9,9 @@
 using namespace ring_test;
 namespace compat = lifering::compat;
 
-TEST_CASE("a reader of a foreign ring sees whole states while it is replaced", "[stress][compat]") {
+TEST_CASE(
+    "readers of a ring with a compatible placement see only consistent states while it changes",
+    "[stress][compat]") {
   for (const char* text : {"nginx", "haproxy:number=name", "envoy_ring:min=64,max=64",
                            "maglev:size=101", "redis_slots"}) {
     hash_ring ring = ring_of(compat::parse(text), address_nodes(5));

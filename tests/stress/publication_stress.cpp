@@ -162,14 +162,15 @@ constexpr std::uint64_t publications = 200'000;
 
 }  // namespace
 
-TEST_CASE("no reader ever sees a freed state", "[ring][stress]") {
+TEST_CASE("no reader sees a freed state while a writer publishes continuously", "[ring][stress]") {
   const outcome seen = run<publication_rules>(publications);
   CHECK(seen.invalid_reads == 0);
   CHECK(seen.reads > 0);
   CHECK(seen.most_retired <= max_retired);
 }
 
-TEST_CASE("no reader sees a freed state, however late it pins", "[ring][stress]") {
+TEST_CASE("no reader sees a freed state, even if it is delayed before it sets its hazard pointer",
+          "[ring][stress]") {
   const outcome seen = run<with_delays>(publications);
   CHECK(seen.invalid_reads == 0);
   CHECK(seen.most_retired <= max_retired);
@@ -191,7 +192,7 @@ TEST_CASE("without the writer's scan of hazard pointers, a reader sees a freed s
   CHECK(run<without_scan>(100'000'000).invalid_reads > 0);
 }
 
-TEST_CASE("a reader that sleeps for ever pins one state and holds up nobody", "[ring][stress]") {
+TEST_CASE("a stalled reader pins only one state, and doesn't block the writer", "[ring][stress]") {
   canary_pool pool;
   publication<canary> published{pool.make(0)};
   const auto pin = published.acquire();
@@ -209,7 +210,7 @@ TEST_CASE("a reader that sleeps for ever pins one state and holds up nobody", "[
   CHECK(pool.alive() == 1);
 }
 
-TEST_CASE("threads that come and go leave no hazard pointers behind", "[ring][stress]") {
+TEST_CASE("the hazard pointer of a thread that has exited is reused", "[ring][stress]") {
   canary_pool pool;
   publication<canary> published{pool.make(0)};
   std::set<const hazard_pointer*> used;
@@ -227,8 +228,7 @@ TEST_CASE("threads that come and go leave no hazard pointers behind", "[ring][st
   CHECK(!published.is_pinned());
 }
 
-TEST_CASE("a thread that ends while its view lives on elsewhere leaves the view pinned",
-          "[ring][stress]") {
+TEST_CASE("a view stays pinned after the thread that acquired it has exited", "[ring][stress]") {
   canary_pool pool;
   publication<canary> published{pool.make(0)};
   publication<canary>::pin pin{};

@@ -35,7 +35,8 @@ placement_options small_slots() {
   return options;
 }
 
-// Whether the answers of a view agree with each other, as they must if they come from one state.
+// Whether the lookup results of a view agree with each other, as they must if they come from one
+// state.
 bool is_consistent(const lifering::ring_view& view) {
   const auto nodes = view.nodes();
   if (nodes.empty()) {
@@ -59,7 +60,7 @@ void run(const placement_options& placement) {
   ring.add({"stays"});
   std::atomic<int> writing{writers_count};
   std::atomic<int> inconsistent{0};
-  std::atomic<int> went_back{0};
+  std::atomic<int> version_regressions{0};
   {
     std::vector<std::jthread> threads;
     for (int w = 0; w < writers_count; ++w) {
@@ -80,7 +81,7 @@ void run(const placement_options& placement) {
         do {
           const auto view = ring.view();
           inconsistent += is_consistent(view) ? 0 : 1;
-          went_back += view.version() < last ? 1 : 0;
+          version_regressions += view.version() < last ? 1 : 0;
           last = view.version();
           std::this_thread::yield();  // A hundred readers would leave the writers no core.
         } while (writing.load() > 0);
@@ -88,7 +89,7 @@ void run(const placement_options& placement) {
     }
   }
   CHECK(inconsistent == 0);
-  CHECK(went_back == 0);
+  CHECK(version_regressions == 0);
   // Every change was published once, and the final ring equals one built from the same nodes.
   CHECK(ring.view().version() == 1U + writers_count * (3 * changes_each + 1));
   std::vector<ring_node> expected{{"stays"}};
@@ -103,19 +104,21 @@ void run(const placement_options& placement) {
 
 }  // namespace
 
-TEST_CASE("a hundred readers beside a hundred writers see whole states only: points",
+TEST_CASE("with 100 concurrent writers, 100 readers of a ring of points see only consistent states",
           "[ring][stress]") {
   placement_options few = placement_options::classic();
   few.vnodes = 20;
   run(few);
 }
 
-TEST_CASE("a hundred readers beside a hundred writers see whole states only: segments",
-          "[ring][stress]") {
+TEST_CASE(
+    "with 100 concurrent writers, 100 readers of a ring of segments see only consistent states",
+    "[ring][stress]") {
   run(small_slots());
 }
 
-TEST_CASE("a view may be released by another thread than the one that took it", "[ring][stress]") {
+TEST_CASE("a view can be released by a thread other than the one that acquired it",
+          "[ring][stress]") {
   hash_ring ring{small_slots()};
   ring.assign({{"a"}});
   std::thread{[view = ring.view()] { CHECK(view.owner("key")->name == "a"); }}.join();
@@ -123,8 +126,7 @@ TEST_CASE("a view may be released by another thread than the one that took it", 
   CHECK(ring.owner("key") == "b");
 }
 
-TEST_CASE("snapshots are kept and dropped by many threads while the ring changes",
-          "[ring][stress]") {
+TEST_CASE("many threads can keep and release snapshots while the ring changes", "[ring][stress]") {
   hash_ring ring{small_slots()};
   std::atomic<bool> stop{false};
   std::atomic<int> impossible{0};
@@ -147,7 +149,7 @@ TEST_CASE("snapshots are kept and dropped by many threads while the ring changes
   CHECK(impossible == 0);
 }
 
-TEST_CASE("a forked child may read the ring, change it and end it, whatever threads it left behind",
+TEST_CASE("a forked child can read, change and destroy a ring while a parent thread holds a view",
           "[ring][stress]") {
   auto ring = std::make_unique<hash_ring>(lifering::placement_options::classic());
   ring->assign({{"a"}, {"b"}});
@@ -166,12 +168,12 @@ TEST_CASE("a forked child may read the ring, change it and end it, whatever thre
   if (child == 0) {
     // No test macros here: the parent alone reports.
     ring->remove("a");
-    bool fine = ring->owner("key") == "b" && view->nodes().size() == 2;
+    bool is_correct = ring->owner("key") == "b" && view->nodes().size() == 2;
     view.reset();
     ring->add({"c"});
-    fine = fine && ring->size() == 2;
+    is_correct = is_correct && ring->size() == 2;
     ring.reset();
-    _exit(fine ? 0 : 1);
+    _exit(is_correct ? 0 : 1);
   }
   int status = -1;
   REQUIRE(waitpid(child, &status, 0) == child);
@@ -184,8 +186,9 @@ TEST_CASE("a forked child may read the ring, change it and end it, whatever thre
   view.reset();
 }
 
-TEST_CASE("the end of a ring waits for a hazard pointer that names its state without a view",
-          "[ring][stress]") {
+TEST_CASE(
+    "a ring's destructor waits for a transient hazard pointer to its state, instead of aborting",
+    "[ring][stress]") {
   struct exposed_snapshot : lifering::ring_snapshot {
     explicit exposed_snapshot(lifering::ring_snapshot from) : ring_snapshot(std::move(from)) {}
     const void* state() const { return state_; }

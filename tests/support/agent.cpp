@@ -25,7 +25,7 @@ std::vector<std::string> command_line(const std::string& name, const agent::word
     result.push_back(word);
   }
   result.insert(result.end(), {name, "--bind", bind});
-  // Most of a sanitized agent's time would go into its ring, which has tests of its own.
+  // Most of a sanitized agent's time would go into its ring, which has its own tests.
   const auto is_placement = [](const std::string& word) { return word.starts_with("--placement"); };
   if (is_sanitized && std::ranges::none_of(more, is_placement)) result.push_back("--segments=12");
   for (const auto& seed : seeds) {
@@ -36,12 +36,12 @@ std::vector<std::string> command_line(const std::string& name, const agent::word
   return result;
 }
 
-bool is_answer(const std::string& line) {
+bool is_response(const std::string& line) {
   return !line.starts_with("{\"event\":");
 }
 
 bool is_event(const std::string& line, const std::string& kind, const std::string& member) {
-  if (is_answer(line)) return false;
+  if (is_response(line)) return false;
   const json event = json::parse(line);
   return event["event"].text() == kind && event["member"]["name"].text() == member;
 }
@@ -72,25 +72,25 @@ agent::agent(const std::string& name, const words& seeds, const words& more,
     ready = process_->wait_for_line(is_ready, agent_patience);
     return ready || !is_taken();
   });
-  if (!ready) throw std::runtime_error(name + " is not ready; it said: " + process_->errors());
+  if (!ready) throw std::runtime_error(name + " is not ready; stderr:  " + process_->errors());
   address_ = json::parse(*ready)["address"].text();
 }
 
-json agent::ask(const std::string& command) {
+json agent::run_command(const std::string& command) {
   const std::size_t before = line_count();
   process_->write(command + '\n');
-  const auto answer = process_->wait_for_line(is_answer, agent_patience, before);
-  if (!answer) {
-    throw std::runtime_error(name_ + " does not answer " + command +
-                             "; it said: " + process_->errors());
+  const auto response = process_->wait_for_line(is_response, agent_patience, before);
+  if (!response) {
+    throw std::runtime_error(name_ + " does not respond to " + command +
+                             "; stderr: " + process_->errors());
   }
-  return json::parse(*answer);
+  return json::parse(*response);
 }
 
 std::map<std::string, double> agent::epochs() {
   std::map<std::string, double> result;
-  const json answer = ask("members");
-  for (const json& each : answer["members"].items())
+  const json response = run_command("members");
+  for (const json& each : response["members"].items())
     result.emplace(each["name"].text(), each["epoch"].number());
   return result;
 }
@@ -99,16 +99,17 @@ json agent::wait_for_event(const std::string& kind, const std::string& member, s
   const auto line = process_->wait_for_line(
       [&](const std::string& each) { return is_event(each, kind, member); }, agent_patience, since);
   if (line) return json::parse(*line);
-  std::string story;
+  std::string events;
   for (const auto& each : process_->lines())
-    story += "\n  " + each;
-  throw std::runtime_error(name_ + " never said: " + kind + ' ' + member + "; it said:" + story);
+    events += "\n  " + each;
+  throw std::runtime_error(name_ + " never reported:  " + kind + ' ' + member +
+                           "; stdout:" + events);
 }
 
-agent::words agent::story_of(const std::string& member) {
+agent::words agent::events_of(const std::string& member) {
   words kinds;
   for (const auto& line : process_->lines()) {
-    if (is_answer(line)) continue;
+    if (is_response(line)) continue;
     const json event = json::parse(line);
     if (event.has("member") && event["member"]["name"].text() == member) {
       kinds.push_back(event["event"].text());
@@ -118,15 +119,15 @@ agent::words agent::story_of(const std::string& member) {
 }
 
 agent::words agent::changes_of(const std::string& member) {
-  auto story = story_of(member);
-  std::erase_if(story, is_suspicion);
-  return story;
+  auto events = events_of(member);
+  std::erase_if(events, is_suspicion);
+  return events;
 }
 
 std::map<std::string, agent::words> agent::all_changes() {
   std::map<std::string, words> all;
   for (const auto& line : process_->lines()) {
-    if (is_answer(line)) continue;
+    if (is_response(line)) continue;
     const json event = json::parse(line);
     if (!event.has("member") || is_suspicion(event["event"].text())) continue;
     all[event["member"]["name"].text()].push_back(event["event"].text());
@@ -150,7 +151,8 @@ int agent::exit_code() {
   const auto code = process_->wait(agent_patience);
   if (!code) throw std::runtime_error(name_ + " does not end");
   // Most likely a sanitizer's report, which explains the failed check.
-  if (*code > 2 && *code <= 128) std::cerr << name_ << " said: " << process_->errors() << '\n';
+  if (*code > 2 && *code <= 128)
+    std::cerr << name_ << " wrote to stderr: " << process_->errors() << '\n';
   return *code;
 }
 
@@ -182,7 +184,7 @@ void await_agreement(const agents& all, std::size_t count) {
     report += '\n' + each->name() + " has the ring " + each->fingerprint() + " and knows";
     for (const auto& [name, epoch] : each->epochs())
       report += ' ' + name + '@' + std::to_string(static_cast<std::uint64_t>(epoch));
-    report += '\n' + each->own().errors();
+    report += '\n' + each->child().errors();
   }
   throw std::runtime_error(report);
 }

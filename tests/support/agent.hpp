@@ -33,29 +33,29 @@ class agent {
 
   const std::string& name() const { return name_; }
   const std::string& address() const { return address_; }
-  process& own() { return *process_; }
+  process& child() { return *process_; }
 
-  /// The answer to one command.
-  json ask(const std::string& command);
+  /// Sends one command, and returns its response.
+  json run_command(const std::string& command);
 
   /// One of its counters or gauges.
-  double stat(const std::string& name) { return ask("stats")["stats"][name].number(); }
+  double stat(const std::string& name) { return run_command("stats")["stats"][name].number(); }
 
-  std::string fingerprint() { return ask("fingerprint")["fingerprint"].text(); }
-  std::size_t member_count() { return ask("members")["members"].size(); }
+  std::string fingerprint() { return run_command("fingerprint")["fingerprint"].text(); }
+  std::size_t member_count() { return run_command("members")["members"].size(); }
 
   /// The epoch of each member that the agent sees, by name.
   std::map<std::string, double> epochs();
 
-  std::string owner(const std::string& key) { return ask("owner " + key)["owner"].text(); }
+  std::string owner(const std::string& key) { return run_command("owner " + key)["owner"].text(); }
 
   /// Waits for an event about a member after the first `since` lines; throws if none comes.
   json wait_for_event(const std::string& kind, const std::string& member, std::size_t since = 0);
 
   /// The kinds of all events about a member so far, in order.
-  words story_of(const std::string& member);
+  words events_of(const std::string& member);
 
-  /// As story_of(), without suspicions, which a busy machine may cause and which move no key.
+  /// As events_of(), without suspicions, which a busy machine may cause and which move no key.
   words changes_of(const std::string& member);
 
   /// changes_of() for every member that had an event.

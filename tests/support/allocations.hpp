@@ -1,4 +1,4 @@
-// Counts what each thread takes from the heap, and can let it find none. It replaces operator new,
+// Counts each thread's heap allocations, and can make them fail. It replaces operator new,
 // so only one source file of a program may include it.
 #pragma once
 

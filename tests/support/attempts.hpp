@@ -7,7 +7,7 @@ namespace lifering_test {
 
 /// Runs `attempt`, which returns the time that it has measured, until that is below the bound, and
 /// five times at most. Load on the machine may spoil one attempt, but a defect spoils all.
-bool is_once_quicker_than(std::chrono::steady_clock::duration bound, auto attempt) {
+bool best_time_is_below(std::chrono::steady_clock::duration bound, auto attempt) {
   for (int attempts = 0; attempts < 5; ++attempts) {
     if (attempt() < bound) return true;
   }

@@ -1,4 +1,4 @@
-// The main of every test program, in a file of its own because Catch2 version 2 puts its whole
+// The main of every test program, in a separate file because Catch2 version 2 puts its whole
 // implementation here.
 #define CATCH_CONFIG_RUNNER
 #include "support/catch.hpp"

@@ -1,4 +1,4 @@
-// Freezes a member as SIGSTOP would: its port stays open, and nothing answers there.
+// Freezes a member as SIGSTOP would: its port stays open, and nothing responds there.
 #pragma once
 
 #include <future>

@@ -13,7 +13,7 @@
 
 namespace lifering_test {
 
-/// A JSON value, which is cheap to copy. Asking for a key, an item or a type that it doesn't have
+/// A JSON value, which is cheap to copy. Accessing a key, an item or a type that it doesn't have
 /// throws an std::exception, which fails the test.
 class json {
  public:
@@ -37,8 +37,8 @@ class json {
   std::vector<json> items() const;
 
  private:
-  /// The value `part` inside `whole`. It keeps the whole document alive.
-  json(const json& whole, const nlohmann::json& part) : value_(whole.value_, &part) {}
+  /// The value `inner` inside `whole`. It keeps the whole document alive.
+  json(const json& whole, const nlohmann::json& inner) : value_(whole.value_, &inner) {}
 
   std::shared_ptr<const nlohmann::json> value_;
 };

@@ -22,7 +22,7 @@ inline std::string new_key() {
 struct key_file : scratch_file {
   explicit key_file(const std::string& key = new_key()) : scratch_file(key + '\n') {}
 
-  /// The words of an agent that holds it and hears nobody who doesn't.
+  /// The arguments for an agent that uses this key and requires encryption.
   agent::words required() const { return {"--key-file", path(), "--encryption", "require"}; }
 };
 

@@ -1,4 +1,4 @@
-// A name server on loopback that answers from a table: A, AAAA and SRV records over UDP.
+// A name server on loopback that responds from a table: A, AAAA and SRV records over UDP.
 #pragma once
 
 #include <arpa/inet.h>
@@ -22,7 +22,7 @@
 
 namespace lifering_test {
 
-/// Answers on a thread of its own until it is destroyed. The table may be changed at any time.
+/// Responds on a dedicated thread until it is destroyed. The table may be changed at any time.
 class name_server {
  public:
   /// Port 0 lets the system choose.
@@ -43,7 +43,7 @@ class name_server {
     thread_ = std::thread([this] { serve(); });
   }
   ~name_server() {
-    over_ = true;
+    is_stopping_ = true;
     thread_.join();
     ::close(socket_);
   }
@@ -71,10 +71,10 @@ class name_server {
     records_.clear();
   }
 
-  /// Chooses between NXDOMAIN and no answer for names that aren't in the table.
-  void be_mute(bool mute) { mute_ = mute; }
+  /// If set, a query for a name that isn't in the table gets no response instead of NXDOMAIN.
+  void drop_unknown_names(bool drops) { drops_unknown_names_ = drops; }
 
-  int questions() const { return questions_; }
+  int query_count() const { return query_count_; }
 
  private:
   static constexpr unsigned type_a = 1;
@@ -102,53 +102,53 @@ class name_server {
   }
 
   void serve() {
-    while (!over_) {
-      std::array<char, 1500> question{};
+    while (!is_stopping_) {
+      std::array<char, 1500> query{};
       sockaddr_in from{};
       socklen_t size = sizeof from;
       auto* address = reinterpret_cast<sockaddr*>(&from);
-      const auto length = ::recvfrom(socket_, question.data(), question.size(), 0, address, &size);
+      const auto length = ::recvfrom(socket_, query.data(), query.size(), 0, address, &size);
       if (length < 17) continue;
-      ++questions_;
-      const auto reply = answer({question.data(), static_cast<std::size_t>(length)});
-      if (!reply.empty()) ::sendto(socket_, reply.data(), reply.size(), 0, address, size);
+      ++query_count_;
+      const auto response = response_to({query.data(), static_cast<std::size_t>(length)});
+      if (!response.empty()) ::sendto(socket_, response.data(), response.size(), 0, address, size);
     }
   }
 
-  /// One question, without compression, as stub resolvers ask it (RFC 1035, 4.1).
-  std::string answer(std::string_view question) {
+  /// The query has one question, without compression, as stub resolvers send it (RFC 1035, 4.1).
+  std::string response_to(std::string_view query) {
     constexpr std::size_t header = 12;
-    const auto end = question.find('\0', header);
-    if (end == std::string_view::npos || question.size() < end + 5) return {};
-    const std::string name(question.substr(header, end + 1 - header));
-    const unsigned type = static_cast<unsigned char>(question[end + 2]);
-    const auto asked = question.substr(header, end + 5 - header);
+    const auto end = query.find('\0', header);
+    if (end == std::string_view::npos || query.size() < end + 5) return {};
+    const std::string name(query.substr(header, end + 1 - header));
+    const unsigned type = static_cast<unsigned char>(query[end + 2]);
+    const auto question = query.substr(header, end + 5 - header);
     const std::lock_guard lock(mutex_);
     const auto found = records_.find({name, type});
     const auto count = found == records_.end() ? 0 : found->second.size();
     const auto any = records_.lower_bound({name, 0});
     const bool is_known = any != records_.end() && any->first.first == name;
-    if (!is_known && mute_) return {};
-    std::string reply(question.substr(0, 2));
-    // A recursive answer; 3: no such name.
-    reply += number(is_known ? 0x8180 : 0x8183) + number(1) + number(static_cast<unsigned>(count)) +
-             number(0) + number(0);
-    reply += asked;
+    if (!is_known && drops_unknown_names_) return {};
+    std::string response(query.substr(0, 2));
+    // A recursive response; 3: no such name.
+    response += number(is_known ? 0x8180 : 0x8183) + number(1) +
+                number(static_cast<unsigned>(count)) + number(0) + number(0);
+    response += question;
     for (std::size_t i = 0; i < count; ++i) {
       const auto& data = found->second[i];
-      reply += number(0xc000 | header) + number(type) + number(1) + number(0) + number(60) +
-               number(static_cast<unsigned>(data.size())) + data;
+      response += number(0xc000 | header) + number(type) + number(1) + number(0) + number(60) +
+                  number(static_cast<unsigned>(data.size())) + data;
     }
-    return reply;
+    return response;
   }
 
   int socket_;
   std::uint16_t port_ = 0;
   std::mutex mutex_;
   std::map<std::pair<std::string, unsigned>, std::vector<std::string>> records_;
-  std::atomic<bool> over_{false};
-  std::atomic<bool> mute_{false};
-  std::atomic<int> questions_{0};
+  std::atomic<bool> is_stopping_{false};
+  std::atomic<bool> drops_unknown_names_{false};
+  std::atomic<int> query_count_{0};
   std::thread thread_;
 };
 

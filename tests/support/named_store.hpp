@@ -41,7 +41,7 @@ inline lifering::etcd_options etcd_options_of(const std::string& endpoints) {
 }
 #endif
 
-/// `address` is "file:FOLDER", "postgres:CONNECTION", "kubernetes:FOLDER_OF_THE_SERVICE_ACCOUNT"
+/// `address` is "file:DIRECTORY", "postgres:CONNECTION", "kubernetes:SERVICE_ACCOUNT_DIRECTORY"
 /// with the server in the environment, as in a pod, or "etcd:URL,URL...". Other options are
 /// taken from the variables of the environment that this file names.
 inline std::shared_ptr<lifering::lease_store> named_store(const std::string& address) {

@@ -47,7 +47,7 @@ def make_bridge():
 
 
 class Host:
-    """A network of its own with one address. Its `eth0` is plugged into the bridge `hub`, where its port is named `link`."""
+    """A separate network namespace with one address. Its `eth0` is plugged into the bridge `hub`, where its port is named `link`."""
 
     def __init__(self, number, ip):
         """No two hosts have the same number. One may get the address of another that has been removed."""
@@ -65,7 +65,7 @@ class Host:
         return run(" ".join(self.inside(command)), text)
 
     def unplug(self):
-        """Nothing answers for the host from now on, not even with an error."""
+        """Makes the host unreachable: nothing responds for it, not even with an error."""
         run(f"ip link set {self.link} down")
 
     def remove(self):
@@ -82,7 +82,7 @@ class Host:
 
 
 def serve_names(addresses_of, delay=lambda: 0):
-    """Answers DNS at NODE after delay() seconds. addresses_of(name) is a list of IPv4 addresses, or None if there is no such name."""
+    """Responds to DNS queries at NODE after delay() seconds. addresses_of(name) is a list of IPv4 addresses, or None if there is no such name."""
     server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     server.bind((NODE, 53))
 
@@ -94,10 +94,10 @@ def serve_names(addresses_of, delay=lambda: 0):
                 labels.append(query[at + 1:at + 1 + query[at]].decode().lower())
                 at += 1 + query[at]
             question, found = query[12:at + 5], addresses_of(".".join(labels))
-            rows = found[:25] if found and question[-4:-2] == b"\0\1" else []  # More would not fit into a datagram.
-            answer = query[:2] + struct.pack("!5H", 0x8183 if found is None else 0x8180, 1, len(rows), 0, 0) + question + b"".join(
-                struct.pack("!3HIH", 0xc00c, 1, 1, 5, 4) + socket.inet_aton(ip) for ip in rows)
-            timer = threading.Timer(delay(), server.sendto, (answer, client))
+            records = found[:25] if found and question[-4:-2] == b"\0\1" else []  # More would not fit into a datagram.
+            response = query[:2] + struct.pack("!5H", 0x8183 if found is None else 0x8180, 1, len(records), 0, 0) + question + b"".join(
+                struct.pack("!3HIH", 0xc00c, 1, 1, 5, 4) + socket.inet_aton(ip) for ip in records)
+            timer = threading.Timer(delay(), server.sendto, (response, client))
             timer.daemon = True
             timer.start()
 

@@ -8,7 +8,7 @@
 namespace lifering_test {
 
 /// An address that no other test uses. A port that is free on it therefore stays free, for a
-/// restart or as a place where nobody answers.
+/// restart or as a place where nobody listens.
 inline std::string own_host() {
 #if defined(__linux__)
   const auto number = static_cast<unsigned>(::getpid());  // 127/8 is loopback as a whole.

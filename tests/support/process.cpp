@@ -126,12 +126,12 @@ const std::string& process::errors() {
 }
 
 std::optional<std::string> process::wait_for_line(
-    const std::function<bool(const std::string&)>& pleases, std::chrono::milliseconds patience,
+    const std::function<bool(const std::string&)>& matches, std::chrono::milliseconds patience,
     std::size_t from) {
   const auto end = clock::now() + patience;
   for (std::size_t looked = from;;) {
     for (; looked < lines_.size(); ++looked) {
-      if (pleases(lines_[looked])) return lines_[looked];
+      if (matches(lines_[looked])) return lines_[looked];
     }
     if (output_ < 0 || clock::now() > end) return std::nullopt;
     pump(std::chrono::milliseconds(20));
@@ -145,7 +145,7 @@ std::optional<int> process::wait(std::chrono::milliseconds patience) {
     const pid_t ended = ::waitpid(pid_, &status, WNOHANG);
     if (ended == pid_) {
       status_ = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-      // What it said last is still in the pipes.
+      // Its last output is still in the pipes.
       while (output_ >= 0 || error_ >= 0)
         pump(std::chrono::milliseconds(1000));
     } else if (clock::now() > end) {

@@ -1,4 +1,4 @@
-// Programs under test as processes of their own: started, written to, read from, signalled.
+// Runs a program under test as a child process, with access to its input, output and signals.
 #pragma once
 
 #include <sys/types.h>
@@ -38,7 +38,7 @@ class process {
 
   /// Waits for a matching line, starting at line `from`. Returns nothing on timeout or end of
   /// output.
-  std::optional<std::string> wait_for_line(const std::function<bool(const std::string&)>& pleases,
+  std::optional<std::string> wait_for_line(const std::function<bool(const std::string&)>& matches,
                                            std::chrono::milliseconds patience,
                                            std::size_t from = 0);
 

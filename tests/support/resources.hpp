@@ -1,4 +1,4 @@
-// What a process takes of its machine, measured again and again, and whether that grows.
+// Samples a process's memory and file descriptors, to detect growth.
 #pragma once
 
 #include <sys/types.h>

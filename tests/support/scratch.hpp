@@ -1,4 +1,4 @@
-// Temporary folders and files, which are gone with their objects.
+// Temporary directories and files, which their destructors remove.
 #pragma once
 
 #include <cstdlib>
@@ -10,12 +10,13 @@
 
 namespace lifering_test {
 
-struct scratch_folder {
-  scratch_folder() {
-    if (::mkdtemp(path.data()) == nullptr) throw std::runtime_error("can't make a folder in /tmp");
+struct scratch_directory {
+  scratch_directory() {
+    if (::mkdtemp(path.data()) == nullptr)
+      throw std::runtime_error("can't create a directory in /tmp");
   }
-  scratch_folder(const scratch_folder&) = delete;
-  ~scratch_folder() {
+  scratch_directory(const scratch_directory&) = delete;
+  ~scratch_directory() {
     std::error_code ignored;
     std::filesystem::remove_all(path, ignored);
   }
@@ -24,18 +25,18 @@ struct scratch_folder {
   std::string path = "/tmp/lifering-XXXXXX";  ///< Short, as the path of a socket must be.
 };
 
-/// A file in a folder of its own. Only its owner may read it, as is required of a secret.
+/// A file in a separate directory. Only its owner may read it, as is required of a secret.
 struct scratch_file {
   explicit scratch_file(const std::string& content) {
     std::ofstream(path()) << content;
     set_mode(0600);
   }
-  std::string path() const { return folder / "file"; }
+  std::string path() const { return directory / "file"; }
   void set_mode(unsigned mode) const {
     std::filesystem::permissions(path(), static_cast<std::filesystem::perms>(mode));
   }
 
-  const scratch_folder folder;
+  const scratch_directory directory;
 };
 
 /// Empty if the file is missing.

@@ -1,4 +1,4 @@
-"""Real servers for tests and benchmarks. Each lives in a temporary folder, and ends with the ExitStack that it is given.
+"""Real servers for tests and benchmarks. Each lives in a temporary directory, and ends with the ExitStack that it is given.
 
 A constructor ends the process with a line that begins with SKIPPED if its programs are not installed.
 """
@@ -26,7 +26,7 @@ HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
 OPERATIONS = pathlib.Path(__file__).resolve().parents[2] / "examples/deploy"
 
 
-def eventually(condition, describe=lambda: "waited in vain"):
+def eventually(condition, describe=lambda: "timed out"):
     """Returns the first result of the condition that is true."""
     deadline = time.monotonic() + PATIENCE
     while not (result := condition()):
@@ -61,19 +61,19 @@ def freeze(process, is_frozen):
         os.waitid(os.P_PID, process.pid, os.WSTOPPED)
 
 
-def path_with(names, folder, *packages):
-    """A PATH that has these programs. If ours doesn't, the packages of conda-forge are installed into the folder."""
-    folder = os.path.abspath(folder)  # The servers run in another folder.
-    path = f"{os.environ['PATH']}:{folder}/bin"
+def path_with(names, directory, *packages):
+    """A PATH that has these programs. If ours doesn't, the packages of conda-forge are installed into the directory."""
+    directory = os.path.abspath(directory)  # The servers run in another directory.
+    path = f"{os.environ['PATH']}:{directory}/bin"
     missing = lambda: [name for name in names if not shutil.which(name, path=path)]
     if missing() and shutil.which("micromamba"):
-        subprocess.run(["micromamba", "create", "-qy", "-p", folder, "-c", "conda-forge", *packages])
+        subprocess.run(["micromamba", "create", "-qy", "-p", directory, "-c", "conda-forge", *packages])
     if missing():
         sys.exit(f"SKIPPED: not installed, and micromamba can't fetch it: {', '.join(missing())}")
     return path
 
 
-def certify(folder, name, subject, authority=None, ips=()):
+def certify(directory, name, subject, authority=None, ips=()):
     """Makes NAME.key and NAME.crt. Without an authority, the certificate is that of a new one."""
     if not shutil.which("openssl"):
         sys.exit("SKIPPED: openssl is not installed")
@@ -82,7 +82,7 @@ def certify(folder, name, subject, authority=None, ips=()):
         words += f" -CA {authority}.crt -CAkey {authority}.key"
     if ips:
         words += " -addext subjectAltName=" + ",".join(f"DNS:{each}" if each.endswith(".test") else f"IP:{each}" for each in ips)
-    subprocess.run(words.split(), cwd=folder, check=True, stderr=subprocess.DEVNULL)
+    subprocess.run(words.split(), cwd=directory, check=True, stderr=subprocess.DEVNULL)
 
 
 class Relay:
@@ -92,7 +92,7 @@ class Relay:
 
     def __init__(self, cleanup, server, at=("127.0.0.1", 0)):
         self.server, self.is_thawed = server, threading.Event()
-        self.cuts_next_answer = False  # If set, the connection is closed in place of that answer.
+        self.drops_next_response = False  # If set, the connection is closed in place of that response.
         self.freezes_at = None  # If set, the relay freezes when it receives these bytes, and holds them back.
         self.is_thawed.set()
         listener = cleanup.enter_context(socket.create_server(at))
@@ -110,7 +110,7 @@ class Relay:
                 for way in (near, far, False), (far, near, True):
                     threading.Thread(target=self.copy, args=way, daemon=True).start()
 
-    def copy(self, source, sink, is_answer):
+    def copy(self, source, sink, is_response):
         with contextlib.suppress(OSError):
             if sink.family == socket.AF_INET:
                 sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -118,8 +118,8 @@ class Relay:
                 if self.freezes_at is not None and self.freezes_at in data:
                     self.freeze(True)
                 self.is_thawed.wait()
-                if is_answer and self.cuts_next_answer:
-                    self.cuts_next_answer = False
+                if is_response and self.drops_next_response:
+                    self.drops_next_response = False
                     break
                 sink.sendall(data)
             sink.shutdown(socket.SHUT_RDWR)
@@ -135,35 +135,35 @@ def read_manifest(name):
 
 
 class Postgres:
-    """Listens on a Unix socket in its folder, which is also reachable from other network namespaces."""
+    """Listens on a Unix socket in its directory, which is also reachable from other network namespaces."""
 
     def __init__(self, cleanup, *settings):
         initdb = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
         if not initdb:
             sys.exit("SKIPPED: PostgreSQL is not installed")
         self.programs, self.cleanup, self.settings = pathlib.Path(initdb).resolve().parent, cleanup, settings
-        self.folder = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
-        self.as_user = {"cwd": self.folder}
+        self.directory = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
+        self.as_user = {"cwd": self.directory}
         if os.geteuid() == 0:  # PostgreSQL refuses to run as root.
-            shutil.chown(self.folder, "nobody")
+            shutil.chown(self.directory, "nobody")
             self.as_user["user"] = "nobody"
         subprocess.run([self.programs / "initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8",
                         "--no-locale", "data"], stdout=subprocess.DEVNULL, check=True, **self.as_user)
-        self.address = self.address_in(self.folder)
+        self.address = self.address_in(self.directory)
         self.start()
 
     @staticmethod
-    def address_in(folder, port=5432, user="test"):
-        return f"host={folder} port={port} user={user} dbname=postgres"
+    def address_in(directory, port=5432, user="test"):
+        return f"host={directory} port={port} user={user} dbname=postgres"
 
-    def answers_at(self, address):
+    def is_ready_at(self, address):
         return subprocess.call([self.programs / "pg_isready", "-qd", address]) == 0
 
     def start(self):
-        self.process = start(self.cleanup, [self.programs / "postgres", "-D", "data", "-F", "-k", self.folder, "-h", "",
+        self.process = start(self.cleanup, [self.programs / "postgres", "-D", "data", "-F", "-k", self.directory, "-h", "",
                                             "-p", "5432", "--log_min_messages=panic", "--log_min_error_statement=panic",
                                             *self.settings], signal.SIGQUIT, **self.as_user)
-        wait_until(lambda: self.answers_at(self.address), "PostgreSQL runs")
+        wait_until(lambda: self.is_ready_at(self.address), "PostgreSQL runs")
 
     def stop(self):
         self.process.send_signal(signal.SIGINT)
@@ -177,33 +177,33 @@ class Postgres:
         program = shutil.which("pgbouncer", path=os.environ["PATH"] + ":/usr/sbin")
         if not program:
             return None
-        pathlib.Path(self.folder, "users").write_text('"test" ""\n')
-        pathlib.Path(self.folder, "pgbouncer.ini").write_text(
-            f"[databases]\n* = host={self.folder}\n[pgbouncer]\nunix_socket_dir = {self.folder}\nlisten_port = 6432\n"
+        pathlib.Path(self.directory, "users").write_text('"test" ""\n')
+        pathlib.Path(self.directory, "pgbouncer.ini").write_text(
+            f"[databases]\n* = host={self.directory}\n[pgbouncer]\nunix_socket_dir = {self.directory}\nlisten_port = 6432\n"
             "auth_type = trust\nauth_file = users\npool_mode = transaction\ndefault_pool_size = 2\n")
         start(self.cleanup, [program, "-q", "pgbouncer.ini"], **self.as_user)
-        address = self.address_in(self.folder, 6432)
-        wait_until(lambda: self.answers_at(address), "PgBouncer runs")
+        address = self.address_in(self.directory, 6432)
+        wait_until(lambda: self.is_ready_at(address), "PgBouncer runs")
         return address
 
 
 class Etcd:
-    """Three servers, each at a loopback address of its own. With `tls` they want a certificate of the authority ca.crt."""
+    """Three servers, each at a separate loopback address. With `tls` they require a certificate of the authority ca.crt."""
 
     PORT = 12379
 
     def __init__(self, cleanup, programs, tls=False):
-        """`programs` is a folder for the etcd of conda-forge, which is filled if none is on the PATH."""
+        """`programs` is a directory for the etcd of conda-forge, which is filled if none is on the PATH."""
         self.cleanup, self.path = cleanup, path_with(["etcd"], programs, "etcd")
-        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.directory = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         network = f"127.{100 + secrets.randbelow(100)}.{secrets.randbelow(256)}"
         self.ips, self.processes, self.tls, self.token = [f"{network}.{n}" for n in (1, 2, 3)], {}, None, None
         if tls:
-            certify(self.folder, "ca", "/CN=ca")
-            certify(self.folder, "server", "/CN=etcd", "ca", self.ips)
-            certify(self.folder, "client", "/O=shop", "ca")
-            self.tls = ssl.create_default_context(cafile=self.folder / "ca.crt")
-            self.tls.load_cert_chain(self.folder / "client.crt", self.folder / "client.key")
+            certify(self.directory, "ca", "/CN=ca")
+            certify(self.directory, "server", "/CN=etcd", "ca", self.ips)
+            certify(self.directory, "client", "/O=shop", "ca")
+            self.tls = ssl.create_default_context(cafile=self.directory / "ca.crt")
+            self.tls.load_cert_chain(self.directory / "client.crt", self.directory / "client.key")
         self.urls = {ip: f"{'https' if tls else 'http'}://{ip}:{self.PORT}" for ip in self.ips}
         for ip in self.ips:
             self.start(ip)
@@ -217,8 +217,8 @@ class Etcd:
                  f"--initial-cluster {','.join(f'{each}={peer(each)}' for each in self.ips)}")
         if self.tls:
             words += " --client-cert-auth --trusted-ca-file ca.crt --cert-file server.crt --key-file server.key"
-        with open(self.folder / "log", "a") as log:
-            self.processes[ip] = start(self.cleanup, words.split(), cwd=self.folder, env={"PATH": self.path}, stderr=log)
+        with open(self.directory / "log", "a") as log:
+            self.processes[ip] = start(self.cleanup, words.split(), cwd=self.directory, env={"PATH": self.path}, stderr=log)
 
     def kill(self, ip):
         self.processes[ip].kill()
@@ -229,13 +229,13 @@ class Etcd:
             freeze(self.processes[ip], is_frozen)
 
     def call(self, path, body, ip=None):
-        """Returns the answer of the gateway, or None after an error."""
+        """Returns the response of the gateway, or None after an error."""
         where = (ip or self.ips[0], self.PORT)
         connection = http.client.HTTPSConnection(*where, timeout=30, context=self.tls) if self.tls else http.client.HTTPConnection(*where, 30)
         with contextlib.suppress(OSError), contextlib.closing(connection):
             connection.request("POST", "/v3/" + path, json.dumps(body), {"Authorization": self.token} if self.token else {})
-            answer = connection.getresponse()
-            return json.load(answer) if answer.status == 200 else None
+            response = connection.getresponse()
+            return json.load(response) if response.status == 200 else None
 
     def leader(self):
         def leaders():
@@ -269,12 +269,12 @@ class Kubernetes:
     ACCOUNT = "/api/v1/namespaces/default/serviceaccounts"
 
     def __init__(self, cleanup, programs, ip="127.0.0.1"):
-        """`programs` is a folder for the servers of conda-forge, which is filled if they are not on the PATH."""
+        """`programs` is a directory for the servers of conda-forge, which is filled if they are not on the PATH."""
         path = path_with(["etcd", "kube-apiserver", "openssl"], programs, "kubernetes-server", "etcd")
-        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.directory = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         self.ip, self.admin_token = ip, secrets.token_hex()
-        (self.folder / "tokens").write_text(f"{self.admin_token},admin,1,system:masters\n")
-        here = {"cwd": self.folder, "env": {"PATH": path}, "stderr": cleanup.enter_context(open(self.folder / "log", "w"))}
+        (self.directory / "tokens").write_text(f"{self.admin_token},admin,1,system:masters\n")
+        here = {"cwd": self.directory, "env": {"PATH": path}, "stderr": cleanup.enter_context(open(self.directory / "log", "w"))}
         subprocess.run("openssl genrsa -out key 2048".split(), check=True, **here)
         start(cleanup, "etcd --unsafe-no-fsync --listen-client-urls unix://client:0 --advertise-client-urls unix://client:0 "
                        "--listen-peer-urls unix://peer:0".split(), **here)
@@ -290,22 +290,22 @@ class Kubernetes:
                 "--service-account-key-file=key --service-account-signing-key-file=key --service-account-issuer=test").split(),
                 **here)
             wait_until(lambda: server.poll() is not None or self.call("GET", "/readyz")[0] == 200, "kube-apiserver runs")
-        assert server.poll() is None, (self.folder / "log").read_text()[-3000:]
+        assert server.poll() is None, (self.directory / "log").read_text()[-3000:]
         wait_until(lambda: self.call("GET", "/api/v1/namespaces/default")[0] == 200, "the namespace exists")
-        shutil.copy(self.folder / "apiserver.crt", self.folder / "ca.crt")
-        (self.folder / "namespace").write_text("default")
+        shutil.copy(self.directory / "apiserver.crt", self.directory / "ca.crt")
+        (self.directory / "namespace").write_text("default")
         self.environment = {"KUBERNETES_SERVICE_HOST": ip, "KUBERNETES_SERVICE_PORT": str(self.port)}
         self.replace_account()
         self.mount_token()
 
     def call(self, method, path, body=None):
-        """Returns the status and the text of the answer, or 0 if there is none."""
+        """Returns the status and the text of the response, or 0 if there is none."""
         connection = http.client.HTTPSConnection(self.ip, self.port, timeout=30, context=ssl._create_unverified_context())
         try:
             connection.request(method, path, body and json.dumps(body),
                                {"Authorization": f"Bearer {self.admin_token}", "Content-Type": "application/json"})
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+            response = connection.getresponse()
+            return response.status, response.read().decode()
         except OSError:
             return 0, ""
         finally:
@@ -324,9 +324,9 @@ class Kubernetes:
         assert self.call("POST", self.ACCOUNT, {"metadata": {"name": "lifering-leases"}})[0] == 201
 
     def mount_token(self):
-        answer = self.call("POST", f"{self.ACCOUNT}/lifering-leases/token", {"spec": {}})[1]
-        (self.folder / "token.new").write_text(json.loads(answer)["status"]["token"])
-        (self.folder / "token.new").rename(self.folder / "token")
+        response = self.call("POST", f"{self.ACCOUNT}/lifering-leases/token", {"spec": {}})[1]
+        (self.directory / "token.new").write_text(json.loads(response)["status"]["token"])
+        (self.directory / "token.new").rename(self.directory / "token")
 
     def grant_leases(self):
         """Gives the account its role, by the manifest that users apply."""

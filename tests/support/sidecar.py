@@ -64,10 +64,10 @@ def relay(client, own_ip):
                 each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         except OSError:
             return reset(client)
-        answers = threading.Thread(target=copy, args=(server, client), daemon=True)
-        answers.start()
+        responses = threading.Thread(target=copy, args=(server, client), daemon=True)
+        responses.start()
         copy(client, server)
-        answers.join()
+        responses.join()
 
 
 def accept(listener):

@@ -1,4 +1,4 @@
-# Tests of lib/swim: its modules by themselves, one member in a fixture, and a few members in a test_cluster.
+# Tests of lib/swim: its modules in isolation, one member in a fixture, and a few members in a test_cluster.
 
 lifering_test(swim
   SOURCES
@@ -13,13 +13,13 @@ lifering_test(swim
     support/fixture.cpp support/test_cluster.cpp
   LAYERS base swim)
 
-# Counts every operator new, so it is a program of its own.
+# Counts every operator new, so it is a separate program.
 lifering_test(swim_allocation
   SOURCES allocation_test.cpp
   LAYERS base swim
   LABELS unit long)
 
-# Runs for some seconds, so it is a program of its own that the short run needn't build.
+# Runs for some seconds, so it is a separate program that the short run needn't build.
 lifering_test(swim_random
   SOURCES random/random_run.cpp random/random_runs_test.cpp support/test_cluster.cpp
   LAYERS base swim

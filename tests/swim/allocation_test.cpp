@@ -1,4 +1,4 @@
-// In a steady state the protocol allocates nothing. This is a program of its own, since it counts
+// In a steady state the protocol allocates nothing. This is a separate program, since it counts
 // every operator new.
 #include <cstdint>
 #include <string>
@@ -17,7 +17,7 @@ using lifering_test::allocations;
 
 namespace {
 
-/// One machine among peers that answer at once, without anything else that could allocate.
+/// One machine among peers that ack immediately, without anything else that could allocate.
 class quiet_cluster {
  public:
   quiet_cluster(std::size_t peers, std::size_t name_length)
@@ -28,8 +28,8 @@ class quiet_cluster {
   }
 
   /// Allocations inside the tested member while it probes and is probed for a while. With `lossy`,
-  /// four pings in a row of every twelve get no answer, so that indirect probers are needed despite
-  /// repetitions.
+  /// four consecutive pings of every twelve get no ack, so that indirect probers are needed despite
+  /// retries.
   std::size_t run(base::duration time, bool lossy) {
     std::size_t inside = 0;
     const base::time_point end = now_ + time;
@@ -37,7 +37,7 @@ class quiet_cluster {
       now_ += 10ms;
       if (machine_.next_deadline() <= now_) {
         inside += counted([&] { machine_.advance(now_, out_); });
-        inside += answer(lossy);
+        inside += send_acks(lossy);
       }
       if (++ticks_ % 10 == 0) inside += probe_machine();
     }
@@ -48,19 +48,19 @@ class quiet_cluster {
 
  private:
   static config settings() {
-    config made;
-    made.timing.push_pull_interval = {};
-    return made;
+    config result;
+    result.timing.push_pull_interval = {};
+    return result;
   }
 
   static record_fields peer(std::size_t index, std::size_t name_length) {
-    record_fields made;
-    made.name = std::to_string(index);
-    made.name.resize(name_length, 'n');
-    made.epoch = make_epoch(1, index + 1);
-    made.incarnation = 1;
-    made.address = endpoint::v4({10, 0, 0, static_cast<std::uint8_t>(index + 1)}, 7946);
-    return made;
+    record_fields result;
+    result.name = std::to_string(index);
+    result.name.resize(name_length, 'n');
+    result.epoch = make_epoch(1, index + 1);
+    result.incarnation = 1;
+    result.address = endpoint::v4({10, 0, 0, static_cast<std::uint8_t>(index + 1)}, 7946);
+    return result;
   }
 
   template <class Call>
@@ -71,17 +71,17 @@ class quiet_cluster {
     return allocations - before;
   }
 
-  void sign(const record& by) {
-    heard_.clear();
-    heard_.from.name = by.name();
-    heard_.from.epoch = by.epoch;
-    heard_.from.ring_incarnation = by.incarnation;
-    heard_.from.view_digest = machine_.view_digest();
-    heard_.from.known_members = static_cast<std::uint32_t>(machine_.present_members());
+  void set_sender(const record& by) {
+    incoming_.clear();
+    incoming_.from.name = by.name();
+    incoming_.from.epoch = by.epoch;
+    incoming_.from.ring_incarnation = by.incarnation;
+    incoming_.from.view_digest = machine_.view_digest();
+    incoming_.from.known_members = static_cast<std::uint32_t>(machine_.present_members());
   }
 
-  /// Gives the pings and ping requests in `out_` their acks.
-  std::size_t answer(bool lossy) {
+  /// Acks the pings and ping requests in `out_`.
+  std::size_t send_acks(bool lossy) {
     acks_.clear();
     std::vector<stream_id> streams;
     for (const effect& e : out_.list()) {
@@ -89,8 +89,8 @@ class quiet_cluster {
       const auto* sent = std::get_if<send_datagram>(&e);
       if (!sent) continue;
       const packet& content = out_.packet_at(sent->packet);
-      if (const auto* asked = std::get_if<ping>(&content.body)) {
-        if (!lossy || ++pings_ % 12 >= 4) acks_.emplace_back(sent->to, asked->sequence);
+      if (const auto* sent_ping = std::get_if<ping>(&content.body)) {
+        if (!lossy || ++pings_ % 12 >= 4) acks_.emplace_back(sent->to, sent_ping->sequence);
       } else if (const auto* request = std::get_if<ping_request>(&content.body)) {
         acks_.emplace_back(sent->to, request->sequence);
       }
@@ -100,34 +100,34 @@ class quiet_cluster {
       inside += counted([&] { machine_.handle(now_, stream_ended{each, {}}, out_); });
     for (const auto& [by, sequence] : acks_) {
       for (const auto& known : peers_) {
-        if (known->address == by) sign(*known);
+        if (known->address == by) set_sender(*known);
       }
-      heard_.body = ack{sequence};
+      incoming_.body = ack{sequence};
       const endpoint from = by;
-      inside += counted([&] { machine_.handle(now_, packet_received{from, heard_}, out_); });
+      inside += counted([&] { machine_.handle(now_, packet_received{from, incoming_}, out_); });
     }
     return inside;
   }
 
-  /// A peer pings the tested member, and asks it to ping another; that one answers, or doesn't.
+  /// A peer pings the tested member, and sends it a ping request. The target acks every second one.
   std::size_t probe_machine() {
     const record& by = *peers_[1 + ticks_ / 10 % (peers_.size() - 1)];
     const record& target = *peers_[1 + ticks_ / 7 % (peers_.size() - 1)];
-    sign(by);
-    heard_.body = ping{ticks_, std::string(machine_.self()->name()), machine_.self()->epoch};
+    set_sender(by);
+    incoming_.body = ping{ticks_, std::string(machine_.self()->name()), machine_.self()->epoch};
     std::size_t inside = counted([&] {
-      machine_.handle(now_, packet_received{by.address, heard_}, out_);
+      machine_.handle(now_, packet_received{by.address, incoming_}, out_);
     });
-    heard_.body =
+    incoming_.body =
         ping_request{ticks_, std::string(target.name()), target.epoch, target.address, 100};
-    inside += counted([&] { machine_.handle(now_, packet_received{by.address, heard_}, out_); });
-    return inside + (ticks_ % 20 == 0 ? answer(false) : 0);
+    inside += counted([&] { machine_.handle(now_, packet_received{by.address, incoming_}, out_); });
+    return inside + (ticks_ % 20 == 0 ? send_acks(false) : 0);
   }
 
   base::time_point now_{std::chrono::hours(1)};
   protocol machine_;
   effects out_;
-  packet heard_;
+  packet incoming_;
   std::vector<record_ptr> peers_;
   std::vector<std::pair<endpoint, std::uint64_t>> acks_;
   std::uint64_t ticks_ = 0;
@@ -136,7 +136,7 @@ class quiet_cluster {
 
 }  // namespace
 
-TEST_CASE("a steady state takes nothing from the heap, however long its names are", "[swim]") {
+TEST_CASE("in a steady state the protocol does not allocate, regardless of name length", "[swim]") {
   const auto length = GENERATE(std::size_t{5}, std::size_t{15}, std::size_t{60}, std::size_t{200});
   const bool lossy = GENERATE(false, true);
   CAPTURE(length, lossy);
@@ -150,17 +150,19 @@ TEST_CASE("a steady state takes nothing from the heap, however long its names ar
   CHECK((cluster.stats().indirect_probes > 0) == lossy);
 }
 
-TEST_CASE("memory for a burst of updates is released, that for ordinary load is kept", "[swim]") {
-  const auto [pieces, keeps] = GENERATE(table<row_id, bool>({{10, true}, {200, false}}));
-  CAPTURE(pieces);
+TEST_CASE("gossip buffers are freed after a burst of updates, but reused under normal load",
+          "[swim]") {
+  const auto [update_count, keeps] =
+      GENERATE(table<member_index, bool>({{10, true}, {200, false}}));
+  CAPTURE(update_count);
   gossip_queue queue;
   update item;
-  item.subject = make_record({});
-  const auto queue_all = [&queue, &item, pieces = pieces] {
-    for (row_id i = 0; i < pieces; ++i)
+  item.record = make_record({});
+  const auto queue_all = [&queue, &item, update_count = update_count] {
+    for (member_index i = 0; i < update_count; ++i)
       queue.put(i, gossip_class::join, item);
   };
-  const auto send_all = [&queue](packet& onto) { queue.take(1 << 20, 1, no_row, onto.updates); };
+  const auto send_all = [&queue](packet& onto) { queue.take(1 << 20, 1, no_member, onto.updates); };
   effects out;
   queue_all();
   for (int i = 0; i < 20; ++i)

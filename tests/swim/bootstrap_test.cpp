@@ -1,4 +1,4 @@
-// When a member that must not serve alone may take keys: after it has joined a running cluster, or
+// A member that must not serve alone may own keys only after it has joined a running cluster, or
 // has repeated evidence that there is none.
 #include <lifering/error.hpp>
 #include <vector>
@@ -15,12 +15,12 @@ namespace {
 /// Members that own nothing until they are bootstrapped. Their only seed is the name "service".
 struct pods : test_cluster {
   explicit pods(unsigned expected = 0, std::uint64_t seed = 1)
-      : test_cluster(0, cautious(expected), seed), random(seed) {
-    first_phase = member_phase::joining;
+      : test_cluster(0, bootstrap_settings(expected), seed), random(seed) {
+    initial_phase = member_phase::joining;
     resolver = [this](const std::string& name) { return seed_resolved{name, records, {}}; };
   }
 
-  static config cautious(unsigned expected) {
+  static config bootstrap_settings(unsigned expected) {
     config settings;
     settings.serve_alone = false;
     settings.bootstrap_expect = expected;
@@ -71,34 +71,33 @@ const endpoint balancer = endpoint::v4({10, 96, 0, 1}, 7946);
 
 }  // namespace
 
-TEST_CASE(
-    "a single member bootstraps a cluster when its seed has named only itself for five seconds",
-    "[swim][bootstrap]") {
+TEST_CASE("a single member bootstraps a cluster after its seed has resolved only to itself for 5 s",
+          "[swim][bootstrap]") {
   pods cluster;
   cluster.start();
   cluster.run_for(4900ms);
   CHECK_FALSE(cluster.is_bootstrapped(0));
-  CHECK(cluster.at(0).done.empty());
+  CHECK(cluster.at(0).completions.empty());
   cluster.run_for(200ms);
   CHECK(cluster.is_bootstrapped(0));
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK_FALSE(cluster.at(0).done.front().error);
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK_FALSE(cluster.at(0).completions.front().error);
 }
 
-TEST_CASE("a join that ends before the evidence is complete fails, and the member bootstraps later",
+TEST_CASE("a join that times out before the bootstrap wait is over fails, and a retry bootstraps",
           "[swim][bootstrap]") {
   pods cluster;
   cluster.records = {cluster.at(cluster.add("only")).address};
   cluster.join_service(0, 1s);
   cluster.run_for(5s);
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK(cluster.at(0).done.front().error == errc::no_seed_responded);
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK(cluster.at(0).completions.front().error == errc::no_seed_responded);
   CHECK_FALSE(cluster.is_bootstrapped(0));
   cluster.join_service(0);  // The joins that reconnecting starts never make this one `busy`.
   cluster.run_for(5100ms);
   CHECK(cluster.is_bootstrapped(0));
-  REQUIRE(cluster.at(0).done.size() == 2);
-  CHECK_FALSE(cluster.at(0).done.back().error);
+  REQUIRE(cluster.at(0).completions.size() == 2);
+  CHECK_FALSE(cluster.at(0).completions.back().error);
 }
 
 TEST_CASE("a single member bootstraps a cluster however late its DNS record appears",
@@ -122,14 +121,15 @@ TEST_CASE("a single member bootstraps a cluster however late its DNS record appe
   CHECK(cluster.run_until([&] { return cluster.is_bootstrapped(0); }, 22s));
 }
 
-TEST_CASE("a DNS record that briefly names only ourselves bootstraps no second cluster",
-          "[swim][bootstrap]") {
+TEST_CASE(
+    "a DNS name that briefly resolves only to the local member does not bootstrap a second cluster",
+    "[swim][bootstrap]") {
   pods cluster;
   cluster.start_serving(3);
   cluster.stop(2);
   cluster.restart(2);
   const auto all = std::exchange(cluster.records, {cluster.at(2).address});
-  cluster.cut_off(2);  // Otherwise the others would find it by that record.
+  cluster.isolate(2);  // Otherwise the others would find it by that record.
   cluster.join_service(2);
   cluster.run_for(GENERATE(100ms, 4500ms));
   CHECK_FALSE(cluster.is_bootstrapped(2));
@@ -139,7 +139,7 @@ TEST_CASE("a DNS record that briefly names only ourselves bootstraps no second c
   CHECK(cluster.machine(2).present_members() == 3);
 }
 
-TEST_CASE("members that restart behind a load balancer take no keys before they find their cluster",
+TEST_CASE("members that restart behind a load balancer own no keys until they find their cluster",
           "[swim][bootstrap]") {
   const auto [size, restarts] =
       GENERATE(table<std::size_t, std::size_t>({{2, 1}, {3, 1}, {4, 2}, {6, 3}}));
@@ -178,14 +178,15 @@ TEST_CASE("members that all start behind a load balancer bootstrap one cluster",
     CHECK(cluster.is_bootstrapped(pod));
 }
 
-TEST_CASE("with bootstrap_expect no member takes keys until that many are present",
-          "[swim][bootstrap]") {
+TEST_CASE(
+    "with bootstrap_expect, no member bootstraps until that many weighted members are present",
+    "[swim][bootstrap]") {
   const unsigned expected = GENERATE(1u, 2u, 5u);
   pods cluster(expected);
   cluster.records = {endpoint::v4({10, 9, 9, 1}, 7946)};  // An unreachable seed only delays it.
-  cluster.first_weight = 0;
-  cluster.start();  // Nor does a member without a weight.
-  cluster.first_weight = 1;
+  cluster.initial_weight = 0;
+  cluster.start();  // A member without a weight does not count.
+  cluster.initial_weight = 1;
   while (cluster.size() < expected)
     cluster.start();
   cluster.run_for(60s);
@@ -198,7 +199,7 @@ TEST_CASE("with bootstrap_expect no member takes keys until that many are presen
     CHECK(cluster.is_bootstrapped(pod));
 }
 
-TEST_CASE("bootstrap_expect does not hold back a member that joins a running cluster",
+TEST_CASE("bootstrap_expect does not delay a member that joins a running cluster",
           "[swim][bootstrap]") {
   pods cluster(4);
   cluster.start_serving(4);

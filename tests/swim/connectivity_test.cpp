@@ -1,4 +1,5 @@
-// A member's connectivity (alone, joined, refused, isolated), and its ring while it isn't admitted.
+// A member's connectivity (alone, joined, rejected, isolated), and its ring while it isn't
+// admitted.
 #include <algorithm>
 #include <lifering/error.hpp>
 
@@ -10,13 +11,13 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a member knows whether it is alone, joined or isolated", "[swim][connectivity]") {
+TEST_CASE("a member reports whether it is alone, joined or isolated", "[swim][connectivity]") {
   test_cluster cluster(4);
   CHECK(cluster.machine(3).connectivity() == connectivity::alone);
   cluster.form();
   for (std::size_t member_index = 0; member_index < 4; ++member_index)
     CHECK(cluster.machine(member_index).connectivity() == connectivity::joined);
-  cluster.cut_off(3);
+  cluster.isolate(3);
   CHECK(cluster.run_until(
       [&] { return cluster.machine(3).connectivity() == connectivity::isolated; }, 30s));
   cluster.run_for(10s);
@@ -26,7 +27,7 @@ TEST_CASE("a member knows whether it is alone, joined or isolated", "[swim][conn
                           30s));
 }
 
-TEST_CASE("a member that the others refuse holds their ring, which is without it",
+TEST_CASE("a rejected member follows the cluster's view, and joins once its address is corrected",
           "[swim][connectivity]") {
   test_cluster cluster(5);
   cluster.form();
@@ -34,28 +35,28 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m5") == member_state::failed; }, 30s));
   // It listens at the same address, but advertises another.
   cluster.restart(4, "", "10.0.0.5:9999");
-  cluster.at(4).done.clear();
+  cluster.at(4).completions.clear();
   cluster.join(4, 0);
   cluster.run_for(20s);
-  REQUIRE(cluster.at(4).done.size() == 1);
-  CHECK(cluster.at(4).done.front().error == errc::invalid_address);
+  REQUIRE(cluster.at(4).completions.size() == 1);
+  CHECK(cluster.at(4).completions.front().error == errc::invalid_address);
   CHECK(cluster.machine(4).connectivity() == connectivity::refused);
-  CHECK(cluster.machine(4).out_of_ring());
+  CHECK(cluster.machine(4).is_rejected());
   const auto agrees = [&] {
     return cluster.machine(4).view_digest() == cluster.machine(0).view_digest();
   };
   CHECK(agrees());
   CHECK(cluster.machine(0).present_members() == 4);
-  // It goes on to learn of joins and leaves.
+  // It continues to learn of joins and leaves.
   cluster.leave(3);
   cluster.run_for(5s);
   CHECK(cluster.machine(0).present_members() == 3);
   CHECK(cluster.run_until(agrees, 10s));  // Each exchange waits until its address has been checked.
-  // Its address is put right.
-  update_command there{};
-  there.id = command_id{77};
-  there.address = cluster.at(4).address;
-  cluster.command(4, there);
+  // Correct its address.
+  update_command move_command{};
+  move_command.id = command_id{77};
+  move_command.address = cluster.at(4).address;
+  cluster.command(4, move_command);
   CHECK(cluster.run_until([&] { return cluster.machine(4).connectivity() == connectivity::joined; },
                           20s));
   cluster.run_for(5s);
@@ -64,18 +65,19 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   CHECK(cluster.count(4, event_kind::joined, "m5") == 1);
 }
 
-TEST_CASE("an ack says whether the asker is a member", "[swim][connectivity]") {
+TEST_CASE("an ack to a failed member has not_a_member set", "[swim][connectivity]") {
   fixture tested(3);
   tested.receive(1, tested.failed(3, 1, 3));
   for (const std::size_t by : {std::size_t{2}, std::size_t{3}}) {
     tested.datagrams.clear();
     tested.ping_machine(by, 9);
-    REQUIRE(tested.with<ack>().size() == 1);
-    CHECK(std::get<ack>(tested.with<ack>().front().content.body).not_a_member == (by == 3));
+    REQUIRE(tested.datagrams_with<ack>().size() == 1);
+    CHECK(std::get<ack>(tested.datagrams_with<ack>().front().content.body).not_a_member ==
+          (by == 3));
   }
 }
 
-TEST_CASE("a seed that refuses is reported with its reason until it lets us in",
+TEST_CASE("a seed whose port is closed is reported with the reason until the join succeeds",
           "[swim][connectivity]") {
   test_cluster cluster(2);
   cluster.crash(0);
@@ -101,7 +103,7 @@ TEST_CASE("a peer reachable by only one protocol is reported, with the blocked p
       return from != 2 && to != 2;
     };
   else
-    cluster.refuses_stream = [](std::size_t, std::size_t to) { return to == 2; };
+    cluster.rejects_stream = [](std::size_t, std::size_t to) { return to == 2; };
   if (!datagrams) {
     send_command reliable{command_id{70}, "m3", true, "hello"};
     cluster.command(0, reliable);
@@ -115,10 +117,10 @@ TEST_CASE("a peer reachable by only one protocol is reported, with the blocked p
   CHECK(cluster.count(0, event_kind::failed, "m3") == 0);
 }
 
-TEST_CASE("an isolation that has ended is not reported as a block of TCP", "[swim][connectivity]") {
+TEST_CASE("a past isolation is not reported as blocked TCP", "[swim][connectivity]") {
   test_cluster cluster(30);
   cluster.form();
-  cluster.cut_off(29);
+  cluster.isolate(29);
   cluster.run_for(1s * GENERATE(range(15, 45, 2)));
   cluster.heal();
   cluster.run_for(15s);
@@ -137,8 +139,10 @@ TEST_CASE("a crashed member is not reported as a blocked path", "[swim][connecti
     CHECK_FALSE(each.is_certain);
 }
 
-TEST_CASE("a member that still sends, but is gone from its address, fails once and knows it",
-          "[swim][connectivity]") {
+TEST_CASE(
+    "a member that can send but is unreachable at its address fails once, and reports the "
+    "rejection",
+    "[swim][connectivity]") {
   test_cluster cluster(GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{8}));
   cluster.form();
   cluster.at(1).address = *endpoint::parse("10.9.9.9:7946");

@@ -1,5 +1,5 @@
-// A member that is declared failed twice returns drained, and takes keys again after a quiet
-// minute. The scenarios damped-* and flip-flop test the same together with the life cycle.
+// A member that is declared failed twice returns drained, and acquires keys again after a quiet
+// minute. The scenarios damped-* and flip-flop test the same together with the lifecycle.
 #include <string>
 
 #include "support/catch.hpp"
@@ -12,7 +12,7 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// The tested member stalls, which it notices, and is then told that it has failed.
+/// The tested member stalls, which it notices, and then learns that it was declared failed.
 void stall_and_fail(fixture& tested) {
   tested.skip_to(tested.now() + 3s);
   update failure = tested.failed(0, 1, 3, tested.machine.self()->incarnation);
@@ -23,9 +23,9 @@ void stall_and_fail(fixture& tested) {
 /// A peer gossips a change of its record.
 void change_record(fixture& tested, std::size_t peer, std::uint64_t incarnation, auto edit) {
   update item = tested.alive(peer, incarnation);
-  record_fields fields = fields_of(*item.subject);
+  record_fields fields = fields_of(*item.record);
   edit(fields);
-  item.subject = make_record(fields);
+  item.record = make_record(fields);
   tested.receive(peer, item);
 }
 
@@ -40,7 +40,7 @@ void fail_once(test_cluster& cluster, std::size_t member_index, base::duration t
 
 }  // namespace
 
-TEST_CASE("a member refutes its second failure as a drained member, and is damped for a minute",
+TEST_CASE("after its second failure, a member returns drained and is flap damped for one minute",
           "[swim][damping]") {
   fixture tested(5);
   tested.run_for(3s);
@@ -80,8 +80,9 @@ TEST_CASE("each further failure restarts the minute of flap damping, but a stall
   CHECK(tested.machine.stats().flap_dampings == 1);
 }
 
-TEST_CASE("a member is damped only if more than three quarters of the members still take keys",
-          "[swim][damping]") {
+TEST_CASE(
+    "a member is flap damped only if more than three quarters of the members would still own keys",
+    "[swim][damping]") {
   const auto [peers, drained, observers, is_damped] =
       GENERATE(table<std::size_t, std::size_t, std::size_t, bool>({{3, 0, 0, false},
                                                                    {4, 0, 0, true},
@@ -99,7 +100,8 @@ TEST_CASE("a member is damped only if more than three quarters of the members st
   CHECK(tested.machine.is_damped() == is_damped);
 }
 
-TEST_CASE("flap damping ends when one of the member's rings can't spare it", "[swim][damping]") {
+TEST_CASE("flap damping ends when one of the member's rings has too few other members",
+          "[swim][damping]") {
   fixture tested(9);
   const service_map database{{"db", "10.0.0.1:5432"}};
   tested.handle(update_command{.id = command_id{1}, .services = database});
@@ -120,7 +122,7 @@ TEST_CASE("flap damping ends when one of the member's rings can't spare it", "[s
   CHECK(tested.run_until([&] { return !tested.machine.is_damped(); }, 10s));
 }
 
-TEST_CASE("with flap_damping_time 0 a member is never damped", "[swim][damping]") {
+TEST_CASE("with flap_damping_time 0, a member is never flap damped", "[swim][damping]") {
   config settings = paper_settings();
   settings.timing.flap_damping_time = 0s;
   fixture tested(5, settings);
@@ -129,8 +131,7 @@ TEST_CASE("with flap_damping_time 0 a member is never damped", "[swim][damping]"
   CHECK(tested.machine.stats().flap_dampings == 0);
 }
 
-TEST_CASE("the operator's override ends flap damping, and forgets the earlier failures",
-          "[swim][damping]") {
+TEST_CASE("a resume command ends flap damping, and clears the failure history", "[swim][damping]") {
   fixture tested(5);
   stall_and_fail(tested);
   stall_and_fail(tested);

@@ -13,7 +13,7 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// Whom a forged datagram seems to come from.
+/// The identity that a forged datagram claims.
 enum class disguise : std::uint8_t { none, members_name, members_name_and_address };
 
 disguise any_disguise() {
@@ -33,12 +33,12 @@ struct forged_cluster : test_cluster {
   }
 
   packet forged(std::vector<update> updates, body content = {}) {
-    packet made;
-    made.from.name = posing == disguise::none ? "nobody" : name(0);
-    made.from.epoch = machine(0).self()->epoch;
-    made.updates = std::move(updates);
-    made.body = std::move(content);
-    return made;
+    packet result;
+    result.from.name = posing == disguise::none ? "nobody" : name(0);
+    result.from.epoch = machine(0).self()->epoch;
+    result.updates = std::move(updates);
+    result.body = std::move(content);
+    return result;
   }
 
   void send_to(std::size_t receiver, const packet& content) {
@@ -49,21 +49,21 @@ struct forged_cluster : test_cluster {
   record_fields victims_record() { return fields_of(*machine(victim).self()); }
 
   update accusation(update_kind kind, std::uint64_t epoch, std::uint64_t incarnation) {
-    update made;
-    made.kind = kind;
-    made.name = name(victim);
-    made.epoch = epoch;
-    made.incarnation = incarnation;
-    made.accuser = name(0);
-    made.accuser_epoch = machine(0).self()->epoch;
-    made.accuser_count = 3;
-    return made;
+    update result;
+    result.kind = kind;
+    result.name = name(victim);
+    result.epoch = epoch;
+    result.incarnation = incarnation;
+    result.accuser = name(0);
+    result.accuser_epoch = machine(0).self()->epoch;
+    result.accuser_count = 3;
+    return result;
   }
 
-  bool is_whole() {
-    view_row row;
+  bool is_healthy() {
+    view_entry entry;
     for (std::size_t i = 0; i < size(); ++i) {
-      if (!machine(i).find_member(name(victim), row) || *row.subject != *machine(victim).self())
+      if (!machine(i).find_member(name(victim), entry) || *entry.record != *machine(victim).self())
         return false;
     }
     return all_see(size()) && same_view() &&
@@ -72,10 +72,10 @@ struct forged_cluster : test_cluster {
 };
 
 update claim_alive(const record_fields& fields) {
-  update made;
-  made.subject = make_record(fields);
-  made.incarnation = fields.incarnation;
-  return made;
+  update result;
+  result.record = make_record(fields);
+  result.incarnation = fields.incarnation;
+  return result;
 }
 
 }  // namespace
@@ -89,38 +89,38 @@ TEST_CASE("forged failures cause no flap damping of a healthy member", "[swim][f
         receiver,
         cluster.forged({cluster.accusation(update_kind::failed, own.epoch, own.incarnation)}));
     cluster.run_for(3s);
-    CHECK(cluster.is_whole());
+    CHECK(cluster.is_healthy());
   }
   CHECK(cluster.machine(cluster.victim).stats().refutations == 3);
   CHECK(cluster.machine(cluster.victim).stats().flap_dampings == 0);
 }
 
-TEST_CASE("no process stops for a forger that claims its name and answers pings",
+TEST_CASE("a member does not stop when a forger claims its name and acks pings",
           "[swim][forgery]") {
   forged_cluster cluster(any_disguise());
   record_fields rival = cluster.victims_record();
   rival.epoch = make_epoch(generation_of(rival.epoch) + 1, 77);
   rival.address = cluster.forger;
   std::vector<std::pair<std::size_t, std::uint64_t>> pings;
-  cluster.outside = [&](std::size_t from, const endpoint&, const packet& sent) {
-    if (const auto* asked = std::get_if<ping>(&sent.body))
-      pings.emplace_back(from, asked->sequence);
+  cluster.on_external_datagram = [&](std::size_t from, const endpoint&, const packet& sent) {
+    if (const auto* sent_ping = std::get_if<ping>(&sent.body))
+      pings.emplace_back(from, sent_ping->sequence);
   };
   cluster.send_to(GENERATE(1u, 2u), cluster.forged({claim_alive(rival)}));
   for (int step = 0; step < 500; ++step) {
-    for (const auto& [asker, sequence] : std::exchange(pings, {})) {
-      packet answer;
-      answer.from.name = rival.name;
-      answer.from.epoch = rival.epoch;
-      answer.body = ack{sequence};
-      cluster.inject(asker, cluster.forger, answer);
+    for (const auto& [requester, sequence] : std::exchange(pings, {})) {
+      packet reply;
+      reply.from.name = rival.name;
+      reply.from.epoch = rival.epoch;
+      reply.body = ack{sequence};
+      cluster.inject(requester, cluster.forger, reply);
     }
     cluster.run_for(20ms);
   }
-  CHECK(cluster.is_whole());
+  CHECK(cluster.is_healthy());
 }
 
-TEST_CASE("a member outlives the highest forged numbers, and later members accept it",
+TEST_CASE("a member recovers from forged maximum incarnations and epochs, and newcomers accept it",
           "[swim][forgery]") {
   forged_cluster cluster(disguise::members_name_and_address);
   const record_fields own = cluster.victims_record();
@@ -131,20 +131,20 @@ TEST_CASE("a member outlives the highest forged numbers, and later members accep
     forged_updates.push_back(cluster.accusation(
         kind, own.epoch, GENERATE(max_incarnation / 2, max_incarnation, ~std::uint64_t{0})));
   }
-  SECTION("generations, raised step by step") {
+  SECTION("generations, increased step by step") {
     for (std::uint64_t step = 1; step <= 20; ++step)
       forged_updates.push_back(
           cluster.accusation(kind, make_epoch(step * generation_window, 1), 1));
   }
   cluster.send_to(receiver, cluster.forged(forged_updates));
   cluster.run_for(5s);
-  CHECK(cluster.is_whole());
+  CHECK(cluster.is_healthy());
   cluster.join(cluster.add("late"), 0);
-  CHECK(cluster.run_until([&] { return cluster.is_whole(); }, 5s));
+  CHECK(cluster.run_until([&] { return cluster.is_healthy(); }, 5s));
   cluster.crash(cluster.victim);
   cluster.restart(cluster.victim);
   cluster.join(cluster.victim, 0);
-  CHECK(cluster.run_until([&] { return cluster.is_whole(); }, 5s));
+  CHECK(cluster.run_until([&] { return cluster.is_healthy(); }, 5s));
 }
 
 TEST_CASE("a forged datagram makes the cluster send a third party at most five times its size",
@@ -177,13 +177,13 @@ TEST_CASE("a forged datagram makes the cluster send a third party at most five t
     forged.body = ping_request{1, false_record.name, false_record.epoch, false_record.address, 500};
   }
   std::size_t bytes = 0;
-  cluster.outside = [&](std::size_t, const endpoint& to, const packet& sent) {
+  cluster.on_external_datagram = [&](std::size_t, const endpoint& to, const packet& sent) {
     if (to == false_record.address) bytes += size_bound(sent);
   };
   cluster.send_to(1, forged);
   cluster.run_for(60s);
   CHECK(bytes <= 5 * size_bound(forged));
-  CHECK(cluster.is_whole());
+  CHECK(cluster.is_healthy());
 }
 
 TEST_CASE("a packet with a forged name causes at most one datagram to the member of that name",
@@ -212,7 +212,7 @@ TEST_CASE("a packet with a forged name causes at most one datagram to the member
   CHECK(cluster.machine(1).stats().syncs_started == exchanges);
 }
 
-TEST_CASE("forged broadcast numbers suppress no later broadcast", "[swim][forgery]") {
+TEST_CASE("forged broadcast sequence numbers do not suppress later broadcasts", "[swim][forgery]") {
   forged_cluster cluster(any_disguise());
   record_fields false_record = cluster.victims_record();
   packet forged = cluster.forged({});
@@ -233,9 +233,10 @@ TEST_CASE("forged broadcast numbers suppress no later broadcast", "[swim][forger
   }
 }
 
-TEST_CASE("a query that changes a member counts only on a stream", "[swim][forgery]") {
+TEST_CASE("a query whose topic requires a stream is dropped if it arrives in a datagram",
+          "[swim][forgery]") {
   config settings;
-  settings.needs_stream = [](const query_request& asked) { return asked.topic == "change"; };
+  settings.needs_stream = [](const query_request& request) { return request.topic == "change"; };
   test_cluster cluster(2, settings);
   cluster.form();
   const auto is_delivered = [&cluster](const std::string& topic) {

@@ -20,8 +20,8 @@ name_set unreplaced_anywhere(test_cluster& cluster) {
   name_set names;
   for (std::size_t i = 0; i < cluster.size(); ++i) {
     if (!cluster.at(i).running) continue;
-    for (const view_row& each : cluster.machine(i).unreplaced())
-      names.emplace(each.subject->name());
+    for (const view_entry& each : cluster.machine(i).unreplaced())
+      names.emplace(each.record->name());
   }
   return names;
 }
@@ -34,12 +34,12 @@ std::size_t add_and_join(test_cluster& cluster, const std::string& name, std::si
 
 }  // namespace
 
-TEST_CASE("two installations stay apart when one gets the address of the other's dead member",
+TEST_CASE("two clusters do not merge when one reuses the address of the other's dead member",
           "[swim][identity][long]") {
   // The address is reused before the member is suspected, while gossip still goes to it, or later.
   const base::duration delay = GENERATE(0ms, 1500ms, 10'000ms, 100'000ms);
   const bool has_same_name = GENERATE(false, true);
-  // A process that answers to the name of a present member, at its address, is its restart.
+  // A process with the name and address of a present member counts as its restart.
   if (has_same_name && delay < 10s) return;
   CAPTURE(delay, has_same_name);
   test_cluster cluster(5, {}, GENERATE(range<std::uint64_t>(1, 3)));
@@ -47,7 +47,7 @@ TEST_CASE("two installations stay apart when one gets the address of the other's
   const std::size_t twin_seed = cluster.add("m1");
   add_and_join(cluster, "m2", twin_seed);
   cluster.run_for(1s);
-  cluster.vanish(4);
+  cluster.power_off(4);
   cluster.run_for(delay);
   const std::size_t successor =
       cluster.add(has_same_name ? "m5" : "m3", cluster.at(4).address.to_string());
@@ -66,14 +66,15 @@ TEST_CASE("two installations stay apart when one gets the address of the other's
   }
 }
 
-TEST_CASE("members stop trying a dead member's address when somebody else answers there",
-          "[swim][identity]") {
+TEST_CASE(
+    "members stop reconnecting to a dead member's address once another process responds there",
+    "[swim][identity]") {
   const std::error_code difference = GENERATE(
       std::error_code(), make_error_code(errc::wrong_cluster), make_error_code(errc::wrong_key));
   const std::size_t size = GENERATE(2u, 7u);
   test_cluster cluster(size);
   cluster.form();
-  cluster.vanish(size - 1);
+  cluster.power_off(size - 1);
   cluster.run_for(40s);
   const std::size_t successor = cluster.add("heir", cluster.at(size - 1).address.to_string());
   std::size_t tries = 0;  // The hook is called for each datagram and each connection.
@@ -102,10 +103,11 @@ TEST_CASE("a failed member that restarts without seeds is found at its address",
   CHECK(cluster.run_until([&] { return cluster.all_see(3) && cluster.same_view(); }, 10s));
 }
 
-TEST_CASE("each member with a new name replaces one that was lost", "[swim][identity]") {
+TEST_CASE("each weighted newcomer with a new name counts as the replacement of one failed member",
+          "[swim][identity]") {
   test_cluster cluster(5, {}, GENERATE(range<std::uint64_t>(1, 4)));
   cluster.form();
-  cluster.vanish(3);
+  cluster.power_off(3);
   cluster.crash(4);
   cluster.run_for(
       GENERATE(10ms, 20'000ms));  // The first replacement may join before the failure is known.
@@ -117,12 +119,12 @@ TEST_CASE("each member with a new name replaces one that was lost", "[swim][iden
   cluster.crash(2);  // Neither a restart nor a member without a weight is a replacement.
   cluster.restart(2);
   cluster.join(2, 0);
-  cluster.first_weight = 0;
+  cluster.initial_weight = 0;
   add_and_join(cluster, "observer");
   cluster.run_for(5s);
   CHECK(cluster.machine(0).unreplaced().size() == 1);
 
-  cluster.first_weight = 1;
+  cluster.initial_weight = 1;
   add_and_join(cluster, "second");
   cluster.run_for(1s);
   CHECK(unreplaced_anywhere(cluster).empty());
@@ -132,7 +134,7 @@ TEST_CASE("each member with a new name replaces one that was lost", "[swim][iden
   CHECK(unreplaced_anywhere(cluster) == name_set{"first"});
 }
 
-TEST_CASE("a member that was there before a failure does not replace the failed one",
+TEST_CASE("a member that joined before a failure does not count as a replacement",
           "[swim][identity]") {
   test_cluster cluster(GENERATE(2u, 4u, 12u), {}, GENERATE(range<std::uint64_t>(1, 4)));
   cluster.form();
@@ -143,7 +145,8 @@ TEST_CASE("a member that was there before a failure does not replace the failed 
   CHECK(unreplaced_anywhere(cluster) == name_set{"m2"});
 }
 
-TEST_CASE("an old tombstone does not use up the replacement of a later one", "[swim][identity]") {
+TEST_CASE("a newcomer counts as the replacement of a recent failure, not of an old tombstone",
+          "[swim][identity]") {
   test_cluster cluster(4);
   cluster.form();
   cluster.leave(3);
@@ -157,7 +160,7 @@ TEST_CASE("an old tombstone does not use up the replacement of a later one", "[s
   CHECK(cluster.machine(0).unreplaced().front().age_seconds == 105);
 }
 
-TEST_CASE("a failed member is listed even if it owned no keys", "[swim][identity]") {
+TEST_CASE("a failed member is listed as unreplaced even if it owned no keys", "[swim][identity]") {
   test_cluster cluster(3);
   cluster.form();
   update_command change{};

@@ -1,5 +1,6 @@
 // The accusers that a failure needs: one accuser isn't enough while others could confirm, and a
-// deaf or isolated member removes no peer. Clusters of two and three are special cases.
+// member that is isolated or can't receive removes no peer. Clusters of two and three are special
+// cases.
 #include <algorithm>
 
 #include "support/catch.hpp"
@@ -14,7 +15,7 @@ namespace {
 
 constexpr std::size_t nobody = ~std::size_t{0};
 
-/// Failures that were reported about others than `except`, anywhere.
+/// Counts the failed events on all members, except those about `except`.
 std::size_t failures(const test_cluster& cluster, std::size_t except = nobody) {
   std::size_t sum = 0;
   for (std::size_t member_index = 0; member_index < cluster.size(); ++member_index) {
@@ -37,23 +38,27 @@ void pause_first_member(test_cluster& cluster, base::duration pause, int times) 
 
 }  // namespace
 
-TEST_CASE("a failure without a closed port is applied at once only after a suspicion", "[swim]") {
+TEST_CASE(
+    "a gossiped failure without a closed port applies immediately only after 1 s of suspicion",
+    "[swim]") {
   fixture tested(20);
   const auto suspected_for = GENERATE(0ms, 999ms, 1000ms);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   if (suspected_for > 0ms) tested.receive(1, tested.suspect(9, 1));
   tested.run_for(suspected_for);
-  update vanished = tested.failed(9, 2, 3);
-  vanished.refused = false;
-  tested.receive(2, vanished);
+  update failure = tested.failed(9, 2, 3);
+  failure.port_closed = false;
+  tested.receive(2, failure);
   CHECK((tested.state(9) == member_state::failed) == (suspected_for == 1000ms));
   tested.run_for(3s);
   CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("a silent member fails only when somebody bears that out", "[swim][isolation]") {
+TEST_CASE(
+    "an unresponsive member is declared failed only after another member confirms the suspicion",
+    "[swim][isolation]") {
   fixture tested(9);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   tested.run_for(10min);
   CHECK(tested.state(9) == member_state::suspect);
   CHECK(tested.machine.connectivity() == connectivity::joined);
@@ -65,9 +70,9 @@ TEST_CASE("a silent member fails only when somebody bears that out", "[swim][iso
   CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("a late witness leaves the suspect time to refute", "[swim][isolation]") {
+TEST_CASE("after a late confirmation, the suspect still has time to refute", "[swim][isolation]") {
   fixture tested(9);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   tested.run_for(10min);
   tested.receive(1, tested.suspect(9, 1));
   tested.receive(2, tested.suspect(9, 2));
@@ -75,10 +80,11 @@ TEST_CASE("a late witness leaves the suspect time to refute", "[swim][isolation]
   CHECK(tested.state(9) == member_state::suspect);
 }
 
-TEST_CASE("an old accusation is no witness, since its refutation may have been lost",
-          "[swim][isolation]") {
+TEST_CASE(
+    "an old accusation does not confirm a suspicion, because its refutation may have been lost",
+    "[swim][isolation]") {
   fixture tested(9);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   tested.receive(1, tested.suspect(9, 1));
   tested.run_for(10min);
   CHECK(tested.state(9) == member_state::suspect);
@@ -87,7 +93,8 @@ TEST_CASE("an old accusation is no witness, since its refutation may have been l
   CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("one cut path between two members of many removes neither", "[swim][isolation]") {
+TEST_CASE("a blocked path between two members of a larger cluster causes no failure",
+          "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{4}, std::size_t{10});
   const bool both_ways = GENERATE(false, true);
   test_cluster cluster(size);
@@ -100,17 +107,18 @@ TEST_CASE("one cut path between two members of many removes neither", "[swim][is
   REQUIRE(cluster.run_until([&] { return cluster.same_view(); }, 10s));
 }
 
-TEST_CASE("a member that hears nobody removes nobody and says once that it is isolated",
-          "[swim][isolation]") {
+TEST_CASE(
+    "a member that receives no packets declares no peer failed, and reports its isolation once",
+    "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{4}, std::size_t{10}, std::size_t{25});
-  const bool deaf_only = GENERATE(true, false);  // it can still be heard
+  const bool only_inbound_blocked = GENERATE(true, false);  // It can still send.
   test_cluster cluster(size);
   cluster.form();
   for (std::size_t i = 1; i < size; ++i) {
     cluster.cut(i, 0);
-    if (!deaf_only) cluster.cut(0, i);
+    if (!only_inbound_blocked) cluster.cut(0, i);
   }
-  CAPTURE(size, deaf_only);
+  CAPTURE(size, only_inbound_blocked);
   cluster.run_for(600s);
   CHECK(cluster.count(0, event_kind::failed, "") == 0);
   CHECK(cluster.machine(0).present_members() == size);
@@ -125,7 +133,7 @@ TEST_CASE("a member that hears nobody removes nobody and says once that it is is
   CHECK(failures(cluster, 0) == 0);
 }
 
-TEST_CASE("a member that hears nobody removes nobody, whenever its process pauses",
+TEST_CASE("an isolated member declares no peer failed, even if its process pauses",
           "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{10});
   const std::chrono::milliseconds pause(GENERATE(700, 3000, 20'000));
@@ -134,7 +142,7 @@ TEST_CASE("a member that hears nobody removes nobody, whenever its process pause
   CAPTURE(size, pause.count(), pauses, start.count());
   test_cluster cluster(size);
   cluster.form();
-  cluster.cut_off(0);
+  cluster.isolate(0);
   cluster.run_for(start);
   pause_first_member(cluster, pause, pauses);
   cluster.run_for(90s);
@@ -142,11 +150,12 @@ TEST_CASE("a member that hears nobody removes nobody, whenever its process pause
   CHECK(cluster.count(0, event_kind::isolated, "m1") == 1);
 }
 
-TEST_CASE("a member that pauses often removes nobody after a single packet has reached it",
-          "[swim][isolation]") {
+TEST_CASE(
+    "an isolated member that pauses often declares no peer failed after receiving a single packet",
+    "[swim][isolation]") {
   test_cluster cluster(GENERATE(std::size_t{3}, std::size_t{10}));
   cluster.form();
-  cluster.cut_off(0);
+  cluster.isolate(0);
   pause_first_member(cluster, 700ms, 20);
   REQUIRE(cluster.machine(0).connectivity() == connectivity::isolated);
   cluster.heal();
@@ -154,17 +163,17 @@ TEST_CASE("a member that pauses often removes nobody after a single packet has r
     REQUIRE(step < 100'000);
     cluster.run_for(100us);  // So short that no second packet gets through.
   }
-  cluster.cut_off(0);
+  cluster.isolate(0);
   pause_first_member(cluster, 700ms, 1);
   cluster.run_for(90s);
   CHECK(cluster.count(0, event_kind::failed, "") == 0);
 }
 
-TEST_CASE("every peer declares a cut-off member failed, once", "[swim][isolation]") {
+TEST_CASE("every peer declares an isolated member failed exactly once", "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{4}, std::size_t{10});
   test_cluster cluster(size);
   cluster.form();
-  cluster.cut_off(0);
+  cluster.isolate(0);
   CAPTURE(size);
   REQUIRE(cluster.run_until(
       [&] {
@@ -179,13 +188,13 @@ TEST_CASE("every peer declares a cut-off member failed, once", "[swim][isolation
     CHECK(cluster.count(i, event_kind::failed, "m1") == 1);
 }
 
-TEST_CASE("a second isolation is reported again", "[swim][isolation]") {
+TEST_CASE("each repeated isolation is reported", "[swim][isolation]") {
   config settings;
   settings.timing.flap_damping_time = 0s;
   test_cluster cluster(5, settings);
   cluster.form();
   for (std::size_t times = 1; times <= 3; ++times) {
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.run_for(120s);
     CHECK(cluster.count(0, event_kind::isolated, "") == times);
     cluster.heal();
@@ -194,30 +203,30 @@ TEST_CASE("a second isolation is reported again", "[swim][isolation]") {
   }
 }
 
-TEST_CASE("the first packet after an isolation fails no peer that is still silent",
+TEST_CASE("the first packet after an isolation does not cause peers to be declared failed",
           "[swim][isolation]") {
   // Suspicions of isolated members are postponed for 30 s at a time; each may be due at this
   // moment.
   for (auto offset = 0s; offset < 30s; ++offset) {
     CAPTURE(offset.count());
     fixture tested(5);
-    tested.silence();
+    tested.make_all_unresponsive();
     REQUIRE(tested.run_until([&] { return tested.count(event_kind::isolated) == 1; }, 300s));
     tested.run_for(10s + offset);
-    tested.silent.clear();
+    tested.unresponsive.clear();
     tested.ping_machine(1, 7);
     tested.run_for(10s);  // Time to probe all of them.
     CHECK(tested.count(event_kind::failed) == 0);
   }
 }
 
-TEST_CASE("an isolated member set to take all keys does so after the longest suspicion",
+TEST_CASE("with take_all_when_isolated, an isolated member declares all peers failed",
           "[swim][isolation]") {
   config settings;
   settings.take_all_when_isolated = true;
   test_cluster cluster(5, settings);
   cluster.form();
-  cluster.cut_off(0);
+  cluster.isolate(0);
   CHECK(cluster.run_until([&] { return cluster.machine(0).present_members() == 1; }, 60s));
   CHECK(cluster.count(0, event_kind::failed, "") == 4);
   cluster.heal();
@@ -229,7 +238,7 @@ TEST_CASE("in a cluster of two, one accuser suffices after twice the suspicion t
   // N = 2: suspicion 2 * 500 ms doubled, and no stretch, since nobody else can confirm.
   test_cluster cluster(2);
   cluster.form();
-  cluster.vanish(1);
+  cluster.power_off(1);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m2") == member_state::suspect; }, 2s));
   const auto suspected = cluster.last(0, event_kind::suspected);
   cluster.run_to(suspected + 1999ms);
@@ -243,7 +252,7 @@ TEST_CASE("two members that are partitioned each serve alone, and merge afterwar
           "[swim][isolation]") {
   test_cluster cluster(2);
   cluster.form();
-  cluster.cut_off(0);
+  cluster.isolate(0);
   cluster.run_for(120s);
   CHECK(cluster.machine(0).present_members() == 1);
   CHECK(cluster.machine(1).present_members() == 1);
@@ -254,14 +263,14 @@ TEST_CASE("two members that are partitioned each serve alone, and merge afterwar
 TEST_CASE("in a cluster of three, two accusers remove the third member", "[swim][isolation]") {
   test_cluster cluster(3);
   cluster.form();
-  cluster.vanish(2);
+  cluster.power_off(2);
   REQUIRE(cluster.run_until([&] { return cluster.everywhere("m3", member_state::failed); }, 6s));
   CHECK(cluster.count(0, event_kind::isolated, "") == 0);
   CHECK(cluster.count(1, event_kind::isolated, "") == 0);
   CHECK(failures(cluster, 2) == 0);
 }
 
-TEST_CASE("in a cluster of three, a member that one peer can still reach stays",
+TEST_CASE("in a cluster of three, a member that one peer can still reach is not declared failed",
           "[swim][isolation]") {
   test_cluster cluster(3);
   cluster.form();
@@ -271,8 +280,7 @@ TEST_CASE("in a cluster of three, a member that one peer can still reach stays",
   CHECK(failures(cluster) == 0);
 }
 
-TEST_CASE("with fewer accusers than needed, a suspicion lasts for its longest timeout",
-          "[swim][isolation]") {
+TEST_CASE("with too few accusers, a suspicion lasts for the maximum timeout", "[swim][isolation]") {
   // Ten members with Lifeguard's parameters: 5 s to 30 s. Nine members could accuse, and three
   // accusers are needed; for two, Lifeguard alone would take 17.5 s. The last accuser is the tested
   // member itself.
@@ -280,7 +288,7 @@ TEST_CASE("with fewer accusers than needed, a suspicion lasts for its longest ti
       GENERATE(table<std::size_t, std::chrono::milliseconds, std::chrono::milliseconds>(
           {{0, 29'999ms, 30'000ms}, {1, 29'999ms, 30'000ms}, {2, 10'187ms, 10'189ms}}));
   fixture tested(9);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   tested.sends_nacks = true;
   for (std::size_t by = 1; by <= others; ++by)
     tested.receive(by, tested.suspect(9, by));
@@ -294,10 +302,11 @@ TEST_CASE("with fewer accusers than needed, a suspicion lasts for its longest ti
   CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("two hosts with one address cause no other failure, and the cluster becomes stable",
-          "[swim][isolation]") {
-  // Packets for the address reach the one or the other, as neighbours' tables have it; each hears
-  // what was meant for the other, and both send.
+TEST_CASE(
+    "two hosts that share an address cause no failure of other members, and the cluster recovers",
+    "[swim][isolation]") {
+  // Packets for the address reach one host or the other, depending on the ARP caches. Each host
+  // receives packets that were meant for the other, and both send.
   const auto turn = GENERATE(base::duration(2s), base::duration(20s), base::duration(1h));
   CAPTURE(turn.count());
   test_cluster cluster(10);
@@ -316,7 +325,7 @@ TEST_CASE("two hosts with one address cause no other failure, and the cluster be
     for (std::size_t other = 0; other < 9; ++other)
       CHECK(cluster.count(member_index, event_kind::failed, cluster.name(other)) == 0);
   }
-  // One of them goes, and the other has the address to itself.
+  // One of them crashes, so the address is no longer shared.
   cluster.crash(9);
   cluster.member_at = [&](const endpoint& address) {
     return address == shared ? duplicate : nobody;

@@ -1,4 +1,4 @@
-// Joining and leaving: which joins are refused and why, and what counts as an acknowledged leave.
+// Joining and leaving: which joins are rejected and why, and what counts as an acknowledged leave.
 #include <lifering/error.hpp>
 #include <set>
 
@@ -13,20 +13,20 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// A stream on which that peer asks for our view; what the tested member answers is in `frames`.
-void ask(fixture& tested, std::size_t peer, std::uint64_t epoch, sync_request request) {
+/// The peer opens a stream and requests our view. The tested member's response is in `frames`.
+void request_view(fixture& tested, std::size_t peer, std::uint64_t epoch, sync_request content) {
   tested.frames.clear();
-  packet asked = tested.packet_with(peer, request);
-  asked.from.epoch = epoch;
+  packet request = tested.packet_with(peer, content);
+  request.from.epoch = epoch;
   tested.handle(stream_accepted{accepted_stream, tested.record_of(peer)->address});
-  tested.handle(stream_received{accepted_stream, asked});
-  view_rows none;
+  tested.handle(stream_received{accepted_stream, request});
+  view_entries none;
   none.last = true;
-  asked.body = none;
-  tested.handle(stream_received{accepted_stream, asked});
+  request.body = none;
+  tested.handle(stream_received{accepted_stream, request});
 }
 
-/// Has the tested member join through a seed; returns the stream that it opens there.
+/// Makes the tested member join through a seed, and returns the stream that it opens.
 stream_id join_through_seed(fixture& tested) {
   const endpoint seed = endpoint::v4({10, 0, 0, 9}, 7946);
   tested.streams.clear();
@@ -44,52 +44,52 @@ config expecting_join() {
 
 }  // namespace
 
-TEST_CASE("an established older process is refused, and told which process has its name",
+TEST_CASE("a join by an older established process is rejected with the address that has its name",
           "[swim]") {
   fixture tested(3);
   const auto held = tested.record_of(2)->epoch;
-  ask(tested, 2, held - 1, {true, false});
-  REQUIRE(refused(tested));
-  CHECK(refused(tested)->reason == refusal_reason::name_in_use);
-  CHECK(refused(tested)->detail.find(tested.record_of(2)->address.to_string()) !=
+  request_view(tested, 2, held - 1, {true, false});
+  REQUIRE(sent_rejection(tested));
+  CHECK(sent_rejection(tested)->reason == rejection_reason::name_in_use);
+  CHECK(sent_rejection(tested)->detail.find(tested.record_of(2)->address.to_string()) !=
         std::string::npos);
 }
 
-TEST_CASE("a new process is told which process of its name is remembered, present or gone",
+TEST_CASE("a restarted process learns the previous epoch of its name, whether present or failed",
           "[swim]") {
   const bool gone = GENERATE(false, true);
   fixture tested(3);
   if (gone) tested.receive(1, tested.failed(2, 1, 3));
   const auto held = tested.record_of(2)->epoch;
-  ask(tested, 2, held - 1, {true, true});
+  request_view(tested, 2, held - 1, {true, true});
   REQUIRE_FALSE(tested.frames.empty());
   const auto* reply = std::get_if<sync_reply>(&tested.frames.front().content.body);
   REQUIRE(reply);
   CHECK(reply->remembered_epoch == held);
 }
 
-TEST_CASE("a join is refused when the cluster is full or the seed is leaving", "[swim]") {
+TEST_CASE("a join is rejected if the cluster is full or the seed is leaving", "[swim]") {
   config settings = paper_settings();
   settings.limits.members = 4;
   fixture full(3, settings);
   full.receive(1, full.alive(1, 2));
-  packet asked = full.packet_from(1);
-  asked.from.name = "newcomer";
-  asked.body = sync_request{true, true};
+  packet request = full.packet_from(1);
+  request.from.name = "newcomer";
+  request.body = sync_request{true, true};
   full.handle(stream_accepted{accepted_stream, full.record_of(1)->address});
-  full.handle(stream_received{accepted_stream, asked});
-  REQUIRE(refused(full));
-  CHECK(refused(full)->reason == refusal_reason::too_many_members);
+  full.handle(stream_received{accepted_stream, request});
+  REQUIRE(sent_rejection(full));
+  CHECK(sent_rejection(full)->reason == rejection_reason::too_many_members);
 
   fixture leaving(3);
-  leaving.silence();
+  leaving.make_all_unresponsive();
   leaving.handle(leave_command{command_id{1}, 5s});
-  ask(leaving, 2, leaving.record_of(2)->epoch, {false, false});
-  REQUIRE(refused(leaving));
-  CHECK(refused(leaving)->reason == refusal_reason::busy);
+  request_view(leaving, 2, leaving.record_of(2)->epoch, {false, false});
+  REQUIRE(sent_rejection(leaving));
+  CHECK(sent_rejection(leaving)->reason == rejection_reason::busy);
 }
 
-TEST_CASE("a newcomer with an unusable address is refused with a reason", "[swim]") {
+TEST_CASE("a newcomer with an unusable address is rejected with a reason", "[swim]") {
   const auto [address, why] =
       GENERATE(table<std::string, std::string>({{"0.0.0.0:7946", "wildcard"},
                                                 {"[ff02::1]:7946", "multicast"},
@@ -100,62 +100,64 @@ TEST_CASE("a newcomer with an unusable address is refused with a reason", "[swim
   record_fields process = fields_of(*tested.record_of(1));
   process.name = "newcomer";
   process.address = endpoint::parse(address).value_or(endpoint::v4({10, 0, 0, 77}, 0));
-  packet asked = tested.packet_from(1);
-  asked.from.name = process.name;
-  asked.body = sync_request{true, true};
+  packet request = tested.packet_from(1);
+  request.from.name = process.name;
+  request.body = sync_request{true, true};
   tested.handle(stream_accepted{accepted_stream, *endpoint::parse("10.0.0.77:50000")});
-  tested.handle(stream_received{accepted_stream, asked});
-  view_rows own;
-  own.rows.push_back({make_record(process), process.incarnation, member_state::alive});
+  tested.handle(stream_received{accepted_stream, request});
+  view_entries own;
+  own.entries.push_back({make_record(process), process.incarnation, member_state::alive});
   own.last = true;
-  asked.from.epoch = process.epoch;
-  asked.body = own;
-  tested.handle(stream_received{accepted_stream, asked});
-  view_row row;
-  CHECK_FALSE(tested.machine.find_member("newcomer", row));
-  REQUIRE(refused(tested));
-  CHECK(refused(tested)->reason == refusal_reason::invalid_member);
-  CHECK(refused(tested)->detail.find(process.address.to_string()) != std::string::npos);
-  CHECK(refused(tested)->detail.find(why) != std::string::npos);
+  request.from.epoch = process.epoch;
+  request.body = own;
+  tested.handle(stream_received{accepted_stream, request});
+  view_entry entry;
+  CHECK_FALSE(tested.machine.find_member("newcomer", entry));
+  REQUIRE(sent_rejection(tested));
+  CHECK(sent_rejection(tested)->reason == rejection_reason::invalid_member);
+  CHECK(sent_rejection(tested)->detail.find(process.address.to_string()) != std::string::npos);
+  CHECK(sent_rejection(tested)->detail.find(why) != std::string::npos);
 }
 
-TEST_CASE("a join that is refused for our address fails for that reason", "[swim]") {
+TEST_CASE("a join that is rejected because of the local address fails with invalid_address",
+          "[swim]") {
   fixture tested(1);
   tested.streams.clear();
   tested.handle(join_command{command_id{1}, {"10.0.0.9:7946"}, 4s});
   tested.handle(seed_resolved{"10.0.0.9:7946", {*endpoint::parse("10.0.0.9:7946")}, {}});
   REQUIRE(tested.streams.size() == 1);
-  const refusal no{refusal_reason::invalid_member, "cannot reach member at 127.0.0.1:7946"};
-  tested.handle(stream_received{tested.streams.front().stream, tested.packet_with(1, no)});
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::invalid_address);
-  CHECK(tested.done.front().detail.find("cannot reach") != std::string::npos);
+  const swim::rejection rejected{rejection_reason::invalid_member,
+                                 "cannot reach member at 127.0.0.1:7946"};
+  tested.handle(stream_received{tested.streams.front().stream, tested.packet_with(1, rejected)});
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.front().error == errc::invalid_address);
+  CHECK(tested.completions.front().detail.find("cannot reach") != std::string::npos);
 }
 
-TEST_CASE("a restarted process joins without a refusal, whatever its first guess of an epoch",
-          "[swim]") {
-  const auto seed = GENERATE(range(1u, 9u));  // half of the guesses are below the process before
+TEST_CASE("a restarted process joins successfully, regardless of its initial epoch", "[swim]") {
+  const auto seed =
+      GENERATE(range(1u, 9u));  // Half of the initial epochs are below the previous one.
   test_cluster cluster(4, {}, seed);
   cluster.form();
   cluster.crash(3);
   cluster.restart(3);
-  cluster.at(3).done.clear();
+  cluster.at(3).completions.clear();
   cluster.join(3, 0);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(3).done.empty(); }, 5s));
-  CHECK_FALSE(cluster.at(3).done.front().error);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(3).completions.empty(); }, 5s));
+  CHECK_FALSE(cluster.at(3).completions.front().error);
   REQUIRE(cluster.run_until([&] { return cluster.all_see(4) && cluster.same_view(); }, 2s));
 }
 
-TEST_CASE("a leave counts each peer once, however often it acknowledges", "[swim]") {
+TEST_CASE("a leave counts each peer once, even if the peer sends duplicate acks", "[swim]") {
   fixture tested(9);
   tested.run_for(2s);
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.datagrams.clear();
   tested.handle(leave_command{command_id{1}, 20s});
   std::set<std::size_t> acknowledged;
-  for (int round = 0; round < 400 && tested.done.empty(); ++round) {
-    // Two of nine answer, twice each time.
-    const auto pings = tested.with<ping>();
+  for (int round = 0; round < 400 && tested.completions.empty(); ++round) {
+    // Two of the nine peers ack, twice for each ping.
+    const auto pings = tested.datagrams_with<ping>();
     tested.datagrams.clear();
     for (const auto& sent : pings) {
       const std::size_t peer = tested.peer_at(sent.to);
@@ -168,47 +170,47 @@ TEST_CASE("a leave counts each peer once, however often it acknowledges", "[swim
     tested.run_for(100ms);
   }
   CHECK(acknowledged.size() == 2);
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::timed_out);
-  CHECK(tested.done.front().count == 2);
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.front().error == errc::timed_out);
+  CHECK(tested.completions.front().count == 2);
 }
 
 TEST_CASE("a leave counts only the acks of peers that are still running", "[swim]") {
   fixture tested(4);
   tested.run_for(2s);
-  tested.silent = {3, 4};
+  tested.unresponsive = {3, 4};
   tested.handle(leave_command{command_id{1}, 20s});
   tested.run_for(10ms);
   const std::string departure = GENERATE("left", "failed", "port closed");
   CAPTURE(departure);
   if (departure == "left") tested.receive(1, tested.left(1));
   if (departure == "failed") tested.receive(2, tested.failed(1, 2, 3));
-  if (departure == "port closed") tested.handle(peer_refused{tested.record_of(1)->address});
-  tested.silent = {1, 4};
+  if (departure == "port closed") tested.handle(port_closed{tested.record_of(1)->address});
+  tested.unresponsive = {1, 4};
   tested.run_for(3s);
-  CHECK(tested.done.empty());
+  CHECK(tested.completions.empty());
 
-  tested.silent = {1};
-  REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 3s));
-  CHECK_FALSE(tested.done.front().error);
+  tested.unresponsive = {1};
+  REQUIRE(tested.run_until([&] { return !tested.completions.empty(); }, 3s));
+  CHECK_FALSE(tested.completions.front().error);
 }
 
-TEST_CASE("a leave ends at its deadline, not before, when nobody answers", "[swim]") {
+TEST_CASE("if no peer acks, a leave times out exactly at its deadline", "[swim]") {
   fixture tested(9);
   tested.run_for(2s);
-  tested.silence();
+  tested.make_all_unresponsive();
   const auto start = tested.now();
   tested.handle(leave_command{command_id{1}, 3s});
   tested.run_to(start + 2999ms);
-  CHECK(tested.done.empty());
+  CHECK(tested.completions.empty());
   tested.run_to(start + 3s);
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::timed_out);
-  CHECK(tested.done.front().count == 0);
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.front().error == errc::timed_out);
+  CHECK(tested.completions.front().count == 0);
   CHECK(tested.machine.next_deadline() == base::never);
 }
 
-TEST_CASE("a join without a seed that answers fails at its deadline, with a reason", "[swim]") {
+TEST_CASE("if no seed responds, a join fails at its deadline with a reason", "[swim]") {
   fixture tested(0);
   const auto start = tested.now();
   tested.handle(join_command{command_id{1}, {"10.0.0.9:7946", "nowhere"}, 4s});
@@ -216,85 +218,88 @@ TEST_CASE("a join without a seed that answers fails at its deadline, with a reas
   tested.handle(seed_resolved{"10.0.0.9:7946", {*endpoint::parse("10.0.0.9:7946")}, {}});
   tested.handle(seed_resolved{"nowhere", {}, errc::unreachable});
   tested.run_to(start + 3999ms);
-  CHECK(tested.done.empty());
+  CHECK(tested.completions.empty());
   tested.run_to(start + 4s);
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().lookups.starts_with("seed nowhere: "));
-  CHECK(tested.done.front().detail == "10.0.0.9:7946: timed out waiting for a response");
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.front().error == errc::no_seed_responded);
+  CHECK(tested.completions.front().lookups.starts_with("seed nowhere: "));
+  CHECK(tested.completions.front().detail == "10.0.0.9:7946: timed out waiting for a response");
 }
 
-TEST_CASE("a seed that has neither answered nor refused is awaited beyond its join", "[swim]") {
+TEST_CASE(
+    "after a join fails, a member keeps waiting for its seed unless the seed's port is closed",
+    "[swim]") {
   fixture tested(0, expecting_join());
   const auto start = tested.now();
   const stream_id to_seed = join_through_seed(tested);
   const bool had_no_route = GENERATE(false, true);
   tested.handle(stream_ended{to_seed, errc::unreachable, {}, had_no_route});
-  if (!had_no_route) tested.handle(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
+  if (!had_no_route) tested.handle(port_closed{endpoint::v4({10, 0, 0, 9}, 7946)});
   tested.run_to(start + 5s);
-  REQUIRE(tested.done.size() == 1);
+  REQUIRE(tested.completions.size() == 1);
   CHECK(tested.machine.is_claiming() == had_no_route);
   tested.run_to(start + 11s);
   CHECK(tested.machine.is_established());
 }
 
-TEST_CASE("a connection that a proxy has accepted says nothing about the seed", "[swim]") {
+TEST_CASE("a connection that a proxy accepted does not count as a response from the seed",
+          "[swim]") {
   fixture tested(0, expecting_join());
   const auto start = tested.now();
   const stream_id to_seed = join_through_seed(tested);
   tested.handle(stream_opened{to_seed});
-  SECTION("it is reset, and the host reports a closed port or doesn't") {
+  SECTION("the connection is reset, with or without a report of a closed port") {
     const bool is_closed = GENERATE(false, true);
     tested.handle(stream_ended{to_seed, {}});
-    if (is_closed) tested.handle(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
+    if (is_closed) tested.handle(port_closed{endpoint::v4({10, 0, 0, 9}, 7946)});
     CHECK(tested.machine.is_claiming() == !is_closed);
   }
-  SECTION("it stays open") {
+  SECTION("the connection stays open") {
     tested.run_to(start + 11s);
     CHECK(tested.machine.is_established());
   }
 }
 
-TEST_CASE("a join whose seeds are still being looked up at its deadline says so", "[swim]") {
+TEST_CASE("a join that times out during the seed lookup reports the unresolved seeds", "[swim]") {
   fixture tested(0);
   tested.handle(join_command{command_id{1}, {"slow.example.com"}, 4s});
   tested.run_for(4s);
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().detail == "the seed addresses have not been resolved yet");
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.front().error == errc::no_seed_responded);
+  CHECK(tested.completions.front().detail == "the seed addresses have not been resolved yet");
 }
 
 TEST_CASE(
-    "a joiner asks the members that it has heard of too, while its seed's answer is on its way",
+    "while the seed's response is pending, a joiner also requests the view from known members",
     "[swim]") {
   // At 40 % packet loss, the view would take long to arrive if only the seed sent it.
   config settings = paper_settings();
   fixture tested(8, settings);
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.handle(join_command{command_id{1}, {"10.9.9.9:7946"}, 30s});
   tested.handle(seed_resolved{"10.9.9.9:7946", {endpoint::v4({10, 9, 9, 9}, 7946)}, {}});
   tested.datagrams.clear();
   tested.run_for(3s);
-  std::set<std::string> asked;
-  for (const auto& sent : tested.with<view_compare>())
-    asked.insert(sent.to.to_string());
-  CHECK(asked.contains("10.9.9.9:7946"));
-  CHECK(asked.size() >= 3);
+  std::set<std::string> recipients;
+  for (const auto& sent : tested.datagrams_with<view_compare>())
+    recipients.insert(sent.to.to_string());
+  CHECK(recipients.contains("10.9.9.9:7946"));
+  CHECK(recipients.size() >= 3);
 }
 
-TEST_CASE("a join can be cancelled, and only one is under way at a time", "[swim]") {
+TEST_CASE("a join can be canceled, and a concurrent join fails as busy", "[swim]") {
   fixture tested(0);
   tested.handle(join_command{command_id{1}, {"10.0.0.9:7946"}, 4s});
   tested.handle(join_command{command_id{2}, {"10.0.0.8:7946"}, 4s});
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.back().command == command_id{2});
-  CHECK(tested.done.back().error == errc::busy);
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.back().command == command_id{2});
+  CHECK(tested.completions.back().error == errc::busy);
   tested.handle(cancel_command{command_id{7}});
-  CHECK(tested.done.size() == 1);
+  CHECK(tested.completions.size() == 1);
   tested.handle(cancel_command{command_id{1}});
-  REQUIRE(tested.done.size() == 2);
-  CHECK(tested.done.back().command == command_id{1});
-  CHECK(tested.done.back().error == errc::canceled);
+  REQUIRE(tested.completions.size() == 2);
+  CHECK(tested.completions.back().command == command_id{1});
+  CHECK(tested.completions.back().error == errc::canceled);
 }
 
 TEST_CASE("a member whose only seed is itself starts alone", "[swim]") {
@@ -304,74 +309,74 @@ TEST_CASE("a member whose only seed is itself starts alone", "[swim]") {
   cluster.member_at = [&](const endpoint& address) {
     return address == *endpoint::parse(alias) ? std::size_t{0} : cluster.size();
   };
-  join_command asked{command_id{50}, {alias}, 10s};
-  if (has_another) asked.seeds.push_back(cluster.at(1).address.to_string());
-  cluster.command(0, asked);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 100ms));
-  CHECK_FALSE(cluster.at(0).done.front().error);
-  CHECK(cluster.at(0).done.front().count == (has_another ? 1 : 0));
-  CHECK(cluster.at(0).done.front().detail.empty());
+  join_command request{command_id{50}, {alias}, 10s};
+  if (has_another) request.seeds.push_back(cluster.at(1).address.to_string());
+  cluster.command(0, request);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).completions.empty(); }, 100ms));
+  CHECK_FALSE(cluster.at(0).completions.front().error);
+  CHECK(cluster.at(0).completions.front().count == (has_another ? 1 : 0));
+  CHECK(cluster.at(0).completions.front().detail.empty());
   CHECK(cluster.machine(0).present_members() == (has_another ? 2 : 1));
 }
 
-TEST_CASE("a join ends only when the seed's whole view has arrived", "[swim]") {
+TEST_CASE("a join completes only when the seed's entire view has arrived", "[swim]") {
   fixture tested(1);
   const stream_id to_seed = join_through_seed(tested);
-  const auto says = [&](const body& content) {
+  const auto receive_from_seed = [&](const body& content) {
     tested.handle(stream_received{to_seed, tested.packet_with(1, content)});
   };
-  says(ack{0});
-  says(query_reply{});
-  says(view_rows{{}, true});  // before the reply
-  says(sync_reply{});
-  says(view_rows{{}, false});
-  says(sync_reply{});
-  CHECK(tested.done.empty());
-  says(view_rows{{}, true});
-  REQUIRE(tested.done.size() == 1);
-  CHECK_FALSE(tested.done.front().error);
+  receive_from_seed(ack{0});
+  receive_from_seed(query_reply{});
+  receive_from_seed(view_entries{{}, true});  // before the reply
+  receive_from_seed(sync_reply{});
+  receive_from_seed(view_entries{{}, false});
+  receive_from_seed(sync_reply{});
+  CHECK(tested.completions.empty());
+  receive_from_seed(view_entries{{}, true});
+  REQUIRE(tested.completions.size() == 1);
+  CHECK_FALSE(tested.completions.front().error);
 }
 
-TEST_CASE("a seed whose firewall refuses streams is joined by datagrams", "[swim]") {
+TEST_CASE("if a firewall rejects streams, a newcomer joins by datagrams", "[swim]") {
   test_cluster cluster(3);
   cluster.form();
   const std::size_t late = cluster.add("late");
-  cluster.refuses_stream = [&](std::size_t, std::size_t) { return true; };
+  cluster.rejects_stream = [&](std::size_t, std::size_t) { return true; };
   cluster.join(late, 0);
-  CHECK(
-      cluster.run_until([&] { return cluster.all_see(4) && !cluster.at(late).done.empty(); }, 1s));
-  CHECK_FALSE(cluster.at(late).done.front().error);
+  CHECK(cluster.run_until(
+      [&] { return cluster.all_see(4) && !cluster.at(late).completions.empty(); }, 1s));
+  CHECK_FALSE(cluster.at(late).completions.front().error);
 }
 
-TEST_CASE("a seed that refuses streams and datagrams fails the join at once", "[swim]") {
+TEST_CASE("a join fails immediately if the seed's TCP and UDP ports are closed", "[swim]") {
   test_cluster cluster(2);
   cluster.crash(0);
   cluster.join(1, 0);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(1).done.empty(); }, 20ms));
-  CHECK(cluster.at(1).done.front().error == errc::no_seed_responded);
-  CHECK(cluster.at(1).done.front().detail ==
+  REQUIRE(cluster.run_until([&] { return !cluster.at(1).completions.empty(); }, 20ms));
+  CHECK(cluster.at(1).completions.front().error == errc::no_seed_responded);
+  CHECK(cluster.at(1).completions.front().detail ==
         cluster.at(0).address.to_string() + ": connection refused");
 }
 
-TEST_CASE("a peer's claim to be ourselves doesn't count as a seed's answer", "[swim]") {
+TEST_CASE("a peer's false claim to be the local member does not complete a join", "[swim]") {
   fixture tested(1);
   const stream_id to_seed = join_through_seed(tested);
-  const refusal forged_item{refusal_reason::ourselves, "you are me"};
+  const swim::rejection forged_item{rejection_reason::ourselves, "you are me"};
   tested.handle(stream_received{to_seed, tested.packet_with(1, forged_item)});
-  REQUIRE(tested.done.size() == 1);
-  CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().detail == "10.0.0.9:7946: you are me");
+  REQUIRE(tested.completions.size() == 1);
+  CHECK(tested.completions.front().error == errc::no_seed_responded);
+  CHECK(tested.completions.front().detail == "10.0.0.9:7946: you are me");
 }
 
-TEST_CASE("many silent seeds don't delay a join through a working one", "[swim]") {
-  const int silent = GENERATE(31, 32, 40, 100);
+TEST_CASE("many unresponsive seeds do not delay a join through a working seed", "[swim]") {
+  const int unresponsive_seeds = GENERATE(31, 32, 40, 100);
   test_cluster cluster(2);
-  join_command asked{command_id{50}, {}, 10s};
-  for (int i = 1; i <= silent; ++i)
-    asked.seeds.push_back("192.0.2." + std::to_string(i) + ":7946");
-  asked.seeds.push_back(cluster.at(0).address.to_string());
-  cluster.command(1, asked);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(1).done.empty(); }, 2s));
-  CHECK_FALSE(cluster.at(1).done.front().error);
+  join_command request{command_id{50}, {}, 10s};
+  for (int i = 1; i <= unresponsive_seeds; ++i)
+    request.seeds.push_back("192.0.2." + std::to_string(i) + ":7946");
+  request.seeds.push_back(cluster.at(0).address.to_string());
+  cluster.command(1, request);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(1).completions.empty(); }, 2s));
+  CHECK_FALSE(cluster.at(1).completions.front().error);
   CHECK(cluster.all_see(2));
 }

@@ -10,21 +10,21 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("Lifeguard IV-A: an indirect prober that has no ack at 80 % of the timeout says so",
+TEST_CASE("Lifeguard IV-A: an indirect prober sends a nack if it has no ack at 80 % of the timeout",
           "[swim][paper]") {
   fixture tested(4, piggyback_only());
-  tested.silent.insert(3);
-  const auto asked = tested.now();
+  tested.unresponsive.insert(3);
+  const auto requested_at = tested.now();
   tested.receive(1, tested.packet_with(1, ping_request{55, "m3", tested.record_of(3)->epoch,
                                                        tested.record_of(3)->address, 500}));
-  tested.run_to(asked + 399ms);
-  CHECK(tested.with<nack>().empty());
-  tested.run_to(asked + 400ms);
-  REQUIRE(tested.with<nack>().size() == 1);
-  CHECK(tested.with<nack>().front().to == tested.record_of(1)->address);
-  CHECK(std::get<nack>(tested.with<nack>().front().content.body).sequence == 55);
+  tested.run_to(requested_at + 399ms);
+  CHECK(tested.datagrams_with<nack>().empty());
+  tested.run_to(requested_at + 400ms);
+  REQUIRE(tested.datagrams_with<nack>().size() == 1);
+  CHECK(tested.datagrams_with<nack>().front().to == tested.record_of(1)->address);
+  CHECK(std::get<nack>(tested.datagrams_with<nack>().front().content.body).sequence == 55);
   tested.run_for(5s);
-  CHECK(tested.with<nack>().size() == 1);
+  CHECK(tested.datagrams_with<nack>().size() == 1);
 }
 
 TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
@@ -32,20 +32,21 @@ TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
   tested.receive(1, tested.packet_with(1, ping_request{55, "m3", tested.record_of(3)->epoch,
                                                        tested.record_of(3)->address, 500}));
   tested.run_for(5s);
-  CHECK(tested.with<ack>().size() == 1);
-  CHECK(tested.with<nack>().empty());
+  CHECK(tested.datagrams_with<ack>().size() == 1);
+  CHECK(tested.datagrams_with<nack>().empty());
 }
 
-TEST_CASE("Lifeguard IV-A: missed nacks add to the local health score, and an ack takes one",
-          "[swim][paper]") {
+TEST_CASE(
+    "Lifeguard IV-A: missed nacks increase the local health score, and an ack decreases it by one",
+    "[swim][paper]") {
   const unsigned nacks = GENERATE(0u, 1u, 2u, 3u);
   // Unlike in the paper the failed probe itself adds nothing, so that a crash slows no prober down.
   // And one nack is enough to show that the missing ones are not our fault.
   fixture tested(9, piggyback_only());
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   tested.run_to(direct.at + 600ms);
-  const auto requests = tested.with<ping_request>();
+  const auto requests = tested.datagrams_with<ping_request>();
   REQUIRE(requests.size() == 3);
   for (unsigned i = 0; i < nacks; ++i) {
     const auto& body = std::get<ping_request>(requests[i].content.body);
@@ -57,16 +58,17 @@ TEST_CASE("Lifeguard IV-A: missed nacks add to the local health score, and an ac
   tested.run_to(direct.at + 1s);
   const unsigned score = nacks == 0 ? 3 : 0;
   CHECK(tested.machine.local_health() == score);
-  // If some indirect probers were silent, two further probes look for more failed members.
+  // If some indirect probers were unresponsive, two further probes look for more failed members.
   CHECK(tested.machine.stats().probes == (nacks == 1 || nacks == 2 ? 4 : 2));
-  tested.silent.clear();
+  tested.unresponsive.clear();
   if (score > 0) {
-    tested.answer_last_ping();  // the next probe began at that moment
+    tested.ack_last_ping();  // the next probe began at that moment
     CHECK(tested.machine.local_health() == score - 1);
   }
 }
 
-TEST_CASE("Lifeguard IV-A: to refute a suspicion adds one to the score", "[swim][paper]") {
+TEST_CASE("Lifeguard IV-A: refuting a suspicion increases the local health score by one",
+          "[swim][paper]") {
   fixture tested(9, piggyback_only());
   tested.receive(1, tested.suspect(0, 1, 1));
   CHECK(tested.machine.local_health() == 1);
@@ -78,16 +80,16 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
           "[swim][paper]") {
   const unsigned score = GENERATE(0u, 1u, 3u, 8u, 20u);
   fixture tested(9, piggyback_only());
-  tested.silence();
+  tested.make_all_unresponsive();
   for (unsigned i = 0; i < score; ++i)
     tested.receive(1, tested.suspect(0, 1, i + 1));  // each is refuted
   REQUIRE(tested.machine.local_health() == std::min(score, 8u));
   const std::int64_t factor = std::min(score, 8u) + 1;
   const fixture::sent direct = tested.next_ping();
   tested.run_to(direct.at + 500ms * factor - 1ms);
-  CHECK(tested.with<ping_request>().empty());
+  CHECK(tested.datagrams_with<ping_request>().empty());
   tested.run_to(direct.at + 500ms * factor);
-  CHECK(tested.with<ping_request>().size() == 3);
+  CHECK(tested.datagrams_with<ping_request>().size() == 3);
   tested.run_to(direct.at + 1s * factor - 1ms);
   CHECK(tested.machine.stats().probes == 1);
   tested.run_to(direct.at + 1s * factor);
@@ -104,7 +106,7 @@ TEST_CASE("a member with poor local health probes at the normal rate while it ge
   CHECK(tested.machine.local_health() == 0);
 }
 
-TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independent confirmation",
+TEST_CASE("Lifeguard IV-B: each independent confirmation shortens the suspicion timeout",
           "[swim][paper]") {
   // Ten members, alpha 5, beta 6, K 3: 5 s to 30 s, less 0, .5, .7925, 1 of the difference.
   // Unlike in the paper, two accusers are too few to shorten it, and one is too few to end it.
@@ -127,7 +129,8 @@ TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independen
   CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("Lifeguard IV-B: copies of one accusation are no confirmation", "[swim][paper]") {
+TEST_CASE("Lifeguard IV-B: duplicates of one accusation do not count as confirmations",
+          "[swim][paper]") {
   fixture tested(9, piggyback_only());
   const auto start = tested.now();
   // All peers gossip the suspicion, but only one has raised it.
@@ -138,14 +141,13 @@ TEST_CASE("Lifeguard IV-B: copies of one accusation are no confirmation", "[swim
   CHECK(tested.machine.stats().suspicions_confirmed == 0);
 }
 
-TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones aren't",
-          "[swim][paper]") {
+TEST_CASE("Lifeguard IV-B: only the first K confirmations are gossiped", "[swim][paper]") {
   fixture tested(9, piggyback_only());
   for (std::size_t by = 1; by <= 6; ++by)
     tested.receive(by, tested.suspect(9, by));
-  tested.drain(7);
+  tested.drain_gossip(7);
   std::set<std::string> accusers;
-  for (const auto& sent : tested.with<ack>()) {
+  for (const auto& sent : tested.datagrams_with<ack>()) {
     for (const update& u : sent.content.updates)
       accusers.insert(u.accuser);
   }
@@ -168,37 +170,37 @@ TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta ti
 }
 
 TEST_CASE(
-    "Lifeguard IV-C: every ping to a suspected member tells it so first, even after its gossip has "
+    "Lifeguard IV-C: every ping to a suspect carries the suspicion first, even after gossip has "
     "ended",
     "[swim][paper]") {
   fixture tested(9, piggyback_only());
   tested.receive(1, tested.suspect(9, 1));
-  tested.drain(2);
+  tested.drain_gossip(2);
   tested.datagrams.clear();
   tested.run_for(29s);
-  std::size_t pings = 0, told = 0;
-  for (const auto& sent : tested.with<ping>()) {
+  std::size_t pings = 0, with_suspicion = 0;
+  for (const auto& sent : tested.datagrams_with<ping>()) {
     if (tested.peer_at(sent.to) != 9) continue;
     ++pings;
     const auto& updates = sent.content.updates;
-    told += !updates.empty() && updates.front().kind == update_kind::suspect &&
-            updates.front().subject_name() == "m9" && updates.front().incarnation == 1;
+    with_suspicion += !updates.empty() && updates.front().kind == update_kind::suspect &&
+                      updates.front().member_name() == "m9" && updates.front().incarnation == 1;
   }
   CHECK(pings >= 2);
-  CHECK(told == pings);
+  CHECK(with_suspicion == pings);
 }
 
-TEST_CASE("Lifeguard IV-C: a ping on behalf of another tells a suspected target as well",
+TEST_CASE("Lifeguard IV-C: an indirect ping to a suspect also carries the suspicion",
           "[swim][paper]") {
   fixture tested(9, piggyback_only());
   tested.receive(1, tested.suspect(9, 1));
-  tested.drain(2);
+  tested.drain_gossip(2);
   tested.datagrams.clear();
   tested.receive(3, tested.packet_with(3, ping_request{55, "m9", tested.record_of(9)->epoch,
                                                        tested.record_of(9)->address, 500}));
-  REQUIRE(tested.with<ping>().size() == 1);
-  const auto updates = tested.with<ping>().front().content.updates;
+  REQUIRE(tested.datagrams_with<ping>().size() == 1);
+  const auto updates = tested.datagrams_with<ping>().front().content.updates;
   REQUIRE_FALSE(updates.empty());
   CHECK(updates.front().kind == update_kind::suspect);
-  CHECK(updates.front().subject_name() == "m9");
+  CHECK(updates.front().member_name() == "m9");
 }

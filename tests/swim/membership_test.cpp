@@ -1,4 +1,4 @@
-// Joining, failing, refuting, leaving, restarting: what every member sees of it.
+// What every member observes when a peer joins, fails, refutes, leaves or restarts.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
@@ -9,7 +9,7 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("members that join one seed see each other once") {
+TEST_CASE("members that join through one seed each report one joined event for every peer") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{10}, std::size_t{30});
   test_cluster cluster(size);
   for (std::size_t i = 1; i < size; ++i)
@@ -19,11 +19,11 @@ TEST_CASE("members that join one seed see each other once") {
     CHECK(cluster.count(i, event_kind::joined, "") == size - 1);
     CHECK(cluster.count(i, event_kind::suspected, "") == 0);
   }
-  CHECK(cluster.at(1).done.size() == 1);
-  CHECK_FALSE(cluster.at(1).done.front().error);
+  CHECK(cluster.at(1).completions.size() == 1);
+  CHECK_FALSE(cluster.at(1).completions.front().error);
 }
 
-TEST_CASE("nothing happens in a quiet cluster") {
+TEST_CASE("an idle cluster produces no events and no gossip") {
   test_cluster cluster(10);
   cluster.form();
   for (std::size_t i = 0; i < 10; ++i)
@@ -36,15 +36,15 @@ TEST_CASE("nothing happens in a quiet cluster") {
   }
 }
 
-TEST_CASE("a crashed process is suspected, then failed, once everywhere") {
+TEST_CASE("every member declares a crashed process failed exactly once") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
-  const bool host_answers = GENERATE(true, false);
+  const bool is_host_up = GENERATE(true, false);
   test_cluster cluster(size);
   cluster.form();
-  if (host_answers)
+  if (is_host_up)
     cluster.crash(size - 1);
   else
-    cluster.vanish(size - 1);
+    cluster.power_off(size - 1);
   const std::string gone = cluster.at(size - 1).name;
   REQUIRE(cluster.run_until([&] { return cluster.everywhere(gone, member_state::failed); }, 15s));
   cluster.run_for(20s);
@@ -56,19 +56,19 @@ TEST_CASE("a crashed process is suspected, then failed, once everywhere") {
   }
 }
 
-TEST_CASE("a refused packet makes a crash known sooner than silence does") {
+TEST_CASE("a crash is detected sooner if the port is closed than if the host is unreachable") {
   base::duration times[2];
-  for (const bool host_answers : {false, true}) {
+  for (const bool is_host_up : {false, true}) {
     test_cluster cluster(10, {}, 7);
     cluster.form();
     const auto start = cluster.now();
-    if (host_answers)
+    if (is_host_up)
       cluster.crash(9);
     else
-      cluster.vanish(9);
+      cluster.power_off(9);
     REQUIRE(
         cluster.run_until([&] { return cluster.everywhere("m10", member_state::failed); }, 15s));
-    times[host_answers] = cluster.now() - start;
+    times[is_host_up] = cluster.now() - start;
   }
   CHECK(times[true] < times[false]);
 }
@@ -77,11 +77,11 @@ TEST_CASE("a leave is acknowledged, seen as left everywhere, and never as failed
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
   test_cluster cluster(size);
   cluster.form();
-  cluster.at(size - 1).done.clear();
+  cluster.at(size - 1).completions.clear();
   cluster.leave(size - 1);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(size - 1).done.empty(); }, 1s));
-  CHECK_FALSE(cluster.at(size - 1).done.back().error);
-  CHECK(cluster.at(size - 1).done.back().count == std::min<std::size_t>(3, size - 1));
+  REQUIRE(cluster.run_until([&] { return !cluster.at(size - 1).completions.empty(); }, 1s));
+  CHECK_FALSE(cluster.at(size - 1).completions.back().error);
+  CHECK(cluster.at(size - 1).completions.back().count == std::min<std::size_t>(3, size - 1));
   cluster.crash(size - 1);
   const std::string gone = cluster.at(size - 1).name;
   REQUIRE(cluster.run_until([&] { return cluster.everywhere(gone, member_state::left); }, 1s));
@@ -92,20 +92,20 @@ TEST_CASE("a leave is acknowledged, seen as left everywhere, and never as failed
   }
 }
 
-TEST_CASE("a member alone leaves at once") {
+TEST_CASE("a member without peers leaves immediately") {
   test_cluster cluster(1);
   cluster.leave(0);
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK_FALSE(cluster.at(0).done.front().error);
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK_FALSE(cluster.at(0).completions.front().error);
 }
 
-TEST_CASE("a leave is final") {
+TEST_CASE("a process that has left cannot join again") {
   test_cluster cluster(4);
   cluster.form();
   cluster.leave(3);
   cluster.run_for(GENERATE(0s, 1s));
   cluster.join(3, 0);
-  CHECK(cluster.at(3).done.back().error == errc::stopped);
+  CHECK(cluster.at(3).completions.back().error == errc::stopped);
   cluster.run_for(30s);
   CHECK(cluster.everywhere("m4", member_state::left));
 }
@@ -136,7 +136,7 @@ TEST_CASE("a running member refutes a suspicion and is alive again") {
   CHECK(cluster.machine(2).self()->incarnation == item.incarnation + 1);
 }
 
-TEST_CASE("a restart is one event everywhere, at the same or at another address") {
+TEST_CASE("a restart causes one event on every member, at the same address or a new one") {
   const bool moved = GENERATE(false, true);
   const bool noticed = GENERATE(false, true);
   const bool joins = GENERATE(true, false);
@@ -154,9 +154,9 @@ TEST_CASE("a restart is one event everywhere, at the same or at another address"
   if (joins) cluster.join(5, 0);
   const auto accepted = [&] {
     for (std::size_t i = 0; i < 5; ++i) {
-      view_row row;
-      if (!cluster.machine(i).find_member("m6", row) || row.subject->epoch <= before ||
-          row.state != member_state::alive) {
+      view_entry entry;
+      if (!cluster.machine(i).find_member("m6", entry) || entry.record->epoch <= before ||
+          entry.state != member_state::alive) {
         return false;
       }
     }
@@ -173,7 +173,7 @@ TEST_CASE("a restart is one event everywhere, at the same or at another address"
   CHECK(cluster.machine(5).self()->epoch > before);
 }
 
-TEST_CASE("members that all restart at once form one cluster again") {
+TEST_CASE("members that all restart simultaneously form one cluster again") {
   test_cluster cluster(12);
   cluster.form();
   for (std::size_t i = 0; i < 12; ++i)
@@ -186,7 +186,7 @@ TEST_CASE("members that all restart at once form one cluster again") {
   REQUIRE(cluster.run_until([&] { return cluster.all_see(12) && cluster.same_view(); }, 3s));
 }
 
-TEST_CASE("a change of one's own record reaches everybody, once") {
+TEST_CASE("a change to the local record causes one updated event on every peer") {
   test_cluster cluster(8);
   cluster.form();
   effects out;
@@ -194,14 +194,14 @@ TEST_CASE("a change of one's own record reaches everybody, once") {
   cluster.machine(2).handle(cluster.now(), change, out);
   cluster.run_for(2s);
   for (std::size_t i = 0; i < 8; ++i) {
-    view_row row;
-    REQUIRE(cluster.machine(i).find_member("m3", row));
-    CHECK(row.subject->metadata() == "v2");
+    view_entry entry;
+    REQUIRE(cluster.machine(i).find_member("m3", entry));
+    CHECK(entry.record->metadata() == "v2");
     if (i != 2) CHECK(cluster.count(i, event_kind::updated, "m3") == 1);
   }
 }
 
-TEST_CASE("a leaving member doesn't flood a peer whose host refuses packets") {
+TEST_CASE("a leaving member does not flood a peer whose port is closed") {
   test_cluster cluster(3);
   cluster.form();
   cluster.crash(2);
@@ -214,12 +214,12 @@ TEST_CASE("a leaving member doesn't flood a peer whose host refuses packets") {
   };
   cluster.leave(0);
   cluster.run_for(5s);
-  CHECK(cluster.at(0).done.back().error == errc::timed_out);
+  CHECK(cluster.at(0).completions.back().error == errc::timed_out);
   CHECK(sent > 0);
   CHECK(sent < 400);  // two notices each 50 ms at the most
 }
 
-TEST_CASE("a packet that reports no known members says nothing about agreement", "[swim]") {
+TEST_CASE("a packet that reports no known members does not affect ring agreement", "[swim]") {
   fixture tested(3);
   tested.run_for(10s);
   const auto differing = [&] {

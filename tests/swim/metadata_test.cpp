@@ -19,9 +19,9 @@ void set_metadata(test_cluster& cluster, std::size_t member_index, std::string m
 
 bool all_have(test_cluster& cluster, std::size_t member_index, const std::string& metadata) {
   for (std::size_t i = 0; i < cluster.size(); ++i) {
-    view_row row;
-    if (!cluster.machine(i).find_member(cluster.name(member_index), row) ||
-        row.subject->metadata() != metadata) {
+    view_entry entry;
+    if (!cluster.machine(i).find_member(cluster.name(member_index), entry) ||
+        entry.record->metadata() != metadata) {
       return false;
     }
   }
@@ -31,7 +31,7 @@ bool all_have(test_cluster& cluster, std::size_t member_index, const std::string
 }  // namespace
 
 TEST_CASE(
-    "the largest metadata reaches every member, also one that joins later, and so does each change",
+    "metadata of the maximum size and its updates reach every member, including later joiners",
     "[swim][metadata]") {
   test_cluster cluster(6);
   cluster.form();

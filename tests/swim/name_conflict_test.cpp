@@ -16,9 +16,9 @@ namespace {
 /// A record with our name and a higher generation, as of a process that has replaced us, or that
 /// ran before us in a cluster that we had not met.
 record_fields rival_of(const fixture& tested) {
-  record_fields made = newcomer(std::string(tested.machine.self()->name()));
-  made.epoch = make_epoch(generation_of(tested.machine.self()->epoch) + 3, 9);
-  return made;
+  record_fields result = newcomer(std::string(tested.machine.self()->name()));
+  result.epoch = make_epoch(generation_of(tested.machine.self()->epoch) + 3, 9);
+  return result;
 }
 
 /// A fixture whose machine has run for that long.
@@ -34,25 +34,25 @@ std::size_t count_members_seeing(test_cluster& cluster, const std::string& name,
                                  const endpoint& at) {
   std::size_t count = 0;
   for (std::size_t member_index = 0; member_index < cluster.size(); ++member_index) {
-    view_row row;
+    view_entry entry;
     count += cluster.at(member_index).running &&
-             cluster.machine(member_index).find_member(name, row) && row.present() &&
-             row.subject->address == at;
+             cluster.machine(member_index).find_member(name, entry) && entry.present() &&
+             entry.record->address == at;
   }
   return count;
 }
 
 }  // namespace
 
-TEST_CASE("a member stops for a newer process of its name that answers, once no peer counts it",
+TEST_CASE("a member stops if a newer process with its name responds and the peers no longer ack",
           "[swim][name_conflict]") {
   running_fixture tested(GENERATE(3s, 600s));
   const record_fields rival = rival_of(tested);
   tested.receive(1, update_of(rival));
   REQUIRE(pings_for(tested, rival).size() == 1);
   CHECK(tested.count(event_kind::superseded) == 0);
-  tested.silence();  // The peers have accepted the newer process.
-  answer_ping(tested, rival);
+  tested.make_all_unresponsive();  // The peers have accepted the newer process.
+  ack_ping(tested, rival);
   tested.run_for(1s);
   CHECK(tested.count(event_kind::superseded) == 0);
   tested.run_for(3s);
@@ -60,29 +60,30 @@ TEST_CASE("a member stops for a newer process of its name that answers, once no 
   CHECK(tested.machine.next_deadline() == base::never);
 }
 
-TEST_CASE("a member stops for a newer process of its name that answers others only",
+TEST_CASE("a member stops if a newer process with its name responds to an indirect probe",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
   tested.receive(1, update_of(rival));
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.run_for(4s);
-  auto requests = tested.with<ping_request>();
+  auto requests = tested.datagrams_with<ping_request>();
   std::erase_if(requests, [](const auto& each) {
     return std::get<ping_request>(each.content.body).target != "m0";
   });
   REQUIRE(requests.size() > 1);
   const fixture::sent request = requests.back();
-  const auto& asked = std::get<ping_request>(request.content.body);
-  CHECK(asked.target_address == rival.address);
-  CHECK(asked.target_epoch == rival.epoch);
+  const auto& probe_request = std::get<ping_request>(request.content.body);
+  CHECK(probe_request.target_address == rival.address);
+  CHECK(probe_request.target_epoch == rival.epoch);
   const std::size_t indirect_prober = tested.peer_at(request.to);
-  tested.receive(indirect_prober, tested.packet_with(indirect_prober, ack{asked.sequence}));
+  tested.receive(indirect_prober, tested.packet_with(indirect_prober, ack{probe_request.sequence}));
   CHECK(tested.count(event_kind::superseded) == 1);
 }
 
-TEST_CASE("a member raises its epoch above a newer process of its name that is suspect or gone",
-          "[swim][name_conflict]") {
+TEST_CASE(
+    "a member increases its epoch if a newer process with its name is suspected, failed or left",
+    "[swim][name_conflict]") {
   running_fixture tested(GENERATE(3s, 600s));
   const record_fields rival = rival_of(tested);
   const bool known = GENERATE(true, false);
@@ -95,23 +96,23 @@ TEST_CASE("a member raises its epoch above a newer process of its name that is s
   tested.receive(1, tombstone);
   CHECK(tested.count(event_kind::superseded) == 0);
   CHECK(tested.machine.self()->epoch > rival.epoch);
-  // An answer that comes after all is that of a process that counts as older now.
-  if (known) answer_ping(tested, rival);
+  // A late ack comes from a process that now counts as older.
+  if (known) ack_ping(tested, rival);
   CHECK(tested.count(event_kind::superseded) == 0);
 }
 
-TEST_CASE("a member raises its epoch above a newer process of its name that answers no peer",
+TEST_CASE("a member increases its epoch if a newer process with its name is unresponsive for 10 s",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
-  const base::time_point told = tested.now();
-  while (tested.machine.self()->epoch < rival.epoch && tested.now() < told + 10min) {
+  const base::time_point notified_at = tested.now();
+  while (tested.machine.self()->epoch < rival.epoch && tested.now() < notified_at + 10min) {
     tested.receive(1, update_of(rival));
     tested.run_for(100ms);
   }
-  CHECK(tested.now() - told >= 10s);
-  CHECK(tested.now() - told < 11s);
-  // Asked once a second, however often it is told of.
+  CHECK(tested.now() - notified_at >= 10s);
+  CHECK(tested.now() - notified_at < 11s);
+  // It is pinged once a second, however often its record arrives.
   CHECK(pings_for(tested, rival).size() == 10);
   CHECK(tested.count(event_kind::superseded) == 0);
 }
@@ -122,13 +123,13 @@ TEST_CASE("a member stays in the ring while its peers still list its dead predec
   const record_fields predecessor = rival_of(tested);
   const bool is_listed = GENERATE(true, false);
   if (is_listed) tested.receive(1, update_of(predecessor));
-  tested.denies_membership = true;
+  tested.rejects_membership = true;
   tested.run_for(9s);
-  // Without a predecessor to explain them, the same denials take the member out of the ring.
-  CHECK(tested.machine.out_of_ring() == !is_listed);
+  // Without a predecessor to explain them, the same rejections take the member out of the ring.
+  CHECK(tested.machine.is_rejected() == !is_listed);
 }
 
-TEST_CASE("forged newer processes of its name don't make a member ping more often",
+TEST_CASE("forged records with a member's name and higher epochs do not increase its ping rate",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   record_fields rival = rival_of(tested);
@@ -136,27 +137,27 @@ TEST_CASE("forged newer processes of its name don't make a member ping more ofte
     rival.epoch = make_epoch(generation_of(tested.machine.self()->epoch) + 3 + i, i);
     tested.receive(1, update_of(rival));
   }
-  CHECK(tested.with<ping>().size() == 2);  // One to the namesake, and one to a peer.
+  CHECK(tested.datagrams_with<ping>().size() == 2);  // One to the rival, and one to a peer.
   tested.run_for(999ms);
   tested.datagrams.clear();
   tested.run_for(2ms);
   CHECK(pings_for(tested, rival).size() == 1);  // The newest of all.
 }
 
-TEST_CASE("a newer process of its name doesn't keep a member from leaving",
+TEST_CASE("a name conflict with a newer process does not prevent a member from leaving",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
   tested.receive(1, update_of(rival));
   tested.handle(leave_command{command_id{1}, 5s});
-  answer_ping(tested, rival);
+  ack_ping(tested, rival);
   tested.run_for(6s);
   CHECK(tested.count(event_kind::superseded) == 0);
-  REQUIRE(tested.done.size() == 1);
-  CHECK_FALSE(tested.done.front().error);
+  REQUIRE(tested.completions.size() == 1);
+  CHECK_FALSE(tested.completions.front().error);
 }
 
-TEST_CASE("a process that woke while its replacement was failed keeps the name that it serves",
+TEST_CASE("a paused process that resumes after its replacement was declared failed keeps the name",
           "[swim][name_conflict]") {
   test_cluster cluster(8, {}, GENERATE(range<std::uint64_t>(1, 21)));
   cluster.form();
@@ -165,7 +166,7 @@ TEST_CASE("a process that woke while its replacement was failed keeps the name t
   cluster.join(later, 0);
   REQUIRE(cluster.run_until(
       [&] { return count_members_seeing(cluster, "m6", cluster.at(later).address) == 8; }, 5s));
-  cluster.cut_off(later);
+  cluster.isolate(later);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m6") == member_state::failed; }, 60s));
   cluster.thaw(5);
   // Until the partition ends, the woken process is the one that the others can reach.
@@ -181,7 +182,7 @@ TEST_CASE("a process that woke while its replacement was failed keeps the name t
 
 TEST_CASE("of two processes with one name in separate clusters, one stays when the clusters merge",
           "[swim][name_conflict]") {
-  // Each half of the cluster has heard of its own only.
+  // Each half of the cluster knows only one of the two.
   test_cluster cluster(6, {}, GENERATE(range<std::uint64_t>(1, 9)));
   const std::size_t one = cluster.add("twin", "10.0.7.1:7946");
   const std::size_t other = cluster.add("twin", "10.0.7.2:7946");
@@ -201,31 +202,30 @@ TEST_CASE("of two processes with one name in separate clusters, one stays when t
   CHECK(count_members_seeing(cluster, "twin", cluster.at(stays).address) >= 7);
 }
 
-TEST_CASE(
-    "a copied configuration is refused at each restart, until the member with that name is gone",
-    "[swim][name_conflict]") {
+TEST_CASE("a process with a duplicate name is rejected at each restart, until the original is gone",
+          "[swim][name_conflict]") {
   test_cluster cluster(4, {}, GENERATE(range<std::uint64_t>(1, 5)));
   // The seed may be the member that has the name, and TCP may be blocked.
   const auto [seed, tcp_blocked] =
       GENERATE(table<std::size_t, bool>({{0, false}, {3, false}, {0, true}}));
   cluster.form();
-  if (tcp_blocked) cluster.refuses_stream = [](std::size_t, std::size_t) { return true; };
+  if (tcp_blocked) cluster.rejects_stream = [](std::size_t, std::size_t) { return true; };
   const std::size_t copy = cluster.add("m4");
   const std::size_t events = cluster.count(1, event_kind::updated, "");
   for (int starts = 0; starts < 5; ++starts) {
     cluster.join(copy, seed);
     cluster.run_for(2s);
-    REQUIRE(cluster.at(copy).done.size() == 1);
-    CHECK(cluster.at(copy).done.front().error == errc::name_in_use);
-    CHECK(cluster.at(copy).done.front().detail.starts_with(
+    REQUIRE(cluster.at(copy).completions.size() == 1);
+    CHECK(cluster.at(copy).completions.front().error == errc::name_in_use);
+    CHECK(cluster.at(copy).completions.front().detail.starts_with(
         "the name \"m4\" is in use by the member at 10.0.0.4:7946"));
     CHECK(cluster.count(copy, event_kind::superseded, "m4") == 1);
     cluster.restart(copy);
-    cluster.at(copy).done.clear();
+    cluster.at(copy).completions.clear();
   }
   CHECK(count_members_seeing(cluster, "m4", cluster.at(3).address) == 4);
   CHECK(cluster.count(1, event_kind::updated, "") == events);
-  cluster.vanish(3);
+  cluster.power_off(3);
   cluster.join(copy, 0);
   CHECK(cluster.run_until(
       [&] { return count_members_seeing(cluster, "m4", cluster.at(copy).address) == 4; }, 1500ms));

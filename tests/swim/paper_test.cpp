@@ -1,4 +1,4 @@
-// SWIM (Das, Gupta, Motivala, DSN 2002), sentence by sentence. Where we differ, the case says so.
+// SWIM (Das, Gupta, Motivala, DSN 2002), sentence by sentence. Test names mark where we differ.
 #include <algorithm>
 #include <map>
 #include <set>
@@ -17,29 +17,30 @@ TEST_CASE("SWIM 3.1: in each protocol period a member pings one other member", "
   tested.datagrams.clear();
   tested.run_for(100s);
   CHECK(tested.datagrams.size() == 100);
-  CHECK(tested.with<ping>().size() == 100);  // and as all answer, nobody is asked to help
+  CHECK(tested.datagrams_with<ping>().size() ==
+        100);  // All peers ack, so there are no ping requests.
 }
 
-TEST_CASE("SWIM 3.1: a member that is pinged answers with an ack", "[swim][paper]") {
+TEST_CASE("SWIM 3.1: a member responds to a ping with an ack", "[swim][paper]") {
   fixture tested(3, only_swim());
   tested.ping_machine(2, 77);
-  REQUIRE(tested.with<ack>().size() == 1);
+  REQUIRE(tested.datagrams_with<ack>().size() == 1);
   CHECK(tested.peer_at(tested.datagrams.back().to) == 2);
   CHECK(std::get<ack>(tested.datagrams.back().content.body).sequence == 77);
 }
 
-TEST_CASE("SWIM 3.1: without an ack in time, k others chosen at random are asked to ping",
+TEST_CASE("SWIM 3.1: without an ack in time, k random members receive a ping request",
           "[swim][paper]") {
   fixture tested(9, only_swim());
   std::set<std::size_t> chosen;
   for (int round = 0; round < 30; ++round) {
-    tested.silence();
+    tested.make_all_unresponsive();
     tested.datagrams.clear();
     const fixture::sent direct = tested.next_ping();
     tested.run_to(direct.at + 499ms);
-    CHECK(tested.with<ping_request>().empty());
+    CHECK(tested.datagrams_with<ping_request>().empty());
     tested.run_to(direct.at + 500ms);
-    const auto requests = tested.with<ping_request>();
+    const auto requests = tested.datagrams_with<ping_request>();
     REQUIRE(requests.size() == 3);
     std::set<std::size_t> indirect_probers;
     for (const auto& request : requests) {
@@ -51,7 +52,7 @@ TEST_CASE("SWIM 3.1: without an ack in time, k others chosen at random are asked
     }
     CHECK(indirect_probers.size() == 3);
     chosen.insert(indirect_probers.begin(), indirect_probers.end());
-    tested.silent.clear();
+    tested.unresponsive.clear();
     const std::size_t indirect_prober = tested.peer_at(requests.front().to);
     tested.receive(
         indirect_prober,
@@ -61,31 +62,31 @@ TEST_CASE("SWIM 3.1: without an ack in time, k others chosen at random are asked
   CHECK(chosen.size() == 9);
 }
 
-TEST_CASE("SWIM 3.1: an indirect prober pings the target and passes its ack on", "[swim][paper]") {
+TEST_CASE("SWIM 3.1: an indirect prober pings the target and forwards its ack", "[swim][paper]") {
   fixture tested(4, only_swim());
-  tested.silent.insert(3);
+  tested.unresponsive.insert(3);
   tested.receive(1, tested.packet_with(1, ping_request{55, "m3", tested.record_of(3)->epoch,
                                                        tested.record_of(3)->address, 400}));
-  REQUIRE(tested.with<ping>().size() == 1);
-  const auto asked = std::get<ping>(tested.datagrams.back().content.body);
+  REQUIRE(tested.datagrams_with<ping>().size() == 1);
+  const auto relayed_ping = std::get<ping>(tested.datagrams.back().content.body);
   CHECK(tested.datagrams.back().to == tested.record_of(3)->address);
-  CHECK(asked.target == "m3");
+  CHECK(relayed_ping.target == "m3");
   tested.datagrams.clear();
   tested.run_for(10ms);
-  CHECK(tested.with<ack>().empty());
-  tested.receive(3, tested.packet_with(3, ack{asked.sequence}));
-  REQUIRE(tested.with<ack>().size() == 1);
+  CHECK(tested.datagrams_with<ack>().empty());
+  tested.receive(3, tested.packet_with(3, ack{relayed_ping.sequence}));
+  REQUIRE(tested.datagrams_with<ack>().size() == 1);
   CHECK(tested.datagrams.back().to == tested.record_of(1)->address);
   CHECK(std::get<ack>(tested.datagrams.back().content.body).sequence == 55);
-  // a duplicate isn't passed on again
-  tested.receive(3, tested.packet_with(3, ack{asked.sequence}));
-  CHECK(tested.with<ack>().size() == 1);
+  // A duplicate ack is not forwarded.
+  tested.receive(3, tested.packet_with(3, ack{relayed_ping.sequence}));
+  CHECK(tested.datagrams_with<ack>().size() == 1);
 }
 
 TEST_CASE("SWIM 3.1: without any ack by the end of the period the probe has failed",
           "[swim][paper]") {
   fixture tested(9, only_swim());
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);
   tested.run_to(direct.at + 999ms);
@@ -98,10 +99,10 @@ TEST_CASE("SWIM 3.1: without any ack by the end of the period the probe has fail
 TEST_CASE("SWIM 3.1: an ack through any indirect prober is as good as a direct one",
           "[swim][paper]") {
   fixture tested(9, only_swim());
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   tested.run_to(direct.at + 990ms);
-  const auto request = tested.with<ping_request>().back();
+  const auto request = tested.datagrams_with<ping_request>().back();
   tested.receive(tested.peer_at(request.to),
                  tested.packet_with(tested.peer_at(request.to),
                                     ack{std::get<ping_request>(request.content.body).sequence}));
@@ -109,10 +110,10 @@ TEST_CASE("SWIM 3.1: an ack through any indirect prober is as good as a direct o
   CHECK(tested.state(tested.peer_at(direct.to)) == member_state::alive);
 }
 
-TEST_CASE("SWIM 3.1: sequence numbers tell periods apart; an ack of another period is ignored",
+TEST_CASE("SWIM 3.1: an ack with the sequence number of another period is ignored",
           "[swim][paper]") {
   fixture tested(1, only_swim());
-  tested.silence();
+  tested.make_all_unresponsive();
   const auto first = std::get<ping>(tested.next_ping().content.body);
   tested.receive(1, tested.packet_with(1, ack{first.sequence - 1}));
   tested.receive(1, tested.packet_with(1, ack{first.sequence + 1'000}));
@@ -123,15 +124,16 @@ TEST_CASE("SWIM 3.1: sequence numbers tell periods apart; an ack of another peri
 
 TEST_CASE("SWIM 4.1: updates are piggybacked on pings, ping requests and acks", "[swim][paper]") {
   fixture tested(8, only_swim());
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.receive(1, tested.alive(20, 1));
   tested.ping_machine(2, 1);
   const fixture::sent direct = tested.next_ping();
   tested.run_to(direct.at + 500ms);
-  CHECK(fixture::mentions(tested.with<ack>().front().content, "m20", update_kind::alive) == 1);
+  CHECK(fixture::mentions(tested.datagrams_with<ack>().front().content, "m20",
+                          update_kind::alive) == 1);
   CHECK(fixture::mentions(direct.content, "m20", update_kind::alive) == 1);
-  CHECK(fixture::mentions(tested.with<ping_request>().front().content, "m20", update_kind::alive) ==
-        1);
+  CHECK(fixture::mentions(tested.datagrams_with<ping_request>().front().content, "m20",
+                          update_kind::alive) == 1);
   for (const auto& sent : tested.datagrams)
     CHECK_FALSE(std::holds_alternative<std::monostate>(sent.content.body));
 }
@@ -158,7 +160,7 @@ TEST_CASE("SWIM 4.1: of two updates the one sent less often goes first", "[swim]
     tested.ping_machine(2, i + 1);
     REQUIRE_FALSE(tested.datagrams.back().content.updates.empty());
     for (const update& u : tested.datagrams.back().content.updates)
-      ++sent[std::string(u.subject_name())];
+      ++sent[std::string(u.member_name())];
     if (sent.size() < 10) {
       for (const auto& [name, times] : sent)
         CHECK(times == 1);
@@ -167,10 +169,11 @@ TEST_CASE("SWIM 4.1: of two updates the one sent less often goes first", "[swim]
   CHECK(sent.size() == 10);
 }
 
-TEST_CASE("SWIM 4.2: a failed probe makes a suspicion, not a failure, and it is spread",
-          "[swim][paper]") {
+TEST_CASE(
+    "SWIM 4.2: a failed probe causes a suspicion, not a failure, and the suspicion is gossiped",
+    "[swim][paper]") {
   fixture tested(9, only_swim());
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);
   tested.run_to(direct.at + 999ms);
@@ -181,10 +184,10 @@ TEST_CASE("SWIM 4.2: a failed probe makes a suspicion, not a failure, and it is 
   tested.datagrams.clear();
   tested.ping_machine(target == 1 ? 2 : 1, 1);
   REQUIRE(tested.mentions(target, update_kind::suspect) == 1);
-  CHECK(tested.with<ack>().back().content.updates.front().accuser == "m0");
+  CHECK(tested.datagrams_with<ack>().back().content.updates.front().accuser == "m0");
 }
 
-TEST_CASE("SWIM 4.2: a suspicion that arrives by gossip is applied and gossiped on",
+TEST_CASE("SWIM 4.2: a suspicion that arrives by gossip is applied and gossiped further",
           "[swim][paper]") {
   fixture tested(9, only_swim());
   tested.receive(1, tested.suspect(9, 1));
@@ -192,22 +195,21 @@ TEST_CASE("SWIM 4.2: a suspicion that arrives by gossip is applied and gossiped 
   tested.datagrams.clear();
   tested.ping_machine(2, 1);
   REQUIRE(tested.mentions(9, update_kind::suspect) == 1);
-  CHECK(tested.with<ack>().back().content.updates.front().accuser == "m1");
+  CHECK(tested.datagrams_with<ack>().back().content.updates.front().accuser == "m1");
 }
 
-TEST_CASE("SWIM 4.2: a suspected member is treated as a present one where probes are concerned",
-          "[swim][paper]") {
+TEST_CASE("SWIM 4.2: a suspected member is still probed", "[swim][paper]") {
   fixture tested(9, piggyback_only());
   tested.receive(1, tested.suspect(9, 1));
   tested.datagrams.clear();
   tested.run_for(18s);  // One round, on every second turn; the suspicion lasts 30 s.
   REQUIRE(tested.state(9) == member_state::suspect);
-  const auto pings = tested.with<ping>();
+  const auto pings = tested.datagrams_with<ping>();
   CHECK(std::count_if(pings.begin(), pings.end(),
                       [&](const auto& p) { return tested.peer_at(p.to) == 9; }) >= 1);
 }
 
-TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, which is spread",
+TEST_CASE("SWIM 4.2: a suspicion that times out becomes a failure, which is gossiped",
           "[swim][paper]") {
   fixture tested(9, only_swim());  // ten members: 5 * log10(10) * 1 s
   tested.receive(1, tested.suspect(9, 1));
@@ -223,20 +225,21 @@ TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, w
   CHECK(tested.mentions(9, update_kind::failed) == 1);
 }
 
-TEST_CASE("SWIM 4.2: only a member itself raises its incarnation, when it hears itself suspected",
-          "[swim][paper]") {
+TEST_CASE(
+    "SWIM 4.2: only a member itself increases its incarnation, on learning that it is suspected",
+    "[swim][paper]") {
   fixture tested(9, only_swim());
   CHECK(tested.machine.self()->incarnation == 1);
   tested.receive(1, tested.suspect(0, 1, 1));
   CHECK(tested.machine.self()->incarnation == 2);
   tested.ping_machine(2, 1);
   REQUIRE(tested.mentions(0, update_kind::alive) == 1);
-  CHECK(tested.with<ack>().back().content.updates.front().subject->incarnation == 2);
-  // About others it only repeats what they say.
+  CHECK(tested.datagrams_with<ack>().back().content.updates.front().record->incarnation == 2);
+  // It never increases the incarnation of another member.
   tested.receive(1, tested.suspect(9, 1));
-  view_row row;
-  REQUIRE(tested.machine.find_member("m9", row));
-  CHECK(row.subject->incarnation == 1);
+  view_entry entry;
+  REQUIRE(tested.machine.find_member("m9", entry));
+  CHECK(entry.record->incarnation == 1);
 }
 
 TEST_CASE("SWIM 4.2: a suspicion of an old incarnation needs no refutation", "[swim][paper]") {
@@ -250,7 +253,7 @@ TEST_CASE("SWIM 4.2: a suspicion of an old incarnation needs no refutation", "[s
   CHECK(tested.machine.self()->incarnation == 3);
 }
 
-TEST_CASE("SWIM 4.2: alive overrides suspect of lower incarnations, never of its own",
+TEST_CASE("SWIM 4.2: alive overrides suspect only if it has a higher incarnation",
           "[swim][paper]") {
   fixture tested(9, only_swim());
   tested.receive(1, tested.suspect(9, 1, 4));
@@ -265,10 +268,10 @@ TEST_CASE("SWIM 4.2: alive overrides suspect of lower incarnations, never of its
   CHECK(tested.state(9) == member_state::suspect);
 }
 
-TEST_CASE("SWIM 4.2 (we differ): an ack alone doesn't lift a suspicion, a refutation does",
+TEST_CASE("SWIM 4.2 (we differ): only a refutation clears a suspicion, and an ack does not",
           "[swim][paper]") {
-  // The paper lets a member that gets an ack spread "alive"; with incarnations only the
-  // subject can.
+  // The paper lets a member that gets an ack spread "alive"; with incarnations only the suspect
+  // can.
   fixture tested(9, piggyback_only());
   tested.receive(1, tested.suspect(9, 1));
   tested.run_for(20s);
@@ -277,7 +280,7 @@ TEST_CASE("SWIM 4.2 (we differ): an ack alone doesn't lift a suspicion, a refuta
   CHECK(tested.state(9) == member_state::alive);
 }
 
-TEST_CASE("SWIM 4.2 (we differ): a failure overrides its own incarnation, not every one",
+TEST_CASE("SWIM 4.2 (we differ): an alive update with a higher incarnation overrides a failure",
           "[swim][paper]") {
   // In the paper a failure is final. Ours must heal after partitions.
   fixture tested(9, only_swim());
@@ -290,9 +293,8 @@ TEST_CASE("SWIM 4.2 (we differ): a failure overrides its own incarnation, not ev
   CHECK(tested.count(event_kind::joined, "m9") == 1);
 }
 
-TEST_CASE(
-    "SWIM 4.3 (we differ): a shuffled round robin has every second turn, the successor the rest",
-    "[swim][paper]") {
+TEST_CASE("SWIM 4.3 (we differ): probes alternate between a shuffled round robin and the successor",
+          "[swim][paper]") {
   fixture tested(9, only_swim());
   std::vector<std::size_t> turns[2];
   for (int i = 0; i < 2 * 5 * 9; ++i)
@@ -312,6 +314,6 @@ TEST_CASE("SWIM 4.3: each member notices a crash within 2n - 1 turns of its roun
   const auto seed = GENERATE(range(1u, 21u));
   fixture tested(9, only_swim(), seed);
   tested.run_for(std::chrono::seconds(10 + seed));
-  tested.silent.insert(4);
+  tested.unresponsive.insert(4);
   CHECK(tested.run_until([&] { return tested.state(4) == member_state::suspect; }, 2 * 17s + 1s));
 }

@@ -1,4 +1,4 @@
-// Partitions of any length heal by themselves; tombstones of failed and left members.
+// Partitions of any length heal automatically; tombstones of failed and left members.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
@@ -10,51 +10,51 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// Cuts the cluster into `parts` of equal size.
-void divide(test_cluster& cluster, std::size_t parts) {
+/// Partitions the cluster into `sides` of equal size.
+void divide(test_cluster& cluster, std::size_t sides) {
   for (std::size_t a = 0; a < cluster.size(); ++a) {
     for (std::size_t b = 0; b < cluster.size(); ++b) {
-      if (a % parts != b % parts) cluster.cut(a, b);
+      if (a % sides != b % sides) cluster.cut(a, b);
     }
   }
 }
 
-std::size_t failures_within(test_cluster& cluster, std::size_t parts) {
+std::size_t failures_within(test_cluster& cluster, std::size_t sides) {
   std::size_t sum = 0;
   for (std::size_t a = 0; a < cluster.size(); ++a) {
-    for (std::size_t b = a % parts; b < cluster.size(); b += parts)
+    for (std::size_t b = a % sides; b < cluster.size(); b += sides)
       sum += cluster.count(a, event_kind::failed, cluster.name(b));
   }
   return sum;
 }
 
-void forget_events(test_cluster& cluster) {
+void clear_events(test_cluster& cluster) {
   for (std::size_t i = 0; i < cluster.size(); ++i)
     cluster.at(i).events.clear();
 }
 
 }  // namespace
 
-TEST_CASE("the sides of a ten-minute partition agree ten seconds after it ends",
+TEST_CASE("the sides of a ten-minute partition converge within ten seconds after it heals",
           "[swim][partition]") {
-  const auto [members, cuts] = GENERATE(
+  const auto [members, side_count] = GENERATE(
       table<std::size_t, std::size_t>({{2, 2}, {4, 2}, {6, 2}, {20, 2}, {21, 3}, {40, 4}}));
-  const std::size_t size = members;  // a lambda may not capture what a binding names
-  const std::size_t parts = cuts;
+  const std::size_t size = members;  // A lambda may not capture a structured binding.
+  const std::size_t sides = side_count;
   test_cluster cluster(size);
   cluster.form();
-  forget_events(cluster);
-  divide(cluster, parts);
+  clear_events(cluster);
+  divide(cluster, sides);
   cluster.run_for(600s);
-  CAPTURE(size, parts);
-  CHECK(failures_within(cluster, parts) == 0);
+  CAPTURE(size, sides);
+  CHECK(failures_within(cluster, sides) == 0);
   for (std::size_t i = 0; i < size; ++i) {
-    const std::size_t ours = size / parts + (i % parts < size % parts ? 1 : 0);
+    const std::size_t ours = size / sides + (i % sides < size % sides ? 1 : 0);
     CHECK(cluster.machine(i).present_members() == ours);
     CHECK(cluster.count(i, event_kind::failed, "") == size - ours);
     CHECK(cluster.count(i, event_kind::isolated, "") == 0);
   }
-  forget_events(cluster);
+  clear_events(cluster);
   cluster.heal();
   REQUIRE(cluster.run_until([&] { return cluster.all_see(size) && cluster.same_view(); }, 10s));
   cluster.run_for(60s);
@@ -62,7 +62,7 @@ TEST_CASE("the sides of a ten-minute partition agree ten seconds after it ends",
   CHECK(cluster.same_view());
   for (std::size_t i = 0; i < size; ++i) {
     CHECK(cluster.count(i, event_kind::failed, "") == 0);
-    const std::size_t ours = size / parts + (i % parts < size % parts ? 1 : 0);
+    const std::size_t ours = size / sides + (i % sides < size % sides ? 1 : 0);
     CHECK(cluster.count(i, event_kind::joined, "") == size - ours);
   }
 }
@@ -72,9 +72,9 @@ TEST_CASE("a member that dies during a partition isn't revived by the merge", "[
   cluster.form();
   divide(cluster, 2);
   cluster.run_for(60s);
-  cluster.vanish(9);
+  cluster.power_off(9);
   cluster.run_for(60s);
-  forget_events(cluster);
+  clear_events(cluster);
   cluster.heal();
   REQUIRE(cluster.run_until([&] { return cluster.all_see(9) && cluster.same_view(); }, 10s));
   cluster.run_for(60s);
@@ -83,7 +83,7 @@ TEST_CASE("a member that dies during a partition isn't revived by the merge", "[
     CHECK(cluster.count(i, event_kind::joined, "m10") == 0);
 }
 
-TEST_CASE("a member that leaves or moves during a partition has done so everywhere after it",
+TEST_CASE("leaves and address changes during a partition reach every member after it heals",
           "[swim][partition]") {
   test_cluster cluster(10);
   cluster.form();
@@ -102,33 +102,34 @@ TEST_CASE("a member that leaves or moves during a partition has done so everywhe
   // Views agree on the present members. A member that missed a leave learns of it when it next
   // tries to reconnect to that peer.
   CHECK(cluster.run_until([&] { return cluster.everywhere("m10", member_state::left); }, 60s));
-  view_row row;
-  REQUIRE(cluster.machine(0).find_member("m8", row));
-  CHECK(row.subject->address == cluster.at(7).address);
+  view_entry entry;
+  REQUIRE(cluster.machine(0).find_member("m8", entry));
+  CHECK(entry.record->address == cluster.at(7).address);
 }
 
-TEST_CASE("members that start before their seed find it when it comes", "[swim][partition]") {
+TEST_CASE("members that start before their seed join once the seed is up", "[swim][partition]") {
   test_cluster cluster(3);
   cluster.crash(0);
   cluster.join(1, 0);
   cluster.join(2, 0);
   cluster.run_for(60s);
-  CHECK(cluster.at(1).done.front().error);
+  CHECK(cluster.at(1).completions.front().error);
   CHECK(cluster.machine(1).present_members() == 1);
   cluster.restart(0);
   REQUIRE(cluster.run_until([&] { return cluster.all_see(3) && cluster.same_view(); }, 60s));
 }
 
-TEST_CASE("a failed member that the application forgets is left everywhere and not looked for",
-          "[swim][forget]") {
+TEST_CASE(
+    "after a force-leave, a failed member has left on every member and is no longer contacted",
+    "[swim][forget]") {
   test_cluster cluster(6);
   cluster.form();
-  cluster.vanish(5);
+  cluster.power_off(5);
   REQUIRE(cluster.run_until([&] { return cluster.everywhere("m6", member_state::failed); }, 15s));
-  cluster.at(2).done.clear();
-  cluster.command(2, forget_command{command_id{700}, "m6"});
-  REQUIRE(cluster.at(2).done.size() == 1);
-  CHECK_FALSE(cluster.at(2).done.front().error);
+  cluster.at(2).completions.clear();
+  cluster.command(2, force_leave_command{command_id{700}, "m6"});
+  REQUIRE(cluster.at(2).completions.size() == 1);
+  CHECK_FALSE(cluster.at(2).completions.front().error);
   REQUIRE(cluster.run_until([&] { return cluster.everywhere("m6", member_state::left); }, 2s));
   cluster.run_for(2s);  // The pending indirect probes end.
   std::size_t sent = 0;
@@ -144,27 +145,29 @@ TEST_CASE("a failed member that the application forgets is left everywhere and n
   }
 }
 
-TEST_CASE("only failed members can be forgotten", "[swim][forget]") {
+TEST_CASE("a force-leave fails for a member that is unknown, alive or has already left",
+          "[swim][forget]") {
   test_cluster cluster(3);
   cluster.form();
   cluster.leave(2);
   cluster.run_for(1s);
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   for (const char* name : {"", "nobody", "m1", "m2", "m3"})
-    cluster.command(0, forget_command{command_id{700}, name});
-  REQUIRE(cluster.at(0).done.size() == 5);
-  for (const auto& done : cluster.at(0).done)
+    cluster.command(0, force_leave_command{command_id{700}, name});
+  REQUIRE(cluster.at(0).completions.size() == 5);
+  for (const auto& done : cluster.at(0).completions)
     CHECK(done.error == errc::unknown_member);
   CHECK(cluster.state(0, "m2") == member_state::alive);
 }
 
-TEST_CASE("a forgotten member that still runs comes back without a new epoch", "[swim][forget]") {
+TEST_CASE("a member that is still running rejoins with the same epoch after a force-leave",
+          "[swim][forget]") {
   test_cluster cluster(5);
   cluster.form();
-  cluster.cut_off(4);
+  cluster.isolate(4);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m5") == member_state::failed; }, 15s));
   cluster.run_for(5s);
-  cluster.command(0, forget_command{command_id{700}, "m5"});
+  cluster.command(0, force_leave_command{command_id{700}, "m5"});
   cluster.run_for(5s);
   const auto before = cluster.machine(4).self()->epoch;
   cluster.heal();
@@ -176,9 +179,9 @@ TEST_CASE("a forgotten member that still runs comes back without a new epoch", "
 TEST_CASE("the force-leave of a suspect reaches every member", "[swim][forget]") {
   test_cluster cluster(10);
   cluster.form();
-  cluster.vanish(3);
+  cluster.power_off(3);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m4") == member_state::suspect; }, 5s));
-  cluster.command(0, forget_command{command_id{700}, "m4"});
+  cluster.command(0, force_leave_command{command_id{700}, "m4"});
   CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 5s));
 }
 
@@ -186,10 +189,10 @@ TEST_CASE("a force-leave on the wrong side of a partition removes no healthy pee
           "[swim][forget]") {
   test_cluster cluster(4);
   cluster.form();
-  cluster.cut_off(3);
+  cluster.isolate(3);
   cluster.run_for(30s);
   for (const char* name : {"m1", "m2", "m3"})
-    cluster.command(3, forget_command{command_id{700}, name});
+    cluster.command(3, force_leave_command{command_id{700}, name});
   REQUIRE(cluster.machine(3).present_members() == 1);
   cluster.heal();
   REQUIRE(cluster.run_until([&] { return cluster.all_see(4) && cluster.same_view(); }, 30s));
@@ -199,7 +202,7 @@ TEST_CASE("a force-leave on the wrong side of a partition removes no healthy pee
   }
 }
 
-TEST_CASE("tombstones end after their time, not before", "[swim][forget]") {
+TEST_CASE("tombstones expire after tombstone_time, and not earlier", "[swim][forget]") {
   config settings;
   settings.timing.tombstone_time = 20s;
   test_cluster cluster(4, settings);
@@ -216,7 +219,7 @@ TEST_CASE("tombstones end after their time, not before", "[swim][forget]") {
     CHECK(cluster.machine(i).tombstones() == 0);
 }
 
-TEST_CASE("tombstones beyond their limit go, the oldest first", "[swim][forget]") {
+TEST_CASE("tombstones beyond the limit are evicted, the oldest first", "[swim][forget]") {
   config settings;
   settings.limits.tombstones = 3;
   test_cluster cluster(10, settings);
@@ -229,31 +232,31 @@ TEST_CASE("tombstones beyond their limit go, the oldest first", "[swim][forget]"
   }
   CHECK(cluster.machine(0).tombstones() == 3);
   CHECK(cluster.machine(0).stats().tombstones_evicted == 2);
-  view_row row;
-  CHECK_FALSE(cluster.machine(0).find_member("m10", row));
-  CHECK_FALSE(cluster.machine(0).find_member("m9", row));
-  CHECK(cluster.machine(0).find_member("m8", row));
+  view_entry entry;
+  CHECK_FALSE(cluster.machine(0).find_member("m10", entry));
+  CHECK_FALSE(cluster.machine(0).find_member("m9", entry));
+  CHECK(cluster.machine(0).find_member("m8", entry));
 }
 
-TEST_CASE("a tombstone that turns from failed to left still ends", "[swim][forget]") {
+TEST_CASE("a tombstone that changes from failed to left still expires", "[swim][forget]") {
   config settings;
   settings.timing.tombstone_time = 20s;
   test_cluster cluster(4, settings);
   cluster.form();
-  cluster.vanish(3);
+  cluster.power_off(3);
   REQUIRE(cluster.run_until([&] { return cluster.everywhere("m4", member_state::failed); }, 15s));
   cluster.run_for(5s);
-  const auto forgotten = cluster.now();
-  cluster.command(0, forget_command{command_id{700}, "m4"});
-  cluster.run_to(forgotten + 19s);
+  const auto forced_at = cluster.now();
+  cluster.command(0, force_leave_command{command_id{700}, "m4"});
+  cluster.run_to(forced_at + 19s);
   for (std::size_t i = 0; i < 3; ++i)
     CHECK(cluster.machine(i).tombstones() == 1);
-  cluster.run_to(forgotten + 25s);
+  cluster.run_to(forced_at + 25s);
   for (std::size_t i = 0; i < 3; ++i)
     CHECK(cluster.machine(i).tombstones() == 0);
 }
 
-TEST_CASE("when a partition heals, every member learns that the other side had failed it",
+TEST_CASE("when a partition heals, every member learns that the other side had declared it failed",
           "[swim]") {
   test_cluster cluster(10, {}, GENERATE(range<std::uint64_t>(1, 6)));
   cluster.form();

@@ -59,16 +59,18 @@ TEST_CASE("an alive update overrides alive and suspect updates of lower incarnat
   CHECK_FALSE(precedence{1, 5, alive} > precedence{1, 5, suspect});
 }
 
-TEST_CASE("a suspicion overrides suspicions of lower and alive updates of no higher incarnations",
-          "[swim]") {
+TEST_CASE(
+    "a suspicion overrides older suspicions, and alive updates of the same or a lower incarnation",
+    "[swim]") {
   CHECK(precedence{1, 5, suspect} > precedence{1, 4, suspect});
   CHECK(precedence{1, 5, suspect} > precedence{1, 5, alive});
   CHECK(precedence{1, 5, suspect} > precedence{1, 4, alive});
   CHECK_FALSE(precedence{1, 5, suspect} > precedence{1, 6, alive});
 }
 
-TEST_CASE("unlike SWIM's, a failure is overridden by a higher incarnation; a leave by a new epoch",
-          "[swim]") {
+TEST_CASE(
+    "unlike in SWIM, a higher incarnation overrides a failure, and a new epoch overrides a leave",
+    "[swim]") {
   CHECK(precedence{1, 5, failed} > precedence{1, 5, suspect});
   CHECK(precedence{1, 6, alive} > precedence{1, 5, failed});
   CHECK_FALSE(precedence{1, 5, alive} > precedence{1, 5, failed});
@@ -76,7 +78,7 @@ TEST_CASE("unlike SWIM's, a failure is overridden by a higher incarnation; a lea
   CHECK(precedence{2, 1, alive} > precedence{1, 900, left});
 }
 
-TEST_CASE("in whatever order updates arrive, the same one is held at the end", "[swim]") {
+TEST_CASE("the same update wins, regardless of the order of arrival", "[swim]") {
   std::vector<precedence> updates;
   for (const auto& equals : ascending)
     updates.push_back(equals.front());

@@ -1,6 +1,6 @@
-// What a probe does beyond the papers: repeated pings, a stream beside the indirect probers,
-// refusals as evidence, peers that confirm at once, and processes that must not answer for each
-// other.
+// What a probe does beyond the papers: ping retries, a stream in parallel with the indirect probes,
+// closed ports as evidence, immediate confirmation by peers, and acks that must come from the right
+// process.
 #include <algorithm>
 #include <lifering/error.hpp>
 #include <set>
@@ -13,26 +13,28 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a probe of an older process accuses no newer one", "[swim]") {
-  const bool refused = GENERATE(false, true);
+TEST_CASE("a failed probe of a replaced process does not make its replacement a suspect",
+          "[swim]") {
+  const bool is_port_closed = GENERATE(false, true);
   fixture tested(9);
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);
   record_fields newer = fields_of(*tested.record_of(target));
   newer.epoch = make_epoch(2, target);
   update item;
-  item.subject = make_record(newer);
+  item.record = make_record(newer);
   item.incarnation = 1;
   tested.receive(target == 1 ? 2 : 1, item);
-  tested.silent.clear();
-  if (refused) tested.handle(peer_refused{direct.to});
+  tested.unresponsive.clear();
+  if (is_port_closed) tested.handle(port_closed{direct.to});
   tested.run_to(direct.at + 1900ms);  // The probe ends after a second, and no later one has yet.
   CHECK(tested.count(event_kind::suspected) == 0);
   CHECK(tested.count(event_kind::updated, tested.name(target)) == 1);
 }
 
-TEST_CASE("probes begin on a fifth of their interval that each member draws at random", "[swim]") {
+TEST_CASE("each member starts its probes at a random multiple of one fifth of the probe interval",
+          "[swim]") {
   const auto tick = [](base::time_point at) {
     CHECK(at.time_since_epoch() % 200ms == base::duration::zero());
     return at.time_since_epoch() % 1s;
@@ -45,11 +47,11 @@ TEST_CASE("probes begin on a fifth of their interval that each member draws at r
     ticks.insert(tick(first));
     const auto second = tested.next_ping().at;
     CHECK(second - first == 1s);
-    // A member that was held up takes the next tick that is an interval away.
+    // A member that was delayed uses the next tick that is an interval away.
     tested.skip_to(second + 1s + 321ms);
     const auto late = tested.next_ping().at;
     CHECK(late == second + 1s + 321ms);
-    tested.run_for(999ms);  // It may ask once more, after such a pause.
+    tested.run_for(999ms);  // It may retry the ping after such a pause.
     const auto next = tested.next_ping().at;
     tick(next);
     CHECK(next - late >= 1s);
@@ -58,23 +60,24 @@ TEST_CASE("probes begin on a fifth of their interval that each member draws at r
   CHECK(ticks.size() == 5);
 }
 
-TEST_CASE("suspects aren't asked for indirect probes", "[swim]") {
+TEST_CASE("suspects are not chosen as indirect probers", "[swim]") {
   fixture tested(9);
-  for (std::size_t subject = 1; subject <= 6; ++subject)
-    tested.receive(9, tested.suspect(subject, 9));
-  tested.silent.insert(8);
+  for (std::size_t target = 1; target <= 6; ++target)
+    tested.receive(9, tested.suspect(target, 9));
+  tested.unresponsive.insert(8);
   tested.datagrams.clear();
-  REQUIRE(tested.run_until([&] { return !tested.with<ping_request>().empty(); }, 20s));
+  REQUIRE(tested.run_until([&] { return !tested.datagrams_with<ping_request>().empty(); }, 20s));
   std::set<std::size_t> indirect_probers;
-  for (const auto& request : tested.with<ping_request>())
+  for (const auto& request : tested.datagrams_with<ping_request>())
     indirect_probers.insert(tested.peer_at(request.to));
   CHECK(indirect_probers == std::set<std::size_t>{7, 9});
 }
 
-TEST_CASE("an ack that comes after its probe has ended makes the next probe of that peer wait",
-          "[swim]") {
+TEST_CASE(
+    "an ack that arrives after its probe has ended extends the next probe timeout for that peer",
+    "[swim]") {
   fixture tested(1);
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent first = tested.next_ping();
   tested.run_to(first.at + 1500ms);
   tested.receive(1, tested.packet_with(1, ack{std::get<ping>(first.content.body).sequence}));
@@ -85,22 +88,22 @@ TEST_CASE("an ack that comes after its probe has ended makes the next probe of t
   CHECK(tested.machine.stats().probes_failed == 1);
 }
 
-TEST_CASE("a direct ping is repeated while its probe lasts", "[swim]") {
+TEST_CASE("a direct ping is retried until its probe ends", "[swim]") {
   fixture tested(1);
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   tested.run_to(direct.at + 999ms);
-  const std::size_t tries = tested.with<ping>().size();
+  const std::size_t tries = tested.datagrams_with<ping>().size();
   CHECK(tries > 1);
   CHECK(tries <= 10);
 }
 
 TEST_CASE(
-    "an unanswered ping opens a stream beside the indirect probers, whose ack saves the target",
+    "a missed ack also triggers a ping over TCP, and an ack to that ping prevents a suspicion",
     "[swim]") {
-  const bool answered = GENERATE(true, false);
+  const bool is_acked = GENERATE(true, false);
   fixture tested(9);
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   tested.run_to(direct.at + 499ms);
   CHECK(tested.streams.empty());
@@ -109,25 +112,25 @@ TEST_CASE(
   CHECK(tested.streams.front().to == direct.to);
   const std::size_t target = tested.peer_at(direct.to);
   const auto sequence = std::get<ping>(tested.frames.front().content.body).sequence;
-  if (answered)
+  if (is_acked)
     tested.handle(
         stream_received{tested.streams.front().stream, tested.packet_with(target, ack{sequence})});
   tested.run_to(direct.at + 1001ms);
-  CHECK(tested.state(target) == (answered ? member_state::alive : member_state::suspect));
-  CHECK(tested.machine.stats().stream_probes_saved == (answered ? 1 : 0));
+  CHECK(tested.state(target) == (is_acked ? member_state::alive : member_state::suspect));
+  CHECK(tested.machine.stats().stream_probes_saved == (is_acked ? 1 : 0));
 }
 
 TEST_CASE(
-    "a target that refuses datagrams, a stream and every indirect prober is suspected at once",
+    "a target is suspected immediately if its UDP and TCP ports are closed and all probers nack",
     "[swim]") {
   fixture tested(9);
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);
   const auto sequence = std::get<ping>(direct.content.body).sequence;
-  tested.handle(peer_refused{direct.to});
+  tested.handle(port_closed{direct.to});
   // One path is blocked; others may be open.
-  const auto indirect_probers = tested.with<ping_request>();
+  const auto indirect_probers = tested.datagrams_with<ping_request>();
   REQUIRE(indirect_probers.size() == 8);  // Those of all three rounds, as far as there are any.
   REQUIRE(tested.streams.size() == 1);
   for (const auto& each : indirect_probers)
@@ -140,12 +143,12 @@ TEST_CASE(
   tested.datagrams.clear();
   tested.ping_machine(target == 1 ? 2 : 1, 1);
   REQUIRE(tested.mentions(target, update_kind::suspect) == 1);
-  CHECK(tested.with<ack>().front().content.updates.front().refused);
+  CHECK(tested.datagrams_with<ack>().front().content.updates.front().port_closed);
 }
 
-TEST_CASE("a firewall that refuses streams makes no probe shorter", "[swim]") {
+TEST_CASE("a refused TCP connection alone does not end a probe early", "[swim]") {
   fixture tested(9);
-  tested.silence();
+  tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);
   tested.run_to(direct.at + 501ms);
@@ -156,55 +159,58 @@ TEST_CASE("a firewall that refuses streams makes no probe shorter", "[swim]") {
   CHECK(tested.state(target) == member_state::suspect);
 }
 
-TEST_CASE("a host that refuses what indirect probers send is reported to the asker at once",
-          "[swim]") {
+TEST_CASE("an indirect prober sends a nack immediately if the target's port is closed", "[swim]") {
   fixture tested(9);
   tested.receive(1,
                  tested.packet_with(1, ping_request{7, tested.name(5), tested.record_of(5)->epoch,
                                                     tested.record_of(5)->address, 1000}));
-  tested.handle(peer_refused{tested.record_of(5)->address});
-  const auto answers = tested.with<nack>();
-  REQUIRE(answers.size() == 1);
-  CHECK(tested.peer_at(answers.front().to) == 1);
-  CHECK(std::get<nack>(answers.front().content.body).sequence == 7);
+  tested.handle(port_closed{tested.record_of(5)->address});
+  const auto nacks = tested.datagrams_with<nack>();
+  REQUIRE(nacks.size() == 1);
+  CHECK(tested.peer_at(nacks.front().to) == 1);
+  CHECK(std::get<nack>(nacks.front().content.body).sequence == 7);
 }
 
-TEST_CASE("a failed member returns by answering at its address, not by an update alone", "[swim]") {
+TEST_CASE(
+    "a failed member that sends an alive update rejoins only after it acks a ping at its address",
+    "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.failed(5, 1, 3));
   REQUIRE(tested.state(5) == member_state::failed);
-  tested.silent.insert(5);
+  tested.unresponsive.insert(5);
   tested.receive(5, tested.alive(5, 2));
   tested.run_for(1s);
   CHECK(tested.state(5) == member_state::failed);
-  tested.silent.clear();
+  tested.unresponsive.clear();
   tested.receive(5, tested.alive(5, 2));
   tested.run_for(1s);
   CHECK(tested.state(5) == member_state::alive);
   CHECK(tested.count(event_kind::joined, tested.name(5)) == 1);
 }
 
-TEST_CASE("a refusal outside a probe starts a probe, not a suspicion", "[swim]") {
+TEST_CASE("a closed port that is reported outside a probe starts a probe, not a suspicion",
+          "[swim]") {
   fixture tested(9);
   tested.run_for(2s);
   tested.datagrams.clear();
-  tested.silence();
-  tested.handle(peer_refused{tested.record_of(7)->address});
+  tested.make_all_unresponsive();
+  tested.handle(port_closed{tested.record_of(7)->address});
   CHECK(tested.state(7) == member_state::alive);
-  REQUIRE(tested.with<ping>().size() == 1);
+  REQUIRE(tested.datagrams_with<ping>().size() == 1);
   CHECK(tested.peer_at(tested.datagrams.front().to) == 7);
-  tested.handle(peer_refused{*endpoint::parse("10.9.9.9:9")});  // No member has this address.
-  CHECK(tested.with<ping>().size() == 1);
+  tested.handle(port_closed{*endpoint::parse("10.9.9.9:9")});  // No member has this address.
+  CHECK(tested.datagrams_with<ping>().size() == 1);
 }
 
-TEST_CASE("refusals seen by three members cut the suspicion timeout to a quarter", "[swim]") {
-  // Ten members of the papers' times: a quarter of 5 s.
+TEST_CASE("if three accusers report a closed port, the suspicion timeout drops to a quarter",
+          "[swim]") {
+  // Ten members with the papers' timing: a quarter of 5 s.
   fixture tested(9);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   const auto start = tested.now();
   for (std::size_t by = 1; by <= 3; ++by) {
     update item = tested.suspect(9, by);
-    item.refused = true;
+    item.port_closed = true;
     tested.receive(by, item);
   }
   tested.run_to(start + 1249ms);
@@ -213,23 +219,23 @@ TEST_CASE("refusals seen by three members cut the suspicion timeout to a quarter
   CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("in a small cluster every member probes a new suspect at once", "[swim]") {
+TEST_CASE("in a small cluster, every member probes a new suspect immediately", "[swim]") {
   fixture tested(8);
   tested.receive(1, tested.suspect(8, 1));
-  const auto pings = tested.with<ping>();
+  const auto pings = tested.datagrams_with<ping>();
   REQUIRE(pings.size() == 1);
   CHECK(tested.peer_at(pings.front().to) == 8);
 }
 
-TEST_CASE("in a large cluster about eight members probe a new suspect at once", "[swim]") {
-  std::size_t looked = 0;
+TEST_CASE("in a large cluster, about eight members probe a new suspect immediately", "[swim]") {
+  std::size_t probers = 0;
   for (std::uint64_t seed = 1; seed <= 400; ++seed) {
     fixture tested(79, paper_settings(), seed);
     tested.receive(1, tested.suspect(8, 1));
-    looked += tested.with<ping>().size();
+    probers += tested.datagrams_with<ping>().size();
   }
-  CHECK(looked > 40 - 30);  // 400 * 8 / 79 = 40.5, and its deviation 6
-  CHECK(looked < 40 + 30);
+  CHECK(probers > 40 - 30);  // 400 * 8 / 79 = 40.5, and its deviation 6
+  CHECK(probers < 40 + 30);
 }
 
 TEST_CASE("a failure is gossiped within milliseconds, not at the next gossip round", "[swim]") {
@@ -246,7 +252,7 @@ TEST_CASE("undecryptable packets count as acks for a minute after the last reada
           "[swim]") {
   fixture tested(1);
   tested.ping_machine(1, 1);
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.run_for(1ms);
   tested.handle(packet_undecryptable{tested.record_of(1)->address});
   tested.run_for(59s);

@@ -1,4 +1,4 @@
-// How often seeds are asked again: soon, then less and less, down to a bound, and never in step.
+// How often seeds are retried: exponential backoff with jitter, up to a maximum.
 #include <algorithm>
 #include <iterator>
 #include <lifering/error.hpp>
@@ -32,7 +32,7 @@ struct pauses {
     longest = std::max(longest, each);
   }
 
-  /// Of many draws some come near to either end.
+  /// Checks that the pauses are within the bounds, and that some are close to each bound.
   void check(base::duration least, base::duration most) const {
     const base::duration near = (most - least) / 5;
     CHECK(shortest >= least);
@@ -44,100 +44,100 @@ struct pauses {
 
 /// The delays between a member's attempts to contact its only peer, running or stopped: the first
 /// delays of 40 members, and all later ones.
-std::vector<pauses> pauses_of(bool is_there, std::size_t tries) {
+std::vector<pauses> pauses_of(bool is_peer_running, std::size_t tries) {
   std::vector<pauses> found(tries);
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     test_cluster cluster(2, with_interval(), seed);
-    if (!is_there) cluster.crash(0);
-    std::vector<base::time_point> asked;
+    if (!is_peer_running) cluster.crash(0);
+    std::vector<base::time_point> lookup_times;
     cluster.resolver = [&](const std::string& text) {
-      asked.push_back(cluster.now());
+      lookup_times.push_back(cluster.now());
       return seed_resolved{text, {*endpoint::parse(text)}, {}};
     };
     cluster.join(1, 0);
-    REQUIRE(cluster.run_until([&] { return asked.size() > tries; }, 1h));
+    REQUIRE(cluster.run_until([&] { return lookup_times.size() > tries; }, 1h));
     for (std::size_t i = 0; i < tries; ++i)
-      found[i].add(asked[i + 1] - asked[i]);
+      found[i].add(lookup_times[i + 1] - lookup_times[i]);
   }
   return found;
 }
 
-/// Each pause lies between a half and three halves of what is given here.
-void check_reconnect_pauses(bool is_there, const std::vector<base::duration>& full) {
-  const auto found = pauses_of(is_there, full.size());
+/// Each pause lies between 0.5 and 1.5 times the corresponding value in `full`.
+void check_reconnect_pauses(bool is_peer_running, const std::vector<base::duration>& full) {
+  const auto found = pauses_of(is_peer_running, full.size());
   REQUIRE(found.size() == full.size());
   for (std::size_t i = 0; i < found.size(); ++i) {
     CAPTURE(i);
-    // The first begins when the join is done, a moment after it has asked.
+    // The first pause starts when the join completes, shortly after its lookup.
     found[i].check(full[i] / 2, full[i] * 3 / 2 + interval / 10);
   }
 }
 
 }  // namespace
 
-TEST_CASE("with no peer missing, a seed is asked after four intervals, doubling up to 64",
+TEST_CASE("with no peer missing, a seed is contacted after 4 probe intervals, backing off to 64",
           "[swim]") {
   check_reconnect_pauses(true, {4s, 8s, 16s, 32s, 64s, 64s});
 }
 
-TEST_CASE("a member that is alone asks its seeds every four to twelve intervals, however long",
+TEST_CASE("a member that is alone keeps retrying its seeds every 4 to 12 probe intervals",
           "[swim]") {
   check_reconnect_pauses(false, {4s, 8s, 8s, 8s, 8s, 8s});
 }
 
-TEST_CASE("a seed that didn't answer in time is asked again, for as long as the join may take",
-          "[swim]") {
+TEST_CASE("a seed that timed out is retried until the join's deadline", "[swim]") {
   fixture tested(1, with_interval());
-  tested.silence();
-  const endpoint there = *endpoint::parse("10.9.9.9:7946");
+  tested.make_all_unresponsive();
+  const endpoint seed_address = *endpoint::parse("10.9.9.9:7946");
   const auto began = tested.now();
   tested.handle(join_command{command_id{1}, {"seed"}, 60s});
-  tested.handle(seed_resolved{"seed", {there}, {}});
-  const auto calls = [&] {
+  tested.handle(seed_resolved{"seed", {seed_address}, {}});
+  const auto attempts = [&] {
     return std::count_if(tested.streams.begin(), tested.streams.end(),
-                         [&](const auto& each) { return each.to == there; });
+                         [&](const auto& each) { return each.to == seed_address; });
   };
   for (int tries = 1; tries <= 3; ++tries) {
-    REQUIRE(calls() == tries);
+    REQUIRE(attempts() == tries);
     const auto last = std::find_if(tested.streams.rbegin(), tested.streams.rend(),
-                                   [&](const auto& each) { return each.to == there; });
+                                   [&](const auto& each) { return each.to == seed_address; });
     tested.handle(stream_ended{last->stream, errc::timed_out});
-    REQUIRE(tested.run_until([&] { return calls() > tries; }, 20s));
-    CHECK(tested.done.empty());
+    REQUIRE(tested.run_until([&] { return attempts() > tries; }, 20s));
+    CHECK(tested.completions.empty());
   }
-  REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 2min));
+  REQUIRE(tested.run_until([&] { return !tested.completions.empty(); }, 2min));
   CHECK(tested.now() - began == base::duration(60s));
-  CHECK(tested.done.front().error == errc::no_seed_responded);
-  CHECK(tested.done.front().detail.find(there.to_string()) != std::string::npos);
+  CHECK(tested.completions.front().error == errc::no_seed_responded);
+  CHECK(tested.completions.front().detail.find(seed_address.to_string()) != std::string::npos);
 }
 
-TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]") {
+TEST_CASE("during a join, a busy seed is retried with exponential backoff", "[swim]") {
   constexpr std::size_t tries = 6;
   std::vector<pauses> found(tries);
   config settings = with_interval();
   settings.timing.probe_timeout = 500ms;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     fixture tested(1, settings, seed);
-    tested.silence();  // Nobody else ends the join by agreeing with us.
-    const endpoint there = *endpoint::parse("10.9.9.9:7946");
+    tested.make_all_unresponsive();  // Nobody else ends the join by agreeing with us.
+    const endpoint seed_address = *endpoint::parse("10.9.9.9:7946");
     tested.handle(join_command{command_id{1}, {"seed"}, 1h});
-    tested.handle(seed_resolved{"seed", {there}, {}});
-    const auto calls = [&] {
-      std::vector<fixture::opened> made;
-      std::copy_if(tested.streams.begin(), tested.streams.end(), std::back_inserter(made),
-                   [&](const auto& each) { return each.to == there; });
-      return made;
+    tested.handle(seed_resolved{"seed", {seed_address}, {}});
+    const auto attempts = [&] {
+      std::vector<fixture::opened> result;
+      std::copy_if(tested.streams.begin(), tested.streams.end(), std::back_inserter(result),
+                   [&](const auto& each) { return each.to == seed_address; });
+      return result;
     };
-    REQUIRE(calls().size() == 1);
+    REQUIRE(attempts().size() == 1);
     for (std::size_t i = 0; i < tries; ++i) {
-      tested.handle(stream_opened{calls().back().stream});
+      tested.handle(stream_opened{attempts().back().stream});
       tested.handle(stream_received{
-          calls().back().stream, tested.packet_with(1, refusal{refusal_reason::busy, "no room"})});
-      const auto refused = tested.now();
-      REQUIRE(tested.run_until([&] { return calls().size() == i + 2; }, 1h));
-      found[i].add(calls().back().at - refused);
+          attempts().back().stream,
+          tested.packet_with(1, swim::rejection{rejection_reason::busy, "no room"})});
+      const auto rejected_at = tested.now();
+      REQUIRE(tested.run_until([&] { return attempts().size() == i + 2; }, 1h));
+      found[i].add(attempts().back().at - rejected_at);
     }
-    CHECK(tested.done.empty());
+    CHECK(tested.completions.empty());
   }
   constexpr base::duration full[] = {500ms, 1s, 2s, 4s, 8s, 8s};
   for (std::size_t i = 0; i < tries; ++i) {
@@ -146,12 +146,13 @@ TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]"
   }
 }
 
-TEST_CASE("a seed is contacted however late its lookup ends", "[swim]") {
+TEST_CASE("a seed is contacted even if its lookup completes after the join has timed out",
+          "[swim]") {
   test_cluster cluster(2);
   cluster.resolver = [](const std::string&) { return seed_resolved{"another", {}, {}}; };
   cluster.command(1, join_command{command_id{900}, {"slow"}, 10s});
   cluster.run_for(GENERATE(10'001ms, 15'000ms, 60'000ms));
-  REQUIRE(cluster.at(1).done.back().error == errc::no_seed_responded);
+  REQUIRE(cluster.at(1).completions.back().error == errc::no_seed_responded);
   cluster.command(1, seed_resolved{"slow", {cluster.at(0).address}, {}});
   CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 1s));
 }
@@ -159,8 +160,8 @@ TEST_CASE("a seed is contacted however late its lookup ends", "[swim]") {
 TEST_CASE("an isolated member joins a seed that has taken the address of a lost peer", "[swim]") {
   test_cluster cluster(3);
   cluster.form();
-  cluster.vanish(0);
-  cluster.vanish(1);
+  cluster.power_off(0);
+  cluster.power_off(1);
   cluster.run_for(30s);
   REQUIRE(cluster.machine(2).connectivity() == connectivity::isolated);
   cluster.add("new", cluster.at(0).address.to_string());

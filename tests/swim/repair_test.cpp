@@ -14,12 +14,12 @@ namespace {
 std::vector<record_ptr> other_members(std::uint32_t count) {
   std::vector<record_ptr> all;
   for (std::uint32_t i = 0; i < count; ++i) {
-    record_fields made;
-    made.name = "shop-7d9f8b6c54-" + std::to_string(i);
-    made.epoch = make_epoch(1, i + 1);
-    made.incarnation = 1;
-    made.address = endpoint::v4({10, 9, std::uint8_t(i >> 8), std::uint8_t(i)}, 7946);
-    all.push_back(make_record(made));
+    record_fields fields;
+    fields.name = "shop-7d9f8b6c54-" + std::to_string(i);
+    fields.epoch = make_epoch(1, i + 1);
+    fields.incarnation = 1;
+    fields.address = endpoint::v4({10, 9, std::uint8_t(i >> 8), std::uint8_t(i)}, 7946);
+    all.push_back(make_record(fields));
   }
   return all;
 }
@@ -41,7 +41,7 @@ TEST_CASE("datagrams repair a single difference between two views of any size", 
     cluster.machine(0).adopt_view(cluster.now(), older);
     cluster.machine(1).adopt_view(cluster.now(), newer);
     std::size_t streams = 0;
-    cluster.refuses_stream = [&streams](std::size_t, std::size_t) { return ++streams > 0; };
+    cluster.rejects_stream = [&streams](std::size_t, std::size_t) { return ++streams > 0; };
     cluster.command(odd % 2, probe_command{cluster.name(1 - odd % 2)});
     cluster.run_for(20ms);
     CAPTURE(size, budget, odd);
@@ -50,35 +50,42 @@ TEST_CASE("datagrams repair a single difference between two views of any size", 
   }
 }
 
-TEST_CASE("a comparison is answered even if nothing differs, or we are too busy to look",
-          "[swim]") {
+TEST_CASE(
+    "a view comparison gets an empty summary if the views match or the rate limit is exceeded",
+    "[swim]") {
   fixture tested(5);
   tested.receive(1, tested.packet_with(1, view_compare{{tested.machine.view_digest()}}));
-  REQUIRE(tested.with<view_summary>().size() == 1);
-  CHECK(std::get<view_summary>(tested.with<view_summary>().back().content.body).buckets.empty());
+  REQUIRE(tested.datagrams_with<view_summary>().size() == 1);
+  CHECK(std::get<view_summary>(tested.datagrams_with<view_summary>().back().content.body)
+            .buckets.empty());
   for (int i = 0; i < 500; ++i)
     tested.receive(1, tested.packet_with(1, view_compare{{1}}));
-  REQUIRE(tested.with<view_summary>().size() == 501);
-  CHECK(std::get<view_summary>(tested.with<view_summary>()[1].content.body).names.size() == 6);
-  CHECK(std::get<view_summary>(tested.with<view_summary>().back().content.body).buckets.empty());
+  REQUIRE(tested.datagrams_with<view_summary>().size() == 501);
+  CHECK(
+      std::get<view_summary>(tested.datagrams_with<view_summary>()[1].content.body).names.size() ==
+      6);
+  CHECK(std::get<view_summary>(tested.datagrams_with<view_summary>().back().content.body)
+            .buckets.empty());
 }
 
-TEST_CASE("an empty summary ends a comparison, while silence leads to whole views", "[swim]") {
-  const bool is_answered = GENERATE(true, false);
+TEST_CASE("an empty summary ends a view comparison, and a missing response causes a retry",
+          "[swim]") {
+  const bool has_response = GENERATE(true, false);
   fixture tested(5);
   tested.run_for(1s);
   packet differing = tested.packet_from(1);
   differing.from.view_digest += 1;
   differing.set_ping(1, "m0", tested.machine.self()->epoch);
   tested.receive(1, differing);
-  REQUIRE(tested.with<view_compare>().size() == 1);
-  tested.silence();  // An ack with our digest would end the comparison too.
-  if (is_answered) tested.receive(1, tested.packet_with(1, view_summary{1, {}, {}, {}}));
+  REQUIRE(tested.datagrams_with<view_compare>().size() == 1);
+  tested.make_all_unresponsive();  // An ack with our digest would end the comparison too.
+  if (has_response) tested.receive(1, tested.packet_with(1, view_summary{1, {}, {}, {}}));
   tested.run_for(2s);
-  CHECK((tested.with<view_compare>().size() == 1) == is_answered);
+  CHECK((tested.datagrams_with<view_compare>().size() == 1) == has_response);
 }
 
-TEST_CASE("whole views are exchanged if a datagram has no room for a summary", "[swim]") {
+TEST_CASE("full views are exchanged over a stream if a summary does not fit in a datagram",
+          "[swim]") {
   config settings = paper_settings();
   settings.datagram_budget = 80;
   fixture tested(5, settings);
@@ -86,20 +93,22 @@ TEST_CASE("whole views are exchanged if a datagram has no room for a summary", "
   CHECK(tested.streams.size() == 1);
 }
 
-TEST_CASE("480 comparisons are answered in each probe interval", "[swim]") {
+TEST_CASE("at most 480 view comparisons get a full summary in each probe interval", "[swim]") {
   fixture tested(5);
   for (int interval = 0; interval < 2; ++interval) {
     tested.datagrams.clear();
     for (int i = 0; i < 500; ++i)
       tested.receive(1, tested.packet_with(1, view_compare{{1}}));
-    CHECK(std::ranges::count_if(tested.with<view_summary>(), [](const fixture::sent& answer) {
-            return !std::get<view_summary>(answer.content.body).buckets.empty();
-          }) == 480);
+    CHECK(std::ranges::count_if(
+              tested.datagrams_with<view_summary>(), [](const fixture::sent& reply) {
+                return !std::get<view_summary>(reply.content.body).buckets.empty();
+              }) == 480);
     tested.run_for(1s);
   }
 }
 
-TEST_CASE("wanted rows are sent in up to eight datagrams, and more of them over TCP", "[swim]") {
+TEST_CASE("requested view entries are sent in up to eight datagrams, or over TCP if they need more",
+          "[swim]") {
   bool has_used_eight = false;
   for (std::size_t count = 20; count <= 500; count += 20) {
     fixture tested(500);
@@ -109,7 +118,7 @@ TEST_CASE("wanted rows are sent in up to eight datagrams, and more of them over 
     tested.receive(1, tested.packet_with(1, request));
     const bool by_stream = !tested.streams.empty();
     CAPTURE(count);
-    CHECK(tested.machine.stats().delta_rows_sent == (by_stream ? 0 : count));
+    CHECK(tested.machine.stats().delta_entries_sent == (by_stream ? 0 : count));
     CHECK(tested.datagrams.size() <= (by_stream ? 0 : 8));
     has_used_eight = has_used_eight || tested.datagrams.size() == 8;
   }

@@ -1,5 +1,5 @@
 // After a stall (SIGSTOP, a long pause, a suspended machine) a member accuses no peer, refutes
-// suspicions of itself, and comes back by itself.
+// suspicions of itself, and rejoins automatically.
 #include <algorithm>
 
 #include "support/catch.hpp"
@@ -10,7 +10,7 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itself",
+TEST_CASE("a member that is paused for 20 s is declared failed, and then rejoins automatically",
           "[swim][stall]") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
   test_cluster cluster(size);
@@ -34,7 +34,7 @@ TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itsel
   CHECK(cluster.count(0, event_kind::failed, "") == 0);
 }
 
-TEST_CASE("a pause shorter than the shortest suspicion causes no failure", "[swim][stall]") {
+TEST_CASE("a pause shorter than the minimum suspicion timeout causes no failure", "[swim][stall]") {
   test_cluster cluster(10);
   cluster.form();
   cluster.freeze(3);
@@ -81,7 +81,8 @@ TEST_CASE("members that are all paused together, as on a sleeping laptop, suspec
   }
 }
 
-TEST_CASE("lateness of two probe intervals is a stall, less is not", "[swim][stall]") {
+TEST_CASE("a timer counts as a stall only if it is at least two probe intervals late",
+          "[swim][stall]") {
   const bool stalled = GENERATE(false, true);
   fixture tested(5);
   tested.next_ping();
@@ -94,9 +95,9 @@ TEST_CASE("lateness of two probe intervals is a stall, less is not", "[swim][sta
 TEST_CASE("after a stall a member accuses no peer for a probe interval", "[swim][stall]") {
   fixture tested(5);
   tested.run_for(3s);
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.next_ping();
-  // indirect probers were asked, and will seem to have stayed silent as well
+  // Ping requests are sent, and will also appear to have had no response.
   tested.run_for(700ms);
   tested.skip_to(tested.now() + 60s);
   tested.datagrams.clear();
@@ -106,7 +107,7 @@ TEST_CASE("after a stall a member accuses no peer for a probe interval", "[swim]
   const auto woke = tested.now();
   // Not even a closed port leads to an accusation now.
   for (std::size_t peer = 1; peer <= 5; ++peer)
-    tested.handle(peer_refused{tested.record_of(peer)->address});
+    tested.handle(port_closed{tested.record_of(peer)->address});
   tested.run_to(woke + 979ms);
   CHECK(tested.count(event_kind::suspected) == 0);
   CHECK(tested.run_until([&] { return tested.count(event_kind::suspected) > 0; }, 5s));
@@ -116,7 +117,7 @@ TEST_CASE("a stall extends a running suspicion by more than the stall's length",
   // Six members: 5 s to 30 s; confirmed by three: 5 s.
   fixture tested(5);
   const auto start = tested.now();
-  tested.silent.insert(5);
+  tested.unresponsive.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
     tested.receive(by, tested.suspect(5, by));
   tested.run_to(start + 1s);
@@ -136,7 +137,7 @@ TEST_CASE("after a late wake-up, expired timers wait until buffered packets are 
   // Six members: suspicions of 5 s, confirmed by three.
   fixture tested(5);
   const auto start = tested.now();
-  tested.silent.insert(5);
+  tested.unresponsive.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
     tested.receive(by, tested.suspect(5, by));
   tested.run_to(start + 4900ms);
@@ -154,7 +155,7 @@ TEST_CASE("after a late wake-up, expired timers wait until buffered packets are 
 TEST_CASE("a late wake-up postpones a due failure by the same delay", "[swim][stall]") {
   fixture tested(5);
   const auto start = tested.now();
-  tested.silent.insert(5);
+  tested.unresponsive.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
     tested.receive(by, tested.suspect(5, by));
   tested.run_to(start + 4900ms);
@@ -165,29 +166,30 @@ TEST_CASE("a late wake-up postpones a due failure by the same delay", "[swim][st
   CHECK(tested.state(5) == member_state::failed);
 }
 
-TEST_CASE("an answer that waited while we were late still counts", "[swim][stall]") {
-  fixture tested(5);
-  tested.run_for(3s);
-  tested.silence();
-  const auto asked = tested.next_ping();
-  tested.run_for(900ms);  // of the second that the probe may take
-  tested.skip_to(tested.now() + 900ms);
-  tested.run_for(0s);  // The next member's probe begins.
-  const bool answered = GENERATE(true, false);
-  if (answered) {
-    const std::size_t peer = tested.peer_at(asked.to);
-    tested.receive(peer,
-                   tested.packet_with(peer, ack{std::get<ping>(asked.content.body).sequence}));
-  }
-  tested.run_for(500ms);
-  CHECK(tested.count(event_kind::suspected) == (answered ? 0 : 1));
-}
-
-TEST_CASE("during failure detection, a pause of a quarter of the probe timeout is noticed",
+TEST_CASE("an ack that was buffered during a late wake-up still completes its probe",
           "[swim][stall]") {
   fixture tested(5);
   tested.run_for(3s);
-  tested.silence();
+  tested.make_all_unresponsive();
+  const auto probe = tested.next_ping();
+  tested.run_for(900ms);  // of the second that the probe may take
+  tested.skip_to(tested.now() + 900ms);
+  tested.run_for(0s);  // The next member's probe begins.
+  const bool is_acked = GENERATE(true, false);
+  if (is_acked) {
+    const std::size_t peer = tested.peer_at(probe.to);
+    tested.receive(peer,
+                   tested.packet_with(peer, ack{std::get<ping>(probe.content.body).sequence}));
+  }
+  tested.run_for(500ms);
+  CHECK(tested.count(event_kind::suspected) == (is_acked ? 0 : 1));
+}
+
+TEST_CASE("while an ack is pending, the member wakes up every quarter of the probe timeout",
+          "[swim][stall]") {
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.make_all_unresponsive();
   tested.next_ping();
   for (int i = 0; i < 50; ++i) {
     REQUIRE(tested.machine.next_deadline() <= tested.now() + 125ms);
@@ -195,13 +197,13 @@ TEST_CASE("during failure detection, a pause of a quarter of the probe timeout i
   }
 }
 
-TEST_CASE("in a mass start a late member gossips no joins and suspects no silent peer",
+TEST_CASE("during a mass start, an overloaded member gossips no joins and postpones suspicions",
           "[swim][stall]") {
   fixture tested(20);
   packet larger_view = tested.packet_with(1, ping{1, "m0", tested.machine.self()->epoch});
   larger_view.from.known_members = 200;
   tested.receive(1, larger_view);
-  tested.silence();
+  tested.make_all_unresponsive();
   tested.skip_to(tested.machine.next_deadline() + 200ms);
   tested.receive(1, tested.alive(500, 1));
   REQUIRE(tested.count(event_kind::joined) == 1);

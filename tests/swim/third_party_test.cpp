@@ -9,9 +9,8 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE(
-    "a process reported by an unknown sender must answer a ping; one reported by a member needn't",
-    "[swim]") {
+TEST_CASE("a process must ack a ping if an unknown sender reported it, but not if a member did",
+          "[swim]") {
   quiet_fixture tested;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   const update item = update_of(other);
@@ -26,7 +25,7 @@ TEST_CASE(
   CHECK(tested.count(event_kind::joined, "other") == 1);
 }
 
-TEST_CASE("a member's next epoch is an unknown sender until it is admitted", "[swim]") {
+TEST_CASE("a restarted member is treated as an unknown sender until it is admitted", "[swim]") {
   quiet_fixture tested;
   record_fields next = newcomer();
   next.name = tested.record_of(2)->name();
@@ -38,18 +37,19 @@ TEST_CASE("a member's next epoch is an unknown sender until it is admitted", "[s
   CHECK(tested.events.empty());
 }
 
-TEST_CASE("an unknown sender that invents members causes few pings and no admission", "[swim]") {
+TEST_CASE("an unknown sender that gossips fake members causes at most 64 pings and no admission",
+          "[swim]") {
   quiet_fixture tested;
   tested.datagrams.clear();
-  std::size_t asked = 0;
+  std::size_t pings_sent = 0;
   for (int i = 0; i < 1000; ++i) {
-    const record_fields made = newcomer("ghost-" + std::to_string(i), "10.0.0.78:7946");
+    const record_fields ghost = newcomer("ghost-" + std::to_string(i), "10.0.0.78:7946");
     packet content = packet_of(tested, newcomer());
-    content.updates.push_back(update_of(made));
+    content.updates.push_back(update_of(ghost));
     tested.handle(packet_received{newcomer().address, content});
-    asked += pings_for(tested, made).size();
+    pings_sent += pings_for(tested, ghost).size();
   }
-  CHECK(asked == 64);
+  CHECK(pings_sent == 64);
   CHECK(tested.machine.stats().dropped_bad_sender == 1000 - 64);
   CHECK(tested.events.empty());
 }
@@ -59,8 +59,8 @@ TEST_CASE(
     "[swim]") {
   quiet_fixture tested;
   record_fields other = newcomer("other", "10.0.0.78:7946");
-  const bool is_asked = GENERATE(false, true);
-  if (is_asked) {
+  const bool is_candidate = GENERATE(false, true);
+  if (is_candidate) {
     request_by_stream(tested, other);
     REQUIRE(pings_for(tested, other).size() == 1);
   } else {
@@ -71,10 +71,10 @@ TEST_CASE(
   tested.datagrams.clear();
   tested.handle(packet_received{newcomer().address, content});
   CHECK(pings_for(tested, other).empty());
-  CHECK(tested.machine.stats().dropped_bad_record == (is_asked ? 0 : 1));
+  CHECK(tested.machine.stats().dropped_bad_record == (is_candidate ? 0 : 1));
 }
 
-TEST_CASE("an unknown sender's gossip on a stream admits no member either", "[swim]") {
+TEST_CASE("gossip on an unknown sender's stream does not admit a member without a ping", "[swim]") {
   quiet_fixture tested;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   request_by_stream(tested, newcomer());
@@ -86,24 +86,25 @@ TEST_CASE("an unknown sender's gossip on a stream admits no member either", "[sw
   CHECK(pings_for(tested, other).size() == 1);
 }
 
-TEST_CASE("a peer that answers our join request is admitted, and its updates are trusted at once",
-          "[swim]") {
+TEST_CASE(
+    "a peer that responds to a join request is admitted, and its updates are trusted immediately",
+    "[swim]") {
   quiet_fixture tested;
-  tested.silence();
+  tested.make_all_unresponsive();
   const record_fields seed = newcomer("seed", "10.0.0.78:7946");
   const record_fields other = newcomer("other", "10.0.0.79:7946");
   tested.handle(join_command{command_id{1}, {"seed"}, 60s});
   tested.handle(seed_resolved{"seed", {seed.address}, {}});
   const auto has_requested = [&] {
-    const auto join_requests = tested.with<view_compare>();
+    const auto join_requests = tested.datagrams_with<view_compare>();
     return std::any_of(join_requests.begin(), join_requests.end(),
                        [&](const auto& each) { return each.to == seed.address; });
   };
   REQUIRE(tested.run_until(has_requested, 20s));
-  packet told = packet_of(tested, seed);
-  told.body = view_summary{};
-  told.updates = {update_of(seed), update_of(other)};
-  tested.handle(packet_received{seed.address, told});
+  packet reply = packet_of(tested, seed);
+  reply.body = view_summary{};
+  reply.updates = {update_of(seed), update_of(other)};
+  tested.handle(packet_received{seed.address, reply});
   CHECK(tested.count(event_kind::joined, "seed") == 1);
   CHECK(tested.count(event_kind::joined, "other") == 1);
 }

@@ -1,5 +1,5 @@
 // Tombstones and their expiry: a late update revives no member, and no tombstone circulates
-// for ever.
+// forever.
 #include <algorithm>
 #include <memory>
 
@@ -21,23 +21,23 @@ config with_tombstones_of(std::chrono::milliseconds time) {
 
 view_delta delta_with(const fixture& tested, std::size_t peer, member_state state,
                       std::uint32_t age) {
-  view_row row;
-  row.subject = tested.record_of(peer);
-  row.incarnation = 1;
-  row.state = state;
-  row.age_seconds = age;
+  view_entry entry;
+  entry.record = tested.record_of(peer);
+  entry.incarnation = 1;
+  entry.state = state;
+  entry.age_seconds = age;
   view_delta delta;
-  delta.rows.push_back(row);
+  delta.entries.push_back(entry);
   return delta;
 }
 
 record_ptr outsider(const std::string& name, std::uint8_t host) {
-  record_fields made;
-  made.name = name;
-  made.epoch = make_epoch(1, 77);
-  made.incarnation = 1;
-  made.address = endpoint::v4({10, 9, 0, host}, 7946);
-  return make_record(made);
+  record_fields result;
+  result.name = name;
+  result.epoch = make_epoch(1, 77);
+  result.incarnation = 1;
+  result.address = endpoint::v4({10, 9, 0, host}, 7946);
+  return make_record(result);
 }
 
 /// Unencrypted datagrams are trusted less; forgery_test.cpp covers those.
@@ -53,14 +53,14 @@ void receive_encrypted(fixture& tested, const update& item) {
 
 update alive_update(const record_ptr& process) {
   update item;
-  item.subject = process;
+  item.record = process;
   item.incarnation = process->incarnation;
   return item;
 }
 
 }  // namespace
 
-TEST_CASE("a tombstone that has ended isn't learned again from peers that still remember it",
+TEST_CASE("an expired tombstone is not relearned from peers that still have it",
           "[swim][tombstone]") {
   fixture tested(9, with_tombstones_of(20s));
   tested.receive(1, tested.left(9));
@@ -76,16 +76,16 @@ TEST_CASE("a tombstone learned from a peer expires at the same time as the peer'
   tested.receive(1, tested.left(9));
   tested.run_for(25s);
   REQUIRE(tested.machine.tombstones() == 0);
-  const auto told = tested.now();
+  const auto learned_at = tested.now();
   receive_encrypted(tested, tested.packet_with(1, delta_with(tested, 9, member_state::failed, 15)));
   CHECK(tested.machine.tombstones() == 1);
-  tested.run_to(told + 4900ms);
+  tested.run_to(learned_at + 4900ms);
   CHECK(tested.machine.tombstones() == 1);
-  tested.run_to(told + 6s);
+  tested.run_to(learned_at + 6s);
   CHECK(tested.machine.tombstones() == 0);
 }
 
-TEST_CASE("rows tell how old a tombstone is", "[swim][tombstone]") {
+TEST_CASE("view entries include the age of a tombstone", "[swim][tombstone]") {
   fixture tested(9, with_tombstones_of(60s));
   tested.receive(1, tested.left(9));
   tested.run_for(25s);
@@ -93,12 +93,12 @@ TEST_CASE("rows tell how old a tombstone is", "[swim][tombstone]") {
   want.wanted.push_back(hash_bytes("m9"));
   tested.datagrams.clear();
   tested.receive(1, tested.packet_with(1, want));
-  const auto deltas = tested.with<view_delta>();
+  const auto deltas = tested.datagrams_with<view_delta>();
   REQUIRE(deltas.size() == 1);
-  const auto& rows = std::get<view_delta>(deltas.front().content.body).rows;
-  REQUIRE(rows.size() == 1);
-  CHECK(rows.front().state == member_state::left);
-  CHECK(rows.front().age_seconds == 25);
+  const auto& entries = std::get<view_delta>(deltas.front().content.body).entries;
+  REQUIRE(entries.size() == 1);
+  CHECK(entries.front().state == member_state::left);
+  CHECK(entries.front().age_seconds == 25);
 }
 
 TEST_CASE("after a tombstone has expired, an old update does not revive the member",
@@ -107,24 +107,24 @@ TEST_CASE("after a tombstone has expired, an old update does not revive the memb
   settings.timing.tombstone_time = 10s;
   test_cluster cluster(4, settings);
   cluster.form();
-  view_row row;
-  REQUIRE(cluster.machine(0).find_member("m4", row));
-  cluster.vanish(3);
+  view_entry entry;
+  REQUIRE(cluster.machine(0).find_member("m4", entry));
+  cluster.power_off(3);
   cluster.run_for(60s);
   packet late;
   late.from.name = "m2";
   late.from.epoch = cluster.machine(1).self()->epoch;
-  late.updates.push_back(alive_update(row.subject));
-  REQUIRE_FALSE(cluster.machine(0).find_member("m4", row));
+  late.updates.push_back(alive_update(entry.record));
+  REQUIRE_FALSE(cluster.machine(0).find_member("m4", entry));
   cluster.at(0).events.clear();
   cluster.inject(0, cluster.at(1).address, late);
   cluster.run_for(30s);
   CHECK(cluster.count(0, event_kind::joined, "m4") == 0);
-  CHECK(cluster.machine(0).stats().dropped_unanswered == 1);
+  CHECK(cluster.machine(0).stats().dropped_unresponsive == 1);
 }
 
 TEST_CASE(
-    "once tombstones may have expired, an unknown process is admitted only after it answers itself",
+    "once tombstones may have expired, an unknown process is admitted only after it acks a ping",
     "[swim][tombstone]") {
   fixture tested(5, with_tombstones_of(10s));
   tested.run_for(11s);
@@ -132,25 +132,25 @@ TEST_CASE(
   tested.datagrams.clear();
   receive_encrypted(tested, alive_update(process));
   CHECK(tested.count(event_kind::joined, "new") == 0);
-  const auto pings = tested.with<ping>();
-  const auto asked = std::find_if(pings.begin(), pings.end(),
+  const auto pings = tested.datagrams_with<ping>();
+  const auto found = std::find_if(pings.begin(), pings.end(),
                                   [&](const auto& p) { return p.to == process->address; });
-  REQUIRE(asked != pings.end());
-  const auto& question = std::get<ping>(asked->content.body);
-  CHECK(question.target == "new");
-  CHECK(question.target_epoch == process->epoch);
-  // from a member that was not asked to relay
-  tested.receive(2, tested.packet_with(2, ack{question.sequence}));
+  REQUIRE(found != pings.end());
+  const auto& sent_ping = std::get<ping>(found->content.body);
+  CHECK(sent_ping.target == "new");
+  CHECK(sent_ping.target_epoch == process->epoch);
+  // This ack is from a member that received no ping request.
+  tested.receive(2, tested.packet_with(2, ack{sent_ping.sequence}));
   CHECK(tested.count(event_kind::joined, "new") == 0);
-  packet answer;
-  answer.from.name = "new";
-  answer.from.epoch = process->epoch;
-  answer.body = ack{question.sequence};
-  tested.handle(packet_received{process->address, answer});
+  packet reply;
+  reply.from.name = "new";
+  reply.from.epoch = process->epoch;
+  reply.body = ack{sent_ping.sequence};
+  tested.handle(packet_received{process->address, reply});
   CHECK(tested.count(event_kind::joined, "new") == 1);
 }
 
-TEST_CASE("a lost ping to an unknown process is repeated, and silence ends it",
+TEST_CASE("an unknown process that does not ack is pinged six times, and then dropped",
           "[swim][tombstone]") {
   fixture tested(5, with_tombstones_of(10s));
   tested.run_for(11s);
@@ -158,14 +158,14 @@ TEST_CASE("a lost ping to an unknown process is repeated, and silence ends it",
   tested.datagrams.clear();
   receive_encrypted(tested, alive_update(process));
   tested.run_for(20s);
-  const auto pings = tested.with<ping>();
+  const auto pings = tested.datagrams_with<ping>();
   const auto times = std::count_if(pings.begin(), pings.end(),
                                    [&](const auto& p) { return p.to == process->address; });
   CHECK(times == 6);
-  CHECK(tested.machine.stats().dropped_unanswered == 1);
+  CHECK(tested.machine.stats().dropped_unresponsive == 1);
 }
 
-TEST_CASE("before any tombstone can have ended an unknown process joins at once",
+TEST_CASE("before any tombstone can have expired, a gossiped process is admitted immediately",
           "[swim][tombstone]") {
   fixture tested(5, with_tombstones_of(10s));
   tested.run_for(9s);
@@ -179,11 +179,12 @@ TEST_CASE("the number of candidates for admission is bounded", "[swim][tombstone
   for (int i = 0; i < 1100; ++i)
     receive_encrypted(tested, alive_update(outsider("n" + std::to_string(i),
                                                     static_cast<std::uint8_t>(i % 250))));
-  CHECK(tested.machine.stats().dropped_unanswered == 1100 - 1024);
+  CHECK(tested.machine.stats().dropped_unresponsive == 1100 - 1024);
 }
 
-TEST_CASE("members of an old cluster join, restart and find each other again",
-          "[swim][tombstone]") {
+TEST_CASE(
+    "joins, restarts and partition healing work in a cluster that is older than tombstone_time",
+    "[swim][tombstone]") {
   config settings;
   settings.timing.tombstone_time = 10s;
   test_cluster cluster(5, settings);

@@ -11,19 +11,20 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// A row of a peer's view: that peer's record at an incarnation, in a state.
+/// One entry of a peer's view: that peer's record at an incarnation, in a state.
 packet view(const fixture& tested, std::size_t peer, std::uint64_t incarnation,
             member_state state) {
   record_fields content = fields_of(*tested.record_of(peer));
   content.incarnation = incarnation;
-  view_delta rows;
-  rows.rows.push_back({make_record(content), incarnation, state});
-  return tested.packet_with(1, rows);
+  view_delta delta;
+  delta.entries.push_back({make_record(content), incarnation, state});
+  return tested.packet_with(1, delta);
 }
 
 }  // namespace
 
-TEST_CASE("a view that says failed at a higher incarnation revives no failed member", "[swim]") {
+TEST_CASE("a view that lists a failed member with a higher incarnation does not revive it",
+          "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.failed(9, 1, 9));
   tested.events.clear();
@@ -32,13 +33,15 @@ TEST_CASE("a view that says failed at a higher incarnation revives no failed mem
   CHECK(tested.events.empty());
 }
 
-TEST_CASE("a peer's view bears our suspicion out only if its own has lasted", "[swim]") {
+TEST_CASE(
+    "a suspicion in a peer's view confirms a local one only if it has lasted the minimum timeout",
+    "[swim]") {
   fixture tested(9);
-  tested.silent.insert(9);
+  tested.unresponsive.insert(9);
   tested.run_for(1min);
   const std::uint32_t age = GENERATE(4u, 5u);  // The shortest suspicion lasts for 5 s.
   packet listed = view(tested, 9, 1, member_state::suspect);
-  std::get<view_delta>(listed.body).rows.front().age_seconds = age;
+  std::get<view_delta>(listed.body).entries.front().age_seconds = age;
   for (int exchanges = 0; exchanges < 2; ++exchanges) {  // A lone witness must persist.
     tested.receive(1, listed);
     tested.run_for(1min);
@@ -58,31 +61,32 @@ TEST_CASE("a view that lists a failed member as left causes no joined event", "[
 TEST_CASE("a view that lists a present member as failed is verified, not trusted", "[swim]") {
   const bool is_gone = GENERATE(false, true);
   fixture tested(30);  // Its turn to be probed is far away.
-  if (is_gone) tested.silent.insert(9);
+  if (is_gone) tested.unresponsive.insert(9);
   tested.datagrams.clear();
   tested.receive(1, view(tested, 9, 1, member_state::failed));
   CHECK(tested.state(9) == member_state::alive);
   CHECK(tested.events.empty());
   REQUIRE_FALSE(tested.datagrams.empty());
-  for (const auto& asked : tested.datagrams)
-    CHECK(tested.peer_at(asked.to) == 9);
+  for (const auto& sent : tested.datagrams)
+    CHECK(tested.peer_at(sent.to) == 9);
   CHECK(tested.mentions(9, update_kind::suspect) == 1);
   tested.run_for(1500ms);
   CHECK(tested.state(9) == (is_gone ? member_state::suspect : member_state::alive));
 }
 
-TEST_CASE("a newer row in a view raises the incarnation without an event", "[swim]") {
+TEST_CASE("a newer entry in a view increases the incarnation without an event", "[swim]") {
   fixture tested(9);
   tested.receive(1, view(tested, 9, 7, member_state::alive));
   tested.receive(1, view(tested, 9, 7, member_state::alive));
   CHECK(tested.count(event_kind::updated) == 0);  // nothing of its content changed
-  view_row row;
-  REQUIRE(tested.machine.find_member("m9", row));
-  CHECK(row.incarnation == 7);
+  view_entry entry;
+  REQUIRE(tested.machine.find_member("m9", entry));
+  CHECK(entry.incarnation == 7);
 }
 
-TEST_CASE("a record overtaken by a suspicion causes an event only if its content changed",
-          "[swim]") {
+TEST_CASE(
+    "a record that arrives after a newer suspicion causes an event only if its content changed",
+    "[swim]") {
   const std::string metadata = GENERATE("", "new");
   fixture tested(9);
   tested.receive(1, tested.suspect(9, 1, 8));
@@ -93,36 +97,36 @@ TEST_CASE("a record overtaken by a suspicion causes an event only if its content
   content.incarnation += 1;
   content.metadata = metadata;
   update refutation;
-  refutation.subject = make_record(content);
+  refutation.record = make_record(content);
   refutation.incarnation = content.incarnation;
   tested.receive(2, refutation);
   CHECK(tested.state(9) == member_state::suspect);
   CHECK(tested.events.size() == (metadata.empty() ? 0 : 1));
   CHECK(tested.count(event_kind::updated) == tested.events.size());
   CHECK(tested.renewed.size() == (metadata.empty() ? 1 : 0));
-  view_row row;
-  REQUIRE(tested.machine.find_member("m9", row));
-  CHECK(row.subject->incarnation == content.incarnation);
-  CHECK(row.incarnation == 8);
+  view_entry entry;
+  REQUIRE(tested.machine.find_member("m9", entry));
+  CHECK(entry.record->incarnation == content.incarnation);
+  CHECK(entry.incarnation == 8);
 }
 
-TEST_CASE("a confirmation that comes when the suspicion is no longer gossiped is gossiped too",
-          "[swim]") {
+TEST_CASE("a confirmation is gossiped even if the gossip of its suspicion has ended", "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.suspect(9, 1));
-  tested.drain(2);
+  tested.drain_gossip(2);
   tested.datagrams.clear();
   tested.receive(2, tested.suspect(9, 2));
   tested.ping_machine(3, 5);
   REQUIRE(tested.mentions(9, update_kind::suspect) == 1);
-  CHECK(tested.with<ack>().front().content.updates.front().accuser == "m2");
+  CHECK(tested.datagrams_with<ack>().front().content.updates.front().accuser == "m2");
 }
 
-TEST_CASE("a suspicion that was only heard of is never passed on in our name", "[swim]") {
+TEST_CASE("a suspicion learned by gossip is never relayed with the local member as the accuser",
+          "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.suspect(9, 1));
-  tested.silent.insert(9);
-  REQUIRE(tested.run_until([&] { return !tested.with<ping_request>().empty(); }, 20s));
+  tested.unresponsive.insert(9);
+  REQUIRE(tested.run_until([&] { return !tested.datagrams_with<ping_request>().empty(); }, 20s));
   REQUIRE(tested.machine.stats().suspicions_raised == 0);
   for (const auto& sent : tested.datagrams) {
     if (tested.peer_at(sent.to) == 9) continue;  // it must only know that it is suspected
@@ -131,19 +135,20 @@ TEST_CASE("a suspicion that was only heard of is never passed on in our name", "
   }
 }
 
-TEST_CASE("a member that still suspects a failed member is told, and needn't wait alone",
-          "[swim]") {
+TEST_CASE(
+    "a member that missed the gossip about a failure learns of it from its peers within seconds",
+    "[swim]") {
   // One member misses both suspicion and failure of another.
   test_cluster cluster(10);
   cluster.form();
-  bool deafened = true;
+  bool drops_gossip = true;
   cluster.filter = [&](std::size_t, std::size_t to, const packet& content) {
-    return !deafened || to != 0 ||
+    return !drops_gossip || to != 0 ||
            std::none_of(content.updates.begin(), content.updates.end(), [](const update& u) {
              return u.kind == update_kind::failed || u.kind == update_kind::suspect;
            });
   };
-  cluster.vanish(9);
+  cluster.power_off(9);
   const auto others_know = [&] {
     for (std::size_t i = 1; i < 9; ++i) {
       if (cluster.state(i, "m10") != member_state::failed) return false;
@@ -153,36 +158,38 @@ TEST_CASE("a member that still suspects a failed member is told, and needn't wai
   REQUIRE(cluster.run_until(others_know, 15s));
   cluster.run_for(1s);
   REQUIRE(cluster.state(0, "m10") != member_state::failed);
-  deafened = false;
+  drops_gossip = false;
   CHECK(cluster.run_until([&] { return cluster.state(0, "m10") == member_state::failed; }, 7s));
 }
 
-/// The second peer repeats an accusation that was refuted: at once, then after `pause`.
-void repeat(fixture& tested, std::size_t subject, const update& accusation, base::duration pause) {
-  tested.drain(3);
+/// The second peer repeats an accusation that was refuted: immediately, then after `pause`.
+void repeat_accusation(fixture& tested, std::size_t target, const update& accusation,
+                       base::duration pause) {
+  tested.drain_gossip(3);
   tested.datagrams.clear();
   tested.receive(2, accusation);  // This copy was sent before the refutation arrived.
   CHECK(tested.datagrams.empty());
   tested.run_for(pause);
-  tested.drain(3);
+  tested.drain_gossip(3);
   tested.datagrams.clear();
   tested.receive(2, accusation);  // the refutation never got there
   REQUIRE(tested.datagrams.size() == 1);
   CHECK(tested.peer_at(tested.datagrams.front().to) == 2);
-  const auto& told = tested.datagrams.front().content;
-  CHECK(fixture::mentions(told, fixture::name(subject), update_kind::alive) == 1);
+  const auto& reply = tested.datagrams.front().content;
+  CHECK(fixture::mentions(reply, fixture::name(target), update_kind::alive) == 1);
 }
 
-TEST_CASE("a member that repeats an accusation that we refuted is told again, after a moment",
+TEST_CASE("a peer that keeps repeating a refuted accusation is sent the refutation again",
           "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.suspect(0, 1));
   REQUIRE(tested.machine.stats().refutations == 1);
-  repeat(tested, 0, tested.suspect(0, 1), 2s);
+  repeat_accusation(tested, 0, tested.suspect(0, 1), 2s);
   CHECK(tested.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("a lone member keeps its updates for its first peer, and sleeps", "[swim]") {
+TEST_CASE("a member without peers keeps its updates queued for its first peer, without busy waking",
+          "[swim]") {
   test_cluster cluster(2);
   cluster.command(
       0, update_command{command_id{1}, std::nullopt, std::nullopt, std::string("x"), std::nullopt});
@@ -213,15 +220,16 @@ TEST_CASE("a record too large for a datagram causes no endless wake-ups, and tra
   CHECK(sent < 4 * 20 * 3);  // two probes a second and member, with some room
   for (std::size_t i = 0; i < 4; ++i) {
     CHECK(cluster.machine(i).queued_updates() == 0);
-    view_row row;
-    REQUIRE(cluster.machine(i).find_member("m2", row));
-    CHECK(row.subject->metadata().size() == max_metadata);
+    view_entry entry;
+    REQUIRE(cluster.machine(i).find_member("m2", entry));
+    CHECK(entry.record->metadata().size() == max_metadata);
   }
 }
 
-TEST_CASE("a suspicion of the only other member isn't sent to it without a pause", "[swim]") {
+TEST_CASE("a suspicion of the only peer is gossiped at the normal rate, not in a busy loop",
+          "[swim]") {
   fixture tested(1);
-  tested.silent.insert(1);
+  tested.unresponsive.insert(1);
   REQUIRE(tested.run_until([&] { return tested.state(1) == member_state::suspect; }, 5s));
   tested.datagrams.clear();
   tested.run_for(2s);
@@ -229,22 +237,23 @@ TEST_CASE("a suspicion of the only other member isn't sent to it without a pause
   CHECK(tested.mentions(1, update_kind::suspect) > 0);
   CHECK(tested.datagrams.size() < 30);  // a gossip round each 200 ms, and probes
 
-  // Once the suspect is told, the next update is as urgent as any.
-  tested.silent.erase(1);
+  // Once the suspect has been notified, the next update is as urgent as any.
+  tested.unresponsive.erase(1);
   tested.receive(1, tested.alive(1, 2));
   REQUIRE(tested.state(1) == member_state::alive);
   tested.run_for(2s);
   tested.datagrams.clear();
-  update_command asked;
-  asked.id = command_id{1};
-  asked.metadata = "new";
-  tested.handle(asked);
+  update_command change;
+  change.id = command_id{1};
+  change.metadata = "new";
+  tested.handle(change);
   tested.run_for(2ms);
   CHECK(tested.mentions(0, update_kind::alive) > 0);
 }
 
-TEST_CASE("an update that replaces one without recipients is as urgent as any", "[swim]") {
-  // One member a round: with some seeds it is the suspect, which isn't told of itself.
+TEST_CASE("an update is gossiped immediately even if it replaces one that had no recipient",
+          "[swim]") {
+  // One recipient per round. With some seeds it is the suspect, which gets no gossip about itself.
   config settings = paper_settings();
   settings.timing.gossip_peers = 1;
   const auto seed = GENERATE(range(1u, 9u));
@@ -258,7 +267,8 @@ TEST_CASE("an update that replaces one without recipients is as urgent as any", 
   CHECK(tested.mentions(1, update_kind::left) > 0);
 }
 
-TEST_CASE("a process raises its epoch above a later process's tombstone of any age", "[swim]") {
+TEST_CASE("a process of any age increases its epoch above that of a newer tombstone with its name",
+          "[swim]") {
   fixture tested(9);
   tested.run_for(GENERATE(3s, 600s));
   update tombstone = tested.failed(0, 1, 3);
@@ -268,19 +278,20 @@ TEST_CASE("a process raises its epoch above a later process's tombstone of any a
   CHECK(tested.machine.self()->epoch > tombstone.epoch);
 }
 
-TEST_CASE("updates that overflow a packet each spread as fast as a single one", "[swim]") {
-  // A hundred joins at once: sent in turn, the last ones would be known only seconds later.
-  const auto time_to_go_round = [](std::size_t pieces) {
+TEST_CASE("a burst of 200 updates is gossiped about as fast as a single update", "[swim]") {
+  // Many simultaneous joins: if sent one packet per round, the last ones would be known only
+  // seconds later.
+  const auto time_to_spread = [](std::size_t update_count) {
     fixture tested(50);
-    for (std::size_t i = 0; i < pieces; ++i)
+    for (std::size_t i = 0; i < update_count; ++i)
       tested.receive(1, tested.alive(51 + i, 1));
-    const base::time_point heard = tested.now();
-    while (tested.machine.queued_updates() > 0 && tested.now() < heard + 1min)
+    const base::time_point received_at = tested.now();
+    while (tested.machine.queued_updates() > 0 && tested.now() < received_at + 1min)
       tested.run_for(1ms);
-    return tested.now() - heard;
+    return tested.now() - received_at;
   };
-  const base::duration one = time_to_go_round(1);
-  const base::duration many = time_to_go_round(200);
+  const base::duration one = time_to_spread(1);
+  const base::duration many = time_to_spread(200);
   CHECK(one > 200ms);
   CHECK(many < 4 * one);
   CHECK(many > one / 4);

@@ -1,10 +1,10 @@
-"""Attacks the promises of lifering::tenants on three processes of on_libevent.cpp and a real PostgreSQL.
+"""Attacks the guarantees of lifering::tenants on three processes of on_libevent.cpp and a real PostgreSQL.
 
-    attack_test.py PROGRAM [CHANGES [SEED]]       goes on until each fault has struck and that many changes are acknowledged
+    attack_test.py PROGRAM [CHANGES [SEED]]       runs until each fault has been injected and that many changes are acknowledged
 
 Processes are killed, frozen and restarted. The database crashes and stalls, and the leases are wiped. Messages between members pass
-a proxy that loses, delays, repeats, swaps, damages and invents frames in both directions. Each client adds a product of its own, so
-it knows which quantity every response must have. Half of the clients repeat a request that fails, with an idempotency key.
+a proxy that loses, delays, duplicates, swaps, damages and invents frames in both directions. Each client adds its own product, so
+it knows which quantity every response must have. Half of the clients retry a request that fails, with an idempotency key.
 """
 import asyncio
 import collections
@@ -41,7 +41,7 @@ async def read_message(reader):
     return head, await reader.readexactly(int(head.partition(b"Length: ")[2].partition(b"\r")[0] or 0))
 
 
-async def ask(host, line, body=b"", headers=""):
+async def http_request(host, line, body=b"", headers=""):
     """Returns the status and the body. The status is 0 if the request may have run, and None if it never left."""
     try:
         reader, writer = idle[host].pop() if idle[host] else await asyncio.open_connection(host, 8080)
@@ -74,7 +74,7 @@ class Proxy:
         self.host = host
 
     async def deliver(self, message, delay):
-        """On a connection of its own, perhaps to another member or long after its request has ended."""
+        """On a separate connection, perhaps to another member or long after its request has ended."""
         await asyncio.sleep(delay)
         with contextlib.suppress(*BROKEN):
             reader, writer = await asyncio.open_connection(random.choice([self.host, random.choice(HOSTS)]), 9946)
@@ -82,7 +82,7 @@ class Proxy:
                 write_frame(writer, message)
                 await read_frame(reader)
 
-    async def pass_on(self, reader, writer):
+    async def forward(self, reader, writer):
         later = asyncio.get_running_loop().call_later
         with contextlib.suppress(*BROKEN, asyncio.CancelledError), contextlib.closing(writer):
             while True:
@@ -99,21 +99,21 @@ class Proxy:
                 damaged = message[:(place := random.randrange(len(message) + 1))] + os.urandom(1) + message[place + 1:]
                 write_frame(writer, {2: b"", 4: b"", 6: other, 7: damaged, 8: os.urandom(80)}.get(harm, message))
 
-    async def converse(self, reader, writer):
+    async def handle_connection(self, reader, writer):
         with contextlib.suppress(*BROKEN, asyncio.CancelledError), contextlib.closing(writer):
             far_reader, far_writer = await asyncio.open_connection(self.host, 9946)
-            await asyncio.gather(self.pass_on(reader, far_writer), self.pass_on(far_reader, writer))
+            await asyncio.gather(self.forward(reader, far_writer), self.forward(far_reader, writer))
 
 
 class Client:
     """For each tenant it knows the least and the greatest quantity that its product may have."""
-    reads_are_judged = True
+    reads_are_checked = True
 
     def __init__(self, number):
         self.product, self.has_keys = f"p{number}".encode(), number % 2
         self.least, self.most = collections.Counter(), collections.Counter()
 
-    def judge(self, tenant, quantity, what):
+    def check_quantity(self, tenant, quantity, what):
         if not self.least[tenant] <= quantity <= self.most[tenant]:
             counts["lost" if quantity < self.least[tenant] else "doubled"] += 1
             violations.append(f"{what}: {self.product} of {tenant} is {quantity}, and not {self.least[tenant]} to {self.most[tenant]}")
@@ -124,13 +124,13 @@ class Client:
         headers = f"Idempotency-Key: {secrets.token_hex(6)}\r\n" if self.has_keys else ""
         self.most[tenant] += 1
         while True:
-            status, response = await ask(random.choice(HOSTS), f"POST /{tenant}", self.product, headers)
+            status, response = await http_request(random.choice(HOSTS), f"POST /{tenant}", self.product, headers)
             if status == 200:
                 counts["acknowledged"] += 1
                 self.least[tenant] += 1
-                return self.judge(tenant, int(response), "a change")
+                return self.check_quantity(tenant, int(response), "a change")
             counts["failed"] += status is not None
-            if status is not None and not self.has_keys:  # It may still be applied, so the client goes on with another product.
+            if status is not None and not self.has_keys:  # It may still be applied, so the client continues with another product.
                 self.product, self.least, self.most = self.retire()
                 return
             await asyncio.sleep(0.05)
@@ -141,23 +141,23 @@ class Client:
         clients.append(former)
         return self.product + b"+", collections.Counter(), collections.Counter()
 
-    def look_at(self, tenant, cart):
+    def check_cart(self, tenant, cart):
         quantities = dict(line.split() for line in cart.splitlines())
         if b"trouble" in quantities:
             violations.append(f"a rejected change is in {tenant}")
-        self.judge(tenant, int(quantities.get(self.product, 0)), "a read")
+        self.check_quantity(tenant, int(quantities.get(self.product, 0)), "a read")
 
     async def run(self, is_over):
         while not is_over():
             tenant, kind = random.choice(TENANTS), random.randrange(100)
             if kind == 0:
-                await ask(random.choice(HOSTS), f"POST /{tenant}", b"trouble")
+                await http_request(random.choice(HOSTS), f"POST /{tenant}", b"trouble")
             elif kind < 10:
-                was_judged = Client.reads_are_judged
-                status, cart = await ask(random.choice(HOSTS), f"GET /{tenant}")
-                if status == 200 and was_judged and Client.reads_are_judged:
+                was_checked = Client.reads_are_checked
+                status, cart = await http_request(random.choice(HOSTS), f"GET /{tenant}")
+                if status == 200 and was_checked and Client.reads_are_checked:
                     counts["reads"] += 1
-                    self.look_at(tenant, cart)
+                    self.check_cart(tenant, cart)
             else:
                 await self.add(tenant)
             if PAUSE:
@@ -170,7 +170,7 @@ def start(host):
         "LIFERING_JOIN": ",".join(HOSTS), "LIFERING_KEY_FILE": str(key), "DATABASE": database.address})
 
 
-def strike(fault):
+def inject(fault):
     host = chance.choice(HOSTS)
     print(f"after {counts['acknowledged']} changes: {fault}", flush=True)
     if fault in ("kill", "rollout"):
@@ -182,12 +182,12 @@ def strike(fault):
     elif fault in ("freeze", "wipe"):
         members[host].send_signal(signal.SIGSTOP)
         if fault == "wipe":  # The frozen member wakes as a second holder.
-            Client.reads_are_judged = False
+            Client.reads_are_checked = False
             database.query("DELETE FROM lifering_leases")
         time.sleep(chance.choice([1.2, 5]))
         members[host].send_signal(signal.SIGCONT)
         time.sleep(20 if fault == "wipe" else 0)
-        Client.reads_are_judged = True
+        Client.reads_are_checked = True
     elif fault == "crash of the database":
         database.process.send_signal(signal.SIGQUIT)
         database.process.wait()
@@ -206,49 +206,49 @@ async def progress(more):
 
 async def main():
     for host in HOSTS:
-        await asyncio.start_server(Proxy(host).converse, host, 8081)
+        await asyncio.start_server(Proxy(host).handle_connection, host, 8081)
         start(host)
     faults = ["kill", "freeze", "rollout", "crash of the database", "locked table", "locked rows", "wipe"]
     chance.shuffle(faults)
     is_over = False
     running = asyncio.gather(*[each.run(lambda: is_over) for each in clients])
-    for struck, fault in enumerate(itertools.cycle(faults)):
+    for injected, fault in enumerate(itertools.cycle(faults)):
         await progress(CHANGES // 30)
-        if violations or struck >= len(faults) and counts["acknowledged"] >= CHANGES:
+        if violations or injected >= len(faults) and counts["acknowledged"] >= CHANGES:
             break
-        await asyncio.to_thread(strike, fault)
+        await asyncio.to_thread(inject, fault)
     is_over = True
     await running
 
     # Only the database may have anything now.
     for host in HOSTS:
-        assert members[host].poll() is None, "a process has ended by itself"
+        assert members[host].poll() is None, "a process has exited unexpectedly"
         members[host].kill()
         members[host].wait()
     start(HOSTS[0])
     for tenant in TENANTS:
         deadline = time.monotonic() + servers.PATIENCE
-        while (response := await ask(HOSTS[0], f"GET /{tenant}"))[0] != 200:
+        while (response := await http_request(HOSTS[0], f"GET /{tenant}"))[0] != 200:
             assert time.monotonic() < deadline, response
             await asyncio.sleep(0.05)
         for each in clients:
-            each.look_at(tenant, response[1])
+            each.check_cart(tenant, response[1])
 
 
-def check_the_judge():
+def verify_the_checker():
     for quantity in 1, 3:
         probe = Client(0)
         probe.least["cart"] = probe.most["cart"] = 2
-        probe.look_at("cart", b"p0 %d\n" % quantity)
+        probe.check_cart("cart", b"p0 %d\n" % quantity)
     assert len(violations) == 2 and counts["lost"] == counts["doubled"] == 1
     violations.clear()
     counts.clear()
 
 
-check_the_judge()
+verify_the_checker()
 with contextlib.ExitStack() as cleanup:
     database, members, clients = servers.Postgres(cleanup), {}, [Client(number) for number in range(CLIENTS)]
-    key = pathlib.Path(database.folder, "key")
+    key = pathlib.Path(database.directory, "key")
     key.touch(0o600)
     key.write_text(secrets.token_hex(32))
     log = cleanup.enter_context(open(key.with_name("log"), "a+"))
@@ -261,4 +261,4 @@ with contextlib.ExitStack() as cleanup:
         raise
     finally:
         print(f"{counts['acknowledged']} changes were acknowledged, of which {counts['lost']} are lost and {counts['doubled']} doubled; "
-              f"{counts['failed']} requests failed, {counts['reads']} reads were judged, and the proxy harmed {counts['harmed']} messages")
+              f"{counts['failed']} requests failed, {counts['reads']} reads were checked, and the proxy harmed {counts['harmed']} messages")

@@ -17,7 +17,7 @@
 #include "support/sanitized.hpp"
 #include "tenants/channel.hpp"
 
-namespace lifering_test::connections {
+namespace lifering_test::connection_tests {
 namespace {
 
 using namespace lifering;
@@ -33,9 +33,9 @@ request numbered(std::uint64_t number, std::string body = "") {
 }
 
 /// One member's connections, and a record of their events.
-struct peer final : links::listener {
+struct peer final : connections::listener {
   struct events {
-    std::vector<std::pair<links::link_id, request>> requests;
+    std::vector<std::pair<connections::connection_id, request>> requests;
     std::vector<reply> replies;
     std::map<std::uint64_t, std::string> failures;
     std::set<std::uint64_t> undelivered;  ///< The failed requests that were never written.
@@ -54,7 +54,7 @@ struct peer final : links::listener {
     return recorded;
   }
   /// Waits until there are this many requests, and returns the connection of the last.
-  links::link_id await_requests(std::size_t count) {
+  connections::connection_id await_requests(std::size_t count) {
     REQUIRE(eventually([&] { return seen().requests.size() >= count; }));
     return seen().requests.back().first;
   }
@@ -66,13 +66,13 @@ struct peer final : links::listener {
   /// Runs `tasks[number]` on the thread of the connections, when that next handles new messages.
   void post_task(std::uint64_t number) { port.send("nowhere", numbered(number)); }
 
-  void on_request(links::link_id from, request asked) override {
-    if (asked.body == "slow") {
+  void on_request(connections::connection_id from, request req) override {
+    if (req.body == "slow") {
       is_handling_slow_request = true;
       std::this_thread::sleep_for(std::chrono::milliseconds(100));
     }
     const std::lock_guard lock(mutex);
-    recorded.requests.emplace_back(from, std::move(asked));
+    recorded.requests.emplace_back(from, std::move(req));
   }
   void on_reply(const std::string&, reply got) override {
     const std::lock_guard lock(mutex);
@@ -93,7 +93,7 @@ struct peer final : links::listener {
     const std::lock_guard lock(mutex);
     recorded.unreachable = address;
   }
-  void on_port_trouble(const std::string&) override {}
+  void on_port_error(const std::string&) override {}
 
   std::map<std::uint64_t, std::function<void()>> tasks;
   std::mutex mutex;
@@ -101,10 +101,10 @@ struct peer final : links::listener {
   std::atomic<bool> is_handling_slow_request = false;
   cluster member{
       {.name = "peer", .cluster = "links", .bind = "127.0.0.1:0", .level = log_level::error}};
-  links port;
+  connections port;
 };
 
-/// One end of a connection that the test operates by hand.
+/// One end of a connection that the test operates manually.
 struct raw_end {
   /// Dials.
   raw_end(asio::io_context& io, const std::string& address)
@@ -112,8 +112,9 @@ struct raw_end {
     socket.connect({asio::ip::make_address("127.0.0.1"), endpoint::parse(address)->port});
   }
   /// Accepts.
-  raw_end(tcp::acceptor& door, const std::string& address)
-      : socket(door.accept()), protocol(sealer, channel::side::acceptor, address, "challenge") {}
+  raw_end(tcp::acceptor& acceptor, const std::string& address)
+      : socket(acceptor.accept()),
+        protocol(sealer, channel::side::acceptor, address, "challenge") {}
 
   void write(const std::string& bytes) {
     written += bytes;
@@ -142,7 +143,7 @@ struct raw_end {
     protocol.send(message);
     write(std::exchange(protocol.output(), {}));
   }
-  bool comes_to_be_closed() {
+  bool is_eventually_closed() {
     socket.non_blocking(true);
     return eventually([&] {
       std::array<char, 4096> bytes{};
@@ -158,22 +159,22 @@ struct raw_end {
   std::string written;
 };
 
-TEST_CASE("Requests share a connection, and only the unanswered ones fail when it closes") {
+TEST_CASE("requests share a connection, and only those without a reply fail when it closes") {
   peer a, b;
   const std::string large(8 << 20, 'x');
   a.port.send(b.port.address(), numbered(1, large));
   a.port.send(b.port.address(), numbered(2));
-  const links::link_id link = b.await_requests(2);
-  CHECK((b.seen().requests.at(0) == std::pair(link, numbered(1, large))));
-  b.port.respond(link, {reply_type::succeeded, large, {}, 1, 1});
-  b.port.respond(link + 1, {});
+  const connections::connection_id connection = b.await_requests(2);
+  CHECK((b.seen().requests.at(0) == std::pair(connection, numbered(1, large))));
+  b.port.respond(connection, {reply_type::succeeded, large, {}, 1, 1});
+  b.port.respond(connection + 1, {});
   REQUIRE(eventually([&] { return !a.seen().replies.empty(); }));
   CHECK((a.seen().replies.at(0).text == large));
 
   // A reply from just before the stop is still delivered.
   a.port.send(b.port.address(), numbered(3));
-  CHECK(b.await_requests(3) == link);
-  b.port.respond(link, {reply_type::succeeded, "last", {}, 1, 3});
+  CHECK(b.await_requests(3) == connection);
+  b.port.respond(connection, {reply_type::succeeded, "last", {}, 1, 3});
   b.port.stop();
   CHECK(a.await_failure(2) == "the connection was closed");
   CHECK(a.seen().failures.size() == 1);
@@ -181,7 +182,7 @@ TEST_CASE("Requests share a connection, and only the unanswered ones fail when i
   CHECK(a.seen().replies.back().text == "last");
 }
 
-TEST_CASE("A request that can't be sent fails with the reason") {
+TEST_CASE("a request that can't be sent fails with the reason") {
   peer a, other_group("other");
   a.port.send("nowhere", numbered(1));
   CHECK(a.await_failure(1) == to_string(errc::invalid_address));
@@ -192,7 +193,7 @@ TEST_CASE("A request that can't be sent fails with the reason") {
   CHECK(a.seen().undelivered == std::set<std::uint64_t>{1, 2});
 }
 
-TEST_CASE("An address that keeps refusing connections is dialed again, and then reported") {
+TEST_CASE("an address whose port stays closed is dialed again, and then reported as unreachable") {
   peer a;
   a.port.send("127.0.0.1:1", numbered(1));
   CHECK(a.await_failure(1).ends_with("refused"));
@@ -211,30 +212,30 @@ TEST_CASE("flush() and stop() wait for a running call of the listener") {
   CHECK(b.seen().requests.size() == 1);
 }
 
-TEST_CASE("The requests of a caller are not read while its replies pile up") {
+TEST_CASE("the requests of a caller are not read while its replies pile up") {
   asio::io_context io;
   peer holder;
   raw_end slow(io, holder.port.address()), other(io, holder.port.address());
   slow.send(encode(numbered(1)));
-  const links::link_id link = holder.await_requests(1);
-  holder.port.respond(link, {reply_type::succeeded, std::string(32 << 20, 'x'), {}, 1, 1});
+  const connections::connection_id connection = holder.await_requests(1);
+  holder.port.respond(connection, {reply_type::succeeded, std::string(32 << 20, 'x'), {}, 1, 1});
   slow.send(encode(numbered(2)));  // A read was already pending.
   holder.await_requests(2);
   slow.send(encode(numbered(3)));
   other.send(encode(numbered(4)));
-  CHECK(holder.await_requests(3) != link);
+  CHECK(holder.await_requests(3) != connection);
   holder.port.flush();
   CHECK(holder.seen().requests.size() == 3);
   REQUIRE(slow.discard(32 << 20));
-  CHECK(holder.await_requests(4) == link);
+  CHECK(holder.await_requests(4) == connection);
 }
 
-TEST_CASE("A caller that stops reading doesn't prevent large replies to another") {
+TEST_CASE("a caller that stops reading doesn't prevent large replies to another") {
   asio::io_context io;
   peer healthy, holder;
   raw_end suspended(io, holder.port.address());
   suspended.send(encode(numbered(1)));
-  const links::link_id stuck = holder.await_requests(1);
+  const connections::connection_id stuck = holder.await_requests(1);
   const std::string large(1 << 20, 'x');
   for (std::uint64_t number = 1; number <= 100; ++number)
     holder.port.respond(stuck, {reply_type::succeeded, large, {}, 1, number});
@@ -244,7 +245,7 @@ TEST_CASE("A caller that stops reading doesn't prevent large replies to another"
   CHECK(healthy.seen().replies.at(0).type == reply_type::succeeded);
 }
 
-TEST_CASE("A reply may take longer than the write timeout if it makes progress", "[long]") {
+TEST_CASE("a reply may take longer than the write timeout if it makes progress", "[long]") {
   asio::io_context io;
   peer holder;
   raw_end slow(io, holder.port.address());
@@ -259,17 +260,18 @@ TEST_CASE("A reply may take longer than the write timeout if it makes progress",
   }
 }
 
-TEST_CASE("A connection with many replies to send doesn't delay other messages") {
+TEST_CASE("a connection with many replies to send doesn't delay other messages") {
   asio::io_context io;
   peer holder;
   raw_end caller(io, holder.port.address());
   caller.socket.set_option(tcp::socket::receive_buffer_size(1 << 20));
   caller.send(encode(numbered(1)));
-  const links::link_id link = holder.await_requests(1);
+  const connections::connection_id connection = holder.await_requests(1);
   std::size_t bytes_sent_meanwhile = 0;
   holder.tasks[1] = [&] {
     for (std::uint64_t number = 1; number <= 200; ++number)
-      holder.port.respond(link, {reply_type::succeeded, std::string(8 << 10, 'x'), {}, 1, number});
+      holder.port.respond(connection,
+                          {reply_type::succeeded, std::string(8 << 10, 'x'), {}, 1, number});
     holder.post_task(2);
   };
   holder.tasks[2] = [&] { holder.post_task(3); };  // The replies are written between these two.
@@ -280,17 +282,18 @@ TEST_CASE("A connection with many replies to send doesn't delay other messages")
   CHECK(caller.discard(200 * (8 << 10)));
 }
 
-TEST_CASE("Replies take a limited amount of memory while the thread of the connections is busy") {
+TEST_CASE("queued replies use limited memory while the I/O thread is busy") {
   if (is_sanitized) return;  // The sanitizers replace the allocator that this test measures.
   const auto allocated = [] { return mallinfo2().uordblks + mallinfo2().hblkhd; };
   peer caller, holder;
   caller.port.send(holder.port.address(), numbered(1));
-  const links::link_id link = holder.await_requests(1);
+  const connections::connection_id connection = holder.await_requests(1);
   const std::size_t before = allocated();
   std::size_t after = 0;
   holder.tasks[1] = [&] {
     for (std::uint64_t number = 1; number <= 200; ++number)
-      holder.port.respond(link, {reply_type::succeeded, std::string(1 << 20, 'x'), {}, 1, number});
+      holder.port.respond(connection,
+                          {reply_type::succeeded, std::string(1 << 20, 'x'), {}, 1, number});
     after = allocated();
   };
   holder.post_task(1);
@@ -299,13 +302,14 @@ TEST_CASE("Replies take a limited amount of memory while the thread of the conne
   CHECK(after < before + too_many_bytes + (8 << 20));
 }
 
-TEST_CASE("A request fails unsent if its deadline passes while it waits for the connection") {
+TEST_CASE(
+    "a request fails without being sent if its deadline passes while it waits for the connection") {
   asio::io_context io;
-  tcp::acceptor door(io, {asio::ip::make_address("127.0.0.1"), 0});
-  const std::string address = "127.0.0.1:" + std::to_string(door.local_endpoint().port());
+  tcp::acceptor acceptor(io, {asio::ip::make_address("127.0.0.1"), 0});
+  const std::string address = "127.0.0.1:" + std::to_string(acceptor.local_endpoint().port());
   peer a;
   a.port.send(address, numbered(1), base::time_point{});
-  raw_end holder(door, address);
+  raw_end holder(acceptor, address);
   a.port.flush();
   std::this_thread::sleep_for(std::chrono::milliseconds(20));  // Any message may wait for 10 ms.
   holder.send("");
@@ -313,37 +317,39 @@ TEST_CASE("A request fails unsent if its deadline passes while it waits for the 
   CHECK(a.seen().replies.at(0).type == reply_type::busy);
 }
 
-TEST_CASE("A recorded connection can't be replayed") {
+TEST_CASE("a recorded connection can't be replayed") {
   asio::io_context io;
   peer a;
   raw_end member(io, a.port.address()), outsider(io, a.port.address());
   member.send(encode(numbered(1)));
   a.await_requests(1);
   outsider.write(member.written);
-  CHECK(outsider.comes_to_be_closed());
+  CHECK(outsider.is_eventually_closed());
   CHECK(a.seen().bad_messages == 1);
   CHECK(a.seen().requests.size() == 1);
 }
 
-TEST_CASE("The 129th unauthenticated connection evicts the oldest, and never a member's") {
+TEST_CASE(
+    "the 129th unauthenticated connection evicts the oldest one, but never an authenticated one") {
   asio::io_context io;
   peer a;
   raw_end member(io, a.port.address());
   member.send(encode(numbered(1)));
   a.await_requests(1);
   const auto began = std::chrono::steady_clock::now();
-  std::list<raw_end> crowd;
-  while (crowd.size() < 129)
-    crowd.emplace_back(io, a.port.address());
-  CHECK(crowd.front().comes_to_be_closed());
+  std::list<raw_end> unauthenticated;
+  while (unauthenticated.size() < 129)
+    unauthenticated.emplace_back(io, a.port.address());
+  CHECK(unauthenticated.front().is_eventually_closed());
   CHECK(std::chrono::steady_clock::now() < began + std::chrono::seconds(19));  // Not its timeout.
-  std::next(crowd.begin())->send(encode(numbered(2)));
+  std::next(unauthenticated.begin())->send(encode(numbered(2)));
   member.send(encode(numbered(3)));
   a.await_requests(3);
 }
 
 TEST_CASE(
-    "A connection is closed after a malformed message, or a frame beyond the receive buffer") {
+    "a connection is closed after a malformed message, or a frame that exceeds the receive "
+    "buffer") {
   asio::io_context io;
   peer a;
   raw_end member(io, a.port.address());
@@ -351,11 +357,12 @@ TEST_CASE(
   a.await_requests(1);
   const bool is_malformed = GENERATE(true, false);
   is_malformed ? member.send("\xff") : member.write(std::string(too_many_bytes, '\x7f'));
-  CHECK(member.comes_to_be_closed());
+  CHECK(member.is_eventually_closed());
   CHECK(a.seen().bad_messages == (is_malformed ? 1 : 0));
 }
 
-TEST_CASE("Heartbeats keep a connection alive while a request takes longer than silence may") {
+TEST_CASE(
+    "heartbeats keep a connection alive while a request takes longer than the heartbeat timeout") {
   peer a, b;
   // A machine that stalls for seconds can break the connection, so this may need another attempt.
   std::uint64_t number = 0;
@@ -366,17 +373,17 @@ TEST_CASE("Heartbeats keep a connection alive while a request takes longer than 
   CHECK_FALSE(a.seen().failures.contains(number));
 }
 
-TEST_CASE("A request fails if its holder receives it, and then becomes unresponsive") {
+TEST_CASE("a request fails if its holder receives it, and then becomes unresponsive") {
   asio::io_context io;
-  tcp::acceptor door(io, {asio::ip::make_address("127.0.0.1"), 0});
-  const std::string address = "127.0.0.1:" + std::to_string(door.local_endpoint().port());
+  tcp::acceptor acceptor(io, {asio::ip::make_address("127.0.0.1"), 0});
+  const std::string address = "127.0.0.1:" + std::to_string(acceptor.local_endpoint().port());
   peer a;
   a.port.send(address, numbered(1));
-  raw_end holder(door, address);
+  raw_end holder(acceptor, address);
   while (!holder.protocol.is_authenticated() && holder.read())
     holder.write(std::exchange(holder.protocol.output(), {}));
   CHECK(a.await_failure(1).starts_with("the peer is unresponsive"));
 }
 
 }  // namespace
-}  // namespace lifering_test::connections
+}  // namespace lifering_test::connection_tests

@@ -43,12 +43,12 @@ def connect_to(new_address):
 
 
 @contextlib.contextmanager
-def steady_writes(comes_to):
+def steady_writes(expect):
     is_over = threading.Event()
 
     def write():
         while not is_over.is_set():
-            comes_to("set busy {}", "{}")
+            expect("set busy {}", "{}")
     (writer := threading.Thread(target=write, daemon=True)).start()
     try:
         yield
@@ -62,12 +62,12 @@ def member(cluster="shop"):
     with contextlib.ExitStack() as own:
         process = servers.start(own, [PROGRAM, cluster, "leases", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
-        def comes_to(line, pattern):
-            def ask():
+        def expect(line, pattern):
+            def send():
                 print(line, file=process.stdin, flush=True)
                 return process.stdout.readline()[:-1]
-            return servers.eventually(lambda: re.fullmatch(pattern, ask()), ask)
-        yield comes_to
+            return servers.eventually(lambda: re.fullmatch(pattern, send()), send)
+        yield expect
 
 
 with contextlib.ExitStack() as cleanup:
@@ -82,22 +82,22 @@ with contextlib.ExitStack() as cleanup:
     else:
         sys.exit("SKIPPED: sqlite3 is not installed")
 
-    with member() as comes_to:
+    with member() as expect:
         def set_state(key, state):
-            comes_to(f"set {key} {state}", re.escape(state))
+            expect(f"set {key} {state}", re.escape(state))
 
         def has(key, state):
-            comes_to(f"read {key}", re.escape(state))
+            expect(f"read {key}", re.escape(state))
 
         for key, state in ("acme", ACME), ("o'dd,\\", ODD), ("gone", "{}"):
             set_state(key, state)
-        comes_to("erase gone", "")
+        expect("erase gone", "")
         assert (listed := follow("List and query")) == "acme|5\no'dd,\\|7\n", listed
         follow("Export")
         # The ballast makes the backup take long enough for writes to arrive during it.
         run("INSERT INTO lifering_tenants (tenant_group, key, state) VALUES ('ballast', " +
             ("'k', repeat('x', 30000000)::bytea)" if KIND == "PostgreSQL" else "x'00', zeroblob(30000000))"))
-        with steady_writes(comes_to):
+        with steady_writes(expect):
             assert shell(BACK_UP)
         # A backup that fails, because of a file size limit or a wrong address, preserves the previous one.
         backup = pathlib.Path("backup.dump" if KIND == "PostgreSQL" else "backup.db")
@@ -106,12 +106,12 @@ with contextlib.ExitStack() as cleanup:
         assert not shell(BACK_UP, DATABASE=address + (" dbname=missing" if KIND == "PostgreSQL" else ".missing"))
         assert backup.stat().st_mtime_ns == written_at
         run("DELETE FROM lifering_tenants WHERE tenant_group = 'ballast'")
-        comes_to("erase busy", "")
+        expect("erase busy", "")
         assert shell(BACK_UP)
 
         # The import meets a changed tenant, an erased one, and one that is in memory as new.
         set_state("acme", "{}")
-        comes_to("erase o'dd,\\", "")
+        expect("erase o'dd,\\", "")
         has("new", "")
         with open("tenants.csv", "a") as exported:
             exported.write("new,{}\n")
@@ -122,7 +122,7 @@ with contextlib.ExitStack() as cleanup:
 
         set_state("acme", "broken")
         run("UPDATE lifering_tenants_groups SET edition = 77")
-        comes_to("read acme", ".*this is no JSON")
+        expect("read acme", ".*this is no JSON")
         run(REPAIR)
         has("acme", '{"balance": 0}')
 
@@ -135,10 +135,10 @@ with contextlib.ExitStack() as cleanup:
         backup.write_bytes(complete)
 
         run("CREATE VIEW sizes AS SELECT key, length(state) FROM lifering_tenants")
-        with steady_writes(comes_to):
+        with steady_writes(expect):
             # PostgreSQL may choose the restore as the victim of a deadlock. The page says to run it again.
             servers.wait_until(lambda: shell(RESTORE), "the restore has succeeded")
-        comes_to("erase busy", "")
+        expect("erase busy", "")
         has("acme", ACME)
         has("new", "")
 
@@ -153,7 +153,7 @@ with contextlib.ExitStack() as cleanup:
         set_state("new", "{1}")
 
         # An empty record goes when its time has come, and no other does.
-        comes_to("erase gone", "")
+        expect("erase gone", "")
         past = "now()" if KIND == "PostgreSQL" else "1"
         run(f"UPDATE lifering_tenants SET expires_at = {past} WHERE expires_at IS NOT NULL; UPDATE lifering_tenants_responses SET expires_at = {past}")
         counts = "SELECT count(*) FROM lifering_tenants; SELECT count(*) FROM lifering_tenants_responses"
@@ -170,12 +170,12 @@ with contextlib.ExitStack() as cleanup:
         schema = run("SELECT current_schema").strip()
         run(f"GRANT USAGE ON SCHEMA {schema} TO shop; ALTER ROLE shop SET search_path = {schema}")
         address += " user=shop"
-    with member("new-name") as comes_to:
-        comes_to("read acme", '.*belong to cluster "shop".*')
+    with member("new-name") as expect:
+        expect("read acme", '.*belong to cluster "shop".*')
         follow("Accept another cluster or store")
         set_state("other", "{}")
         run("UPDATE lifering_tenants_groups SET id = 1")
-        right = comes_to("read acme", r".*id mismatch \(found 1, expected (\d+)\).*")[1]
+        right = expect("read acme", r".*id mismatch \(found 1, expected (\d+)\).*")[1]
         run(unused["Accept another cluster or store"].pop(0).replace("12345", right))
         has("acme", ACME)
 

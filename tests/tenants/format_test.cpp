@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 using namespace std::string_literals;
 
 // Written by hand from tenants.proto. Never change them: members and stores have such bytes.
-const std::string frozen_request =
+const std::string recorded_request =
     "\x08\x02"
     "\x12\x04"
     "acme"
@@ -24,7 +24,7 @@ const std::string frozen_request =
     "\x40\xac\x02"
     "\x48\x09"
     "\x50\x01"s;
-const std::string frozen_reply =
+const std::string recorded_reply =
     "\x08\x01"
     "\x12\x02ok"
     "\x19\x01\0\0\0\0\0\0\0"
@@ -32,11 +32,11 @@ const std::string frozen_reply =
     "\x29\x02\0\0\0\0\0\0\0"
     "\x30\x05"
     "\x38\x09"s;
-const std::string frozen_response =
+const std::string recorded_response =
     "\x08\x02"
     "\x12\x02no"
     "\x19\x03\0\0\0\x01\0\0\0"s;
-const std::string frozen_envelope =
+const std::string recorded_envelope =
     "\x0a\x01i"
     "\x12\x01n"
     "\x1a\x01z"s;
@@ -54,47 +54,48 @@ Value decoded(const std::string& bytes) {
   return value;
 }
 
-TEST_CASE("The formats are frozen, and a later version may add fields") {
-  CHECK(encode(some_request) == frozen_request);
-  CHECK(encode(some_reply) == frozen_reply);
-  CHECK(encode(some_response) == frozen_response);
-  CHECK(encode(some_envelope) == frozen_envelope);
+TEST_CASE("messages match their recorded bytes, and fields of a later version are ignored") {
+  CHECK(encode(some_request) == recorded_request);
+  CHECK(encode(some_reply) == recorded_reply);
+  CHECK(encode(some_response) == recorded_response);
+  CHECK(encode(some_envelope) == recorded_envelope);
   for (const std::string& later : {""s,
                                    "\xf8\x01\x05"
                                    "\x82\x02\x03new"s}) {
-    CHECK(decoded<request>(frozen_request + later) == some_request);
-    CHECK(decoded<reply>(frozen_reply + later) == some_reply);
-    CHECK(decode_response(frozen_response + later) == some_response);
-    CHECK(decoded<sealed_message>(frozen_envelope + later) == some_envelope);
+    CHECK(decoded<request>(recorded_request + later) == some_request);
+    CHECK(decoded<reply>(recorded_reply + later) == some_reply);
+    CHECK(decode_response(recorded_response + later) == some_response);
+    CHECK(decoded<sealed_message>(recorded_envelope + later) == some_envelope);
   }
   CHECK(response_name(some_request) == "key:k");
   CHECK(own_response_name(some_request) == "request:1:7");
 }
 
-TEST_CASE("The formats of a rejection's code and of an uncertain outcome are stable") {
+TEST_CASE("the formats of a rejection's code and of an uncertain outcome are stable") {
   const std::string code = "\x0b\x08\x03\x12\x07generic";
   reply made = some_reply;
   made.code = {-2, "generic"};
   made.may_be_applied = true;
-  CHECK(encode(made) == frozen_reply + '\x4a' + code + "\x50\x01");
+  CHECK(encode(made) == recorded_reply + '\x4a' + code + "\x50\x01");
   CHECK(decoded<reply>(encode(made)) == made);
   response stored = some_response;
   stored.code = made.code;
-  CHECK(encode(stored) == frozen_response + '\x22' + code);
+  CHECK(encode(stored) == recorded_response + '\x22' + code);
   CHECK(decode_response(encode(stored)) == stored);
 }
 
-TEST_CASE("An operation or outcome of a later version is never taken for one of ours") {
+TEST_CASE("an operation or outcome of a later version is never mistaken for a known one") {
   for (const std::string& later : {"\x08\x63"s, "\x08\x82\x02"s, "\x08\0"s}) {
-    CHECK(decoded<request>(frozen_request + later).type == operation::unknown);
-    CHECK(decoded<reply>(frozen_reply + later).type == reply_type::retry);
-    CHECK(decoded<reply>(frozen_reply + later).may_be_applied);
-    CHECK(decode_response(frozen_response + later).type == reply_type::forgotten);
+    CHECK(decoded<request>(recorded_request + later).type == operation::unknown);
+    CHECK(decoded<reply>(recorded_reply + later).type == reply_type::retry);
+    CHECK(decoded<reply>(recorded_reply + later).may_be_applied);
+    CHECK(decode_response(recorded_response + later).type == reply_type::forgotten);
   }
   CHECK(decode_response("\xff").type == reply_type::forgotten);
 }
 
-TEST_CASE("A request with a key that no member would send is malformed") {
+TEST_CASE(
+    "a request with an empty or oversized key, or an oversized idempotency key, is malformed") {
   request got;
   CHECK_FALSE(decode(encode(request{}), got));
   CHECK_FALSE(decode(encode(request{.key = std::string(1025, 'k')}), got));
@@ -128,7 +129,7 @@ struct connection {
   channel dialer, acceptor;
 };
 
-TEST_CASE("The bytes of a connection are stable") {
+TEST_CASE("the handshake and the framing of a connection match their recorded bytes") {
   connection ends;
   CHECK(ends.dialer.output() == "\0\0\0\x14LRT1dddddddddddddddd"s);
   // Made with libsodium alone, and a key of zeros.
@@ -140,7 +141,7 @@ TEST_CASE("The bytes of a connection are stable") {
   CHECK(ends.dialer.receive(from_acceptor).or_throw() == messages{"ok"});
 }
 
-TEST_CASE("Messages arrive however the bytes are split") {
+TEST_CASE("messages arrive however the bytes are split") {
   connection ends;
   CHECK(ends.acceptor.output() == "");
   REQUIRE(ends.acceptor.receive(connection::take_output(ends.dialer)));
@@ -159,7 +160,7 @@ TEST_CASE("Messages arrive however the bytes are split") {
   CHECK(ends.acceptor.partial_frame_bytes() == 0);
 }
 
-TEST_CASE("A recording authenticates no other connection") {
+TEST_CASE("a recorded handshake fails to authenticate on another connection") {
   const std::string recording = connection().shake_hands();
   connection same_challenge, fresh('b');
   CHECK(same_challenge.acceptor.receive(recording));
@@ -168,7 +169,7 @@ TEST_CASE("A recording authenticates no other connection") {
   CHECK_FALSE(fresh.acceptor.is_authenticated());
 }
 
-TEST_CASE("A proof is valid only for its address, direction, cluster and group") {
+TEST_CASE("a handshake is valid only for its address, direction, cluster and group") {
   connection relayed('a', "10.0.0.2:9946");
   REQUIRE(relayed.acceptor.receive(relayed.dialer.output()));
   const std::string greeting_and_proof = relayed.acceptor.output();
@@ -180,7 +181,7 @@ TEST_CASE("A proof is valid only for its address, direction, cluster and group")
                   .receive(greeting_and_proof));
 }
 
-TEST_CASE("With an encryption key, a message without that key is rejected") {
+TEST_CASE("with an encryption key, a message without that key is rejected") {
   const auto envelope_with = [](char digit) {
     const auto keys = std::make_shared<keyring>();
     keys->add(std::string(64, digit));
@@ -193,7 +194,7 @@ TEST_CASE("With an encryption key, a message without that key is rejected") {
   CHECK(ours.seal("text", "") != ours.seal("text", ""));
 }
 
-TEST_CASE("A frame that is dropped, duplicated or damaged fails the connection") {
+TEST_CASE("a frame that is dropped, duplicated or damaged fails the connection") {
   connection ends;
   ends.shake_hands();
   const std::string first = ends.frame_of("1"), second = ends.frame_of("2");
@@ -210,7 +211,7 @@ TEST_CASE("A frame that is dropped, duplicated or damaged fails the connection")
   }
 }
 
-TEST_CASE("A peer may send only small frames until it is authenticated") {
+TEST_CASE("a peer may send only small frames until it is authenticated") {
   CHECK(connection().acceptor.receive("\0\0\2\0LRT1"s + std::string(508, 'x')));
   CHECK(connection().acceptor.receive("\0\0\2\1"s).error == errc::not_a_member);
   CHECK(connection().acceptor.receive("\0\0\0\4LRT2"s).error == errc::not_a_member);

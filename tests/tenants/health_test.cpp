@@ -29,7 +29,7 @@ struct health_fixture {
   int last_key = 0;
 };
 
-TEST_CASE("A member is unhealthy while more than 5% of its recent requests have failed") {
+TEST_CASE("a member is unhealthy while more than 5% of its recent requests have failed") {
   health_fixture at;
   at.end_requests(950, {});
   at.end_requests(51, GENERATE(errc::busy, errc::timed_out, errc::unreachable));
@@ -43,7 +43,7 @@ TEST_CASE("A member is unhealthy while more than 5% of its recent requests have 
   CHECK(at.report().text == "");
 }
 
-TEST_CASE("A few timeouts, rejections and cancellations are not reported") {
+TEST_CASE("a few timeouts, rejections and cancellations are not reported") {
   health_fixture at;
   at.end_requests(3, errc::timed_out);
   CHECK(at.report().text == "");
@@ -52,7 +52,7 @@ TEST_CASE("A few timeouts, rejections and cancellations are not reported") {
   CHECK(at.report().text == "");
 }
 
-TEST_CASE("One flooded tenant is reported by name, and the member stays healthy") {
+TEST_CASE("one flooded tenant is reported by name, and the member stays healthy") {
   health_fixture at;
   for (int second = 0; second < 30; ++second, at.now += 1s) {
     at.end_requests(300, {});
@@ -67,7 +67,7 @@ TEST_CASE("One flooded tenant is reported by name, and the member stays healthy"
   CHECK(at.report().is_unhealthy());
 }
 
-TEST_CASE("The report shows the most important error, and each kind is logged") {
+TEST_CASE("the report shows the most important error, and each kind is logged") {
   health_fixture at;
   at.member.add_error(error_kind::other, "a stranger", at.now);
   CHECK(at.report().text == "a stranger");
@@ -86,7 +86,8 @@ TEST_CASE("The report shows the most important error, and each kind is logged") 
   CHECK(at.report().text == "");
 }
 
-TEST_CASE("Store errors concern one tenant until a second one fails, and end with the next save") {
+TEST_CASE(
+    "a store error is attributed to one tenant until a second one fails, and clears after a save") {
   health_fixture at;
   const auto kind_after = [&](holder::notice::kind type, const std::string& key) {
     at.member.add_notice({type, "why"}, key, at.now);
@@ -98,7 +99,7 @@ TEST_CASE("Store errors concern one tenant until a second one fails, and end wit
   CHECK(kind_after(holder::notice::kind::saved, "c") == error_kind::tenant);
 }
 
-TEST_CASE("The metrics count requests by operation and result, with a latency histogram") {
+TEST_CASE("the metrics count requests by operation and result, with a latency histogram") {
   request_stats stats;
   stats.record(operation::read, "a", {}, 1ms, {});
   stats.record(operation::change, "a", {errc::busy}, 1001us, {});

@@ -1,4 +1,4 @@
-// The rules of lifering::tenants: random stories in the simulator, and single cases on values.
+// The rules of lifering::tenants: random scenarios in the simulator, and single cases on values.
 #include <cstdlib>
 
 #include "notebook.hpp"
@@ -14,8 +14,8 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// LIFERING_SEED replays one run, and LIFERING_RUNS asks for more.
-void run_stories(story scenario, std::uint64_t runs) {
+/// LIFERING_SEED replays one run, and LIFERING_RUNS sets the number of runs.
+void run_scenarios(run_config scenario, std::uint64_t runs) {
   if (is_sanitized) runs = 1;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
   if (const char* given = std::getenv("LIFERING_SEED"))
@@ -29,19 +29,19 @@ void run_stories(story scenario, std::uint64_t runs) {
   }
 }
 
-TEST_CASE("Requests are linearizable and applied once, whatever transport, store and clocks do") {
-  run_stories({}, 6);
+TEST_CASE("requests are linearizable and applied once, despite network, store and clock faults") {
+  run_scenarios({}, 6);
 }
 
-TEST_CASE("Changes are applied once with two holders") {
-  run_stories({.has_two_holders = true}, 4);
+TEST_CASE("changes are applied once, even if a tenant has two holders") {
+  run_scenarios({.has_two_holders = true}, 4);
 }
 
-TEST_CASE("Nothing brings an erased tenant back") {
-  run_stories({.has_two_holders = true, .has_erasures = true}, 4);
+TEST_CASE("an erased tenant stays erased, even if it has two holders") {
+  run_scenarios({.has_two_holders = true, .has_erasures = true}, 4);
 }
 
-TEST_CASE("Each rule is needed", "[long]") {
+TEST_CASE("the simulator detects a violation when any one consistency rule is broken", "[long]") {
   if (is_sanitized) return;  // It would take a minute, and tests the checker rather than the code.
   const std::pair<rule, std::string> controls[] = {
       {rule::conditional_save, "an acknowledged change is lost"},
@@ -55,16 +55,16 @@ TEST_CASE("Each rule is needed", "[long]") {
       {rule::reply_names_request, "a change has a wrong response"},
       {rule::stored_rejections, "a rejected change is there"},
       {rule::busy_is_never_applied, "a change that failed with busy is there"}};
-  for (const auto& [broken, verdict] : controls) {
+  for (const auto& [broken, violation] : controls) {
     std::uint64_t seed = 1;
-    while (seed < 100 && simulator({seed, broken}).run() != verdict)
+    while (seed < 100 && simulator({seed, broken}).run() != violation)
       ++seed;
     INFO("rule " << static_cast<int>(broken));
     CHECK(seed < 100);
   }
 }
 
-/// A holder with a store that responds immediately, and a caller that always has a ticket.
+/// A holder with a store that responds immediately, and a caller that always has a clock reading.
 struct holder_fixture {
   explicit holder_fixture(tenants_options given = {}) : options(std::move(given)) { move(); }
 
@@ -108,18 +108,18 @@ struct holder_fixture {
     return made;
   }
   reply read() { return run({reading()})[0]; }
-  reply ask(const std::string& body, const std::string& key = "") {
+  reply apply(const std::string& body, const std::string& key = "") {
     return run({change(body, key)})[0];
   }
-  reply repeat(request earlier) {
-    earlier.is_repeat = true;
+  reply retry(request earlier) {
+    earlier.is_retry = true;
     return run({earlier})[0];
   }
   void wait(milliseconds time) {
     store.time += time;
     store.remove_expired();
   }
-  bool has_noticed(holder::notice::kind type) {
+  bool has_notice(holder::notice::kind type) {
     return std::ranges::count(std::exchange(machine->notices(), {}), type, &holder::notice::type) !=
            0;
   }
@@ -133,7 +133,7 @@ struct holder_fixture {
   std::optional<holder> machine;
 };
 
-TEST_CASE("A change that fails is undone, and harms no other of its batch") {
+TEST_CASE("a change that fails is undone, and doesn't affect the other changes in its batch") {
   const std::pair<std::string, reply_type> failures[] = {
       {"throw", reply_type::threw},
       {"reject", reply_type::rejected},
@@ -143,7 +143,7 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
       {"spoil", reply_type::threw}};
   for (const auto& [body, expected] : failures) {
     holder_fixture at({.max_state_size = 1024});
-    CHECK(at.ask(body).type == expected);
+    CHECK(at.apply(body).type == expected);
     const auto got = at.run(
         {at.change("a"), at.change("b"), at.change(body), at.reading("throw"), at.reading()});
     CHECK(got[1].text == "2");
@@ -155,15 +155,15 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
   }
 }
 
-TEST_CASE("A change that was not applied leaves its idempotency key unused") {
+TEST_CASE("a change that was not applied leaves its idempotency key unused") {
   holder_fixture at;
   const std::string body = GENERATE("reject", "throw", "talk");
-  CHECK(at.ask(body, "k").type != reply_type::succeeded);
-  CHECK(at.ask("a", "k").text == "1");
-  CHECK(at.ask("a", "k").text == "1");
+  CHECK(at.apply(body, "k").type != reply_type::succeeded);
+  CHECK(at.apply("a", "k").text == "1");
+  CHECK(at.apply("a", "k").text == "1");
 }
 
-TEST_CASE("A duplicate of a rejected request gets the rejection, even if it would now succeed") {
+TEST_CASE("a duplicate of a rejected request gets the rejection, even if it would now succeed") {
   struct upgraded final : tenant {
     explicit upgraded(std::string_view) {}
     result<std::string> change(std::string_view) override { return {{}, "accepted"}; }
@@ -177,22 +177,22 @@ TEST_CASE("A duplicate of a rejected request gets the rejection, even if it woul
   CHECK(rejection.code == portable_code{EINVAL, "generic"});
   at.make = make_tenant<upgraded>;
   at.move();
-  CHECK(at.repeat(first) == rejection);
+  CHECK(at.retry(first) == rejection);
   CHECK(at.store.state == "");
-  CHECK(at.ask("reject", key).text == "accepted");
+  CHECK(at.apply("reject", key).text == "accepted");
 }
 
-TEST_CASE("A change that leaves the state unchanged writes only its response") {
+TEST_CASE("a change that leaves the state unchanged writes only its response") {
   holder_fixture at;
   int objects = 0;
   at.make = [&](const std::string& key, std::string_view stored) {
     ++objects;
     return make_tenant<notebook>(key, stored);
   };
-  at.ask(std::string(5000, 'x'));
+  at.apply(std::string(5000, 'x'));
   for (const char* body : {"decline", "reject", "throw"}) {
     const std::int64_t version = at.store.version;
-    at.ask(body);
+    at.apply(body);
     CHECK(at.written_bytes < 200);
     CHECK(at.store.version > version);  // So no write of a former holder can succeed any more.
     if (body == std::string_view("decline")) at.read();
@@ -201,15 +201,15 @@ TEST_CASE("A change that leaves the state unchanged writes only its response") {
   CHECK(at.read().text.size() == 5000);
 }
 
-TEST_CASE("An exception is reported with the tenant's name, and a rejection is not") {
+TEST_CASE("an exception is reported with the tenant's name, and a rejection is not") {
   holder_fixture at;
-  at.ask("reject");
-  CHECK_FALSE(at.has_noticed(holder::notice::kind::tenant_error));
-  CHECK(at.ask("throw").text == "a method of tenant \"acme\" threw an exception: as you wish");
-  CHECK(at.has_noticed(holder::notice::kind::tenant_error));
+  at.apply("reject");
+  CHECK_FALSE(at.has_notice(holder::notice::kind::tenant_error));
+  CHECK(at.apply("throw").text == "a method of tenant \"acme\" threw an exception: as you wish");
+  CHECK(at.has_notice(holder::notice::kind::tenant_error));
 }
 
-TEST_CASE("The response to a read may be as large as a state and a request together") {
+TEST_CASE("the response to a read may be as large as a state and a request together") {
   struct talker final : tenant {
     explicit talker(std::string_view) {}
     result<std::string> change(std::string_view) override { return {}; }
@@ -225,14 +225,14 @@ TEST_CASE("The response to a read may be as large as a state and a request toget
         "the response is too large: 3025 bytes, but max_state_size plus max_request_size is 3024");
 }
 
-TEST_CASE("A batch ends once its responses have 8 MiB") {
+TEST_CASE("a batch ends once its responses have 8 MiB") {
   holder_fixture at;
-  at.ask(std::string(1 << 20, 'x'));
+  at.apply(std::string(1 << 20, 'x'));
   CHECK(at.run(std::vector(20, at.reading())).size() == 8);
   CHECK(at.machine->batch().size() == 20);
 }
 
-TEST_CASE("Only a save that may have succeeded makes its requests uncertain") {
+TEST_CASE("a request is marked as possibly applied only if its save may have succeeded") {
   holder_fixture at;
   const auto is_uncertain_after = [&](const result<bool>& saved, bool is_held) {
     REQUIRE(at.prepare({at.change("a")}));
@@ -244,29 +244,30 @@ TEST_CASE("Only a save that may have succeeded makes its requests uncertain") {
   CHECK(is_uncertain_after({{}, true}, false));
 }
 
-TEST_CASE("A state beyond a lowered limit may be read, but not grow") {
+TEST_CASE("a state that exceeds a lowered limit can be read, but can't grow") {
   holder_fixture at;
-  at.ask(std::string(2000, 'x'));
+  at.apply(std::string(2000, 'x'));
   at.options.max_state_size = 1024;
-  CHECK(at.ask("x").type == reply_type::too_large);
+  CHECK(at.apply("x").type == reply_type::too_large);
   CHECK(at.read().text.size() == 2000);
 }
 
-TEST_CASE("An idempotency key gets its first response for a day, at any holder") {
+TEST_CASE("an idempotency key returns its first response for a day, at any holder") {
   holder_fixture at;
-  CHECK(at.ask("a", "k").text == "1");
+  CHECK(at.apply("a", "k").text == "1");
   CHECK(at.store.state == "a");
   at.move();
-  CHECK(at.ask("b", "k").type == reply_type::key_reused);
+  CHECK(at.apply("b", "k").type == reply_type::key_reused);
   at.wait(24h - 1ms);
   const request last = at.change("a", "k");
   CHECK(at.run({last})[0].text == "1");
   at.wait(1ms);
-  CHECK(at.run({last})[0].text == "1");  // The transport has doubled that repeat.
-  CHECK(at.ask("a", "k").text == "2");
+  CHECK(at.run({last})[0].text == "1");  // The transport has duplicated that retry.
+  CHECK(at.apply("a", "k").text == "2");
 }
 
-TEST_CASE("A change writes its state and its own response, whatever was answered before") {
+TEST_CASE(
+    "a change writes only the state and its own response, however many responses are stored") {
   holder_fixture at;
   for (int round = 0; round < 40; ++round) {
     std::vector<request> burst;
@@ -275,28 +276,28 @@ TEST_CASE("A change writes its state and its own response, whatever was answered
     REQUIRE(at.run(burst).back().type == reply_type::succeeded);
   }
   const std::size_t loads = at.loads;
-  CHECK(at.ask("a").text == "2001");
+  CHECK(at.apply("a").text == "2001");
   CHECK(at.written_bytes < at.store.state.size() + 40);
   CHECK(at.loads == loads);
 }
 
-TEST_CASE("A repeat gets the first response, also in the same batch or without the hint") {
+TEST_CASE("a retry gets the first response, even in the same batch or without the is_retry hint") {
   holder_fixture at;
   const request first = at.change("a");
   CHECK(at.run({first, first, at.change("b", "k"), at.change("b", "k")})[3].text == "2");
-  CHECK(at.repeat(first).text == "1");
+  CHECK(at.retry(first).text == "1");
   CHECK(at.run({first})[0].type == reply_type::retry);
   CHECK(at.run({first})[0].text == "1");
   at.wait(45s);
-  CHECK(at.repeat(first).type == reply_type::forgotten);
+  CHECK(at.retry(first).type == reply_type::forgotten);
   CHECK(at.read().text == "ab");
 }
 
-TEST_CASE("An erasure removes state and responses, and a repeat doesn't bring them back") {
+TEST_CASE("an erasure removes the state and the responses, and a retry doesn't restore them") {
   holder_fixture at;
   const request old = at.change("secret");
   at.run({old});
-  at.ask("keyed", "k");
+  at.apply("keyed", "k");
   const request erasure = at.change("", "erase");
   const auto got = at.run({at.change("mute", "m"), erasure, at.change("keyed", "k")});
   CHECK(got[1].type == reply_type::succeeded);
@@ -304,89 +305,90 @@ TEST_CASE("An erasure removes state and responses, and a repeat doesn't bring th
   CHECK(at.store.state == "");
   for (const auto& [name, each] : at.store.responses)
     CHECK(each.bytes.empty() == (name != "key:erase"));
-  CHECK(at.repeat(old).type == reply_type::forgotten);
-  CHECK(at.ask("mute", "m").type == reply_type::forgotten);
-  CHECK(at.ask("new").text == "3");
-  CHECK(at.ask("", "erase").type == reply_type::succeeded);
+  CHECK(at.retry(old).type == reply_type::forgotten);
+  CHECK(at.apply("mute", "m").type == reply_type::forgotten);
+  CHECK(at.apply("new").text == "3");
+  CHECK(at.apply("", "erase").type == reply_type::succeeded);
   CHECK(at.read().text == "new");
 }
 
-TEST_CASE("The retry of an erasure succeeds after a later erasure, and erases nothing more") {
+TEST_CASE("the retry of an erasure succeeds after a later erasure, and erases nothing more") {
   holder_fixture at;
   const request first = at.change("");
   at.run({first});
-  at.ask("");
-  at.ask("new");
-  CHECK(at.repeat(first).type == reply_type::succeeded);
+  at.apply("");
+  at.apply("new");
+  CHECK(at.retry(first).type == reply_type::succeeded);
   CHECK(at.read().text == "new");
 
   // An erased response doesn't show what its key was used for, so success can't be assumed.
-  at.ask("a", "k");
-  at.ask("");
-  CHECK(at.ask("", "k").type == reply_type::forgotten);
+  at.apply("a", "k");
+  at.apply("");
+  CHECK(at.apply("", "k").type == reply_type::forgotten);
 }
 
-TEST_CASE("An erased tenant, and one that was only rejected, leave nothing after a minute") {
+TEST_CASE("a tenant that was erased, or whose only change failed, leaves no rows after a minute") {
   for (const bool is_erased : {true, false}) {
     holder_fixture at;
-    at.ask(is_erased ? "a" : "throw");
-    if (is_erased) at.ask("");
+    at.apply(is_erased ? "a" : "throw");
+    if (is_erased) at.apply("");
     at.wait(59'999ms);
     CHECK(at.store.version != 0);
     at.wait(1ms);
     CHECK(at.store.version == 0);
     CHECK(at.store.responses.empty());
-    CHECK(at.ask("b").text == "1");
-    CHECK_FALSE(at.has_noticed(holder::notice::kind::rollback));
+    CHECK(at.apply("b").text == "1");
+    CHECK_FALSE(at.has_notice(holder::notice::kind::rollback));
   }
 }
 
-TEST_CASE("A former holder's first write never brings an erased tenant back, however late it is") {
+TEST_CASE(
+    "a former holder's first write never restores an erased tenant, however late it arrives") {
   for (const milliseconds delay : {0ms, 59'999ms, 60'000ms, 3'000'000ms}) {
     holder_fixture former, at;
-    request patient = former.change("old");
-    patient.expires += 1h;
-    REQUIRE(former.prepare({patient}));
+    request long_lived = former.change("old");
+    long_lived.expires += 1h;
+    REQUIRE(former.prepare({long_lived}));
     at.last_number = 100;
-    at.ask("a");
-    at.ask("");
+    at.apply("a");
+    at.apply("");
     at.wait(delay);
     CHECK_FALSE(at.store.save(former.machine->write()));
   }
 }
 
-TEST_CASE("A state that can't be decoded is changed only by an erasure or a repair") {
+TEST_CASE("a state that can't be decoded is changed only by an erasure or a repair") {
   holder_fixture at;
-  at.ask("v2");
+  at.apply("v2");
   at.move();
-  CHECK(at.ask("a", "k").type == reply_type::undecodable);
+  CHECK(at.apply("a", "k").type == reply_type::undecodable);
   CHECK(at.read().type == reply_type::undecodable);
-  CHECK(at.has_noticed(holder::notice::kind::undecodable));
+  CHECK(at.has_notice(holder::notice::kind::undecodable));
   CHECK(at.store.state == "v2");
   if (GENERATE(true, false))
-    CHECK(at.ask("").type == reply_type::succeeded);
+    CHECK(at.apply("").type == reply_type::succeeded);
   else
     at.store.state = "";
-  CHECK(at.ask("a", "k").text == "1");
+  CHECK(at.apply("a", "k").text == "1");
 }
 
-TEST_CASE("An erasure never calls the factory") {
+TEST_CASE("an erasure never calls the factory") {
   holder_fixture at;
-  at.ask("a");
+  at.apply("a");
   int calls = 0;
   at.make = [&](const std::string& key, std::string_view stored) {
     ++calls;
     return make_tenant<notebook>(key, stored);
   };
   if (GENERATE(true, false)) at.move();
-  CHECK(at.ask("").type == reply_type::succeeded);
+  CHECK(at.apply("").type == reply_type::succeeded);
   CHECK(at.store.state == "");
   CHECK(calls == 0);
-  CHECK(at.ask("b").text == "1");
+  CHECK(at.apply("b").text == "1");
   CHECK(calls == 1);
 }
 
-TEST_CASE("Slow changes are saved after 50 ms, and not begun after their deadline") {
+TEST_CASE("a batch of slow changes is saved after 50 ms, and no change starts after its deadline") {
   static std::uint64_t clock = 0;
   struct slow final : tenant {
     explicit slow(std::string_view) {}
@@ -405,12 +407,12 @@ TEST_CASE("Slow changes are saved after 50 ms, and not begun after their deadlin
   batch[1].deadline = clock + 20;
   const auto got = at.run(batch);
   CHECK(got.size() == 4);
-  CHECK(got.at(1).type == reply_type::needs_ticket);
+  CHECK(got.at(1).type == reply_type::needs_clock_reading);
   CHECK(at.store.responses.size() == 3);
   CHECK(at.machine->batch() == batch);
 }
 
-TEST_CASE("The watch notices a loss without an error, although other tenants are saved since") {
+TEST_CASE("rollback_watch detects lost writes without a store error, even after later saves") {
   rollback_watch watch;
   std::map<std::string, state_record> store;
   int losses = 0;
@@ -425,7 +427,7 @@ TEST_CASE("The watch notices a loss without an error, although other tenants are
   CHECK(losses == 1);
 }
 
-TEST_CASE("The watch keeps the last save from before an error, until the store works again") {
+TEST_CASE("after a store error, rollback_watch probes the last save from before the error") {
   rollback_watch watch;
   watch.saved({"long before", 11});
   watch.saved({"before", 22});
@@ -439,7 +441,8 @@ TEST_CASE("The watch keeps the last save from before an error, until the store w
   CHECK(watch.probed(expected, {21}) == rollback_watch::finding::loss);
 }
 
-TEST_CASE("A member that only reads watches its newest record, and an expiry is no loss") {
+TEST_CASE(
+    "rollback_watch probes the newest loaded record, and doesn't mistake an expiry for a loss") {
   rollback_watch watch;
   for (const std::int64_t version : {20, 30, 0, 10})
     watch.loaded({std::to_string(version), version, store_time(30s)});
@@ -456,149 +459,152 @@ TEST_CASE("A member that only reads watches its newest record, and an expiry is 
     CHECK(probe(0, store_time(200s)) == rollback_watch::finding::unknown);
 }
 
-TEST_CASE("A member serves only from the store of its cluster and group") {
-  store_standing standing("shop");
+TEST_CASE("a member serves tenants only if the state store has the expected cluster name and id") {
+  store_health store("shop");
   const auto open = [&](const state_group& found, result<std::string> group_id) {
-    return standing.opened(found,
-                           standing.must_compare(found) ? std::optional(group_id) : std::nullopt);
+    return store.opened(found, store.must_compare(found) ? std::optional(group_id) : std::nullopt);
   };
-  const result<std::string> five{{}, "5"}, silence{{errc::timed_out, "silence"}, {}};
-  CHECK(standing.abstains());
-  open({"shop", 5}, silence);
-  CHECK(standing.trouble().ends_with("store id from the lease store: silence"));
+  const result<std::string> five{{}, "5"}, timed_out{{errc::timed_out, "silence"}, {}};
+  CHECK(store.abstains());
+  open({"shop", 5}, timed_out);
+  CHECK(store.error_message().ends_with("store id from the lease store: silence"));
   open({"other", 5}, five);
-  CHECK(standing.trouble().find("cluster \"other\", but this member is in cluster \"shop\"") !=
+  CHECK(store.error_message().find("cluster \"other\", but this member is in cluster \"shop\"") !=
         std::string::npos);
   open({"shop", 6}, five);
-  CHECK(standing.trouble().find("found 6, expected 5") != std::string::npos);
-  CHECK_FALSE(standing.may_serve());
+  CHECK(store.error_message().find("found 6, expected 5") != std::string::npos);
+  CHECK_FALSE(store.may_serve());
 
   CHECK_FALSE(open({"shop", 5}, five));
-  CHECK_FALSE(standing.must_compare({"shop", 5}));
+  CHECK_FALSE(store.must_compare({"shop", 5}));
   CHECK(open({"shop", 5, 1}, five));  // A new edition.
-  standing.doubt();
-  CHECK_FALSE(open({"shop", 5, 1}, silence));
-  CHECK_FALSE(standing.abstains());
+  store.note_lease_store_rollback();
+  CHECK_FALSE(open({"shop", 5, 1}, timed_out));
+  CHECK_FALSE(store.abstains());
   open({"shop", 5, 1}, {{}, "6"});
-  CHECK(standing.abstains());
+  CHECK(store.abstains());
 }
 
-TEST_CASE("After the lease store has lost writes, a member keeps checking the id for a while") {
-  store_standing standing("shop");
+TEST_CASE("after the lease store has lost writes, a member keeps checking the id for a while") {
+  store_health store("shop");
   const auto check_at = [&](base::duration time) {
-    standing.opened({"shop", 5}, result<std::string>{{}, "5"});
-    standing.checked(base::time_point(time), "");
+    store.opened({"shop", 5}, result<std::string>{{}, "5"});
+    store.checked(base::time_point(time), "");
   };
   check_at(1s);
-  standing.doubt();
+  store.note_lease_store_rollback();
   check_at(50s);  // A second loss may have gone unreported.
   check_at(70s);
-  CHECK(standing.must_compare({"shop", 5}));
+  CHECK(store.must_compare({"shop", 5}));
   check_at(72s);
-  CHECK_FALSE(standing.must_compare({"shop", 5}));
+  CHECK_FALSE(store.must_compare({"shop", 5}));
 }
 
-TEST_CASE("A member registers its own store only if neither it nor any peer knows an id") {
-  store_standing standing("shop");
-  CHECK(standing.id_to_register({"shop", 6}, {}, true) == "6");
-  CHECK(standing.id_to_register({"shop", 6}, {"5"}, true) == "5");
-  CHECK(standing.id_to_register({"shop", 6}, {"5"}, false) == "5");
-  CHECK(standing.id_to_register({"shop", 6}, {}, false) == "");
+TEST_CASE("a member registers its own store only if neither it nor any peer knows an id") {
+  store_health store("shop");
+  CHECK(store.id_to_register({"shop", 6}, {}, true) == "6");
+  CHECK(store.id_to_register({"shop", 6}, {"5"}, true) == "5");
+  CHECK(store.id_to_register({"shop", 6}, {"5"}, false) == "5");
+  CHECK(store.id_to_register({"shop", 6}, {}, false) == "");
 
   // Waiting for the join is no error.
-  standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
-  standing.opened({"shop", 6}, result<std::string>{});
-  CHECK(standing.abstains());
-  CHECK(standing.trouble() == "");
-  CHECK(standing.pause(false, 0ms) == store_standing::retry_interval);
+  store.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
+  store.opened({"shop", 6}, result<std::string>{});
+  CHECK(store.abstains());
+  CHECK(store.error_message() == "");
+  CHECK(store.pause(false, 0ms) == store_health::retry_interval);
 
-  standing.opened({"shop", 6}, result<std::string>{{}, "5"});
-  standing.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
-  CHECK(standing.group_id() == "5");
-  CHECK(standing.id_to_register({"shop", 6}, {}, true) == "5");
+  store.opened({"shop", 6}, result<std::string>{{}, "5"});
+  store.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
+  CHECK(store.group_id() == "5");
+  CHECK(store.id_to_register({"shop", 6}, {}, true) == "5");
 }
 
-TEST_CASE("If peers advertise different ids, a member prefers that of its own store") {
-  const store_standing standing("shop");
+TEST_CASE("if peers advertise different ids, a member prefers that of its own store") {
+  const store_health store("shop");
   const std::set<std::string> from_peers{"5", "6", "7"};
-  CHECK(standing.id_to_register({"shop", 6}, from_peers, true) == "6");
-  CHECK(standing.id_to_register({"shop", 6}, from_peers, false) == "6");
-  CHECK(from_peers.contains(standing.id_to_register({"shop", 8}, from_peers, true)));
+  CHECK(store.id_to_register({"shop", 6}, from_peers, true) == "6");
+  CHECK(store.id_to_register({"shop", 6}, from_peers, false) == "6");
+  CHECK(from_peers.contains(store.id_to_register({"shop", 8}, from_peers, true)));
 }
 
-TEST_CASE("Cleanup of a backlog takes a fifth of the time, and doesn't delay the checks") {
-  store_standing standing("shop");
-  standing.opened({"shop", 5}, result<std::string>{{}, "5"});
-  CHECK(standing.pause(false, 10ms) == 2s);
-  CHECK(standing.pause(true, 10ms) == 40ms);
-  CHECK(standing.pause(true, 3s) == 2s);
+TEST_CASE("cleanup of a backlog takes a fifth of the time, and doesn't delay the store checks") {
+  store_health store("shop");
+  store.opened({"shop", 5}, result<std::string>{{}, "5"});
+  CHECK(store.pause(false, 10ms) == 2s);
+  CHECK(store.pause(true, 10ms) == 40ms);
+  CHECK(store.pause(true, 3s) == 2s);
 }
 
-TEST_CASE("A member steps aside only while the store fails for it alone") {
-  store_standing standing("shop");
-  standing.opened({"shop", 5}, result<std::string>{{}, "5"});
+TEST_CASE("a member hands off its tenants only while the store fails for it but works for a peer") {
+  store_health store("shop");
+  store.opened({"shop", 5}, result<std::string>{{}, "5"});
   const auto at = [](milliseconds time) { return time_point(time); };
-  standing.checked(at(8s), "");
-  CHECK(standing.works(at(10s)));
-  CHECK_FALSE(standing.works(at(11s)));
-  standing.checked(at(10s), "down");
-  CHECK_FALSE(standing.must_ask_peers(at(12'999ms)));
-  CHECK(standing.must_ask_peers(at(13s)));
-  standing.checked(at(60s), "down");
-  standing.peer_works();  // The store has come back for all.
-  standing.checked(at(61s), "");
-  standing.checked(at(70s), "down");
-  CHECK_FALSE(standing.abstains());
+  store.checked(at(8s), "");
+  CHECK(store.works(at(10s)));
+  CHECK_FALSE(store.works(at(11s)));
+  store.checked(at(10s), "down");
+  CHECK_FALSE(store.must_query_peers(at(12'999ms)));
+  CHECK(store.must_query_peers(at(13s)));
+  store.checked(at(60s), "down");
+  store.note_working_peer();  // The store has come back for all.
+  store.checked(at(61s), "");
+  store.checked(at(70s), "down");
+  CHECK_FALSE(store.abstains());
 
-  standing.peer_works();
-  standing.checked(at(74s), "down");
-  standing.checked(at(80s), "");
-  standing.checked(at(84'999ms), "");
-  CHECK(standing.abstains());
-  standing.checked(at(85s), "");
-  CHECK_FALSE(standing.abstains());
+  store.note_working_peer();
+  store.checked(at(74s), "down");
+  store.checked(at(80s), "");
+  store.checked(at(84'999ms), "");
+  CHECK(store.abstains());
+  store.checked(at(85s), "");
+  CHECK_FALSE(store.abstains());
 }
 
-TEST_CASE("A response and a state may have exactly the size of their limits") {
+TEST_CASE("a response and a state may have exactly the size of their limits") {
   for (const std::size_t excess : {0U, 1U}) {
     const reply_type expected = excess == 0 ? reply_type::succeeded : reply_type::too_large;
-    CHECK(holder_fixture({.max_request_size = 100'000 - excess}).ask("talk").type == expected);
-    CHECK(holder_fixture({.max_state_size = 1024}).ask(std::string(1024 + excess, 'x')).type ==
+    CHECK(holder_fixture({.max_request_size = 100'000 - excess}).apply("talk").type == expected);
+    CHECK(holder_fixture({.max_state_size = 1024}).apply(std::string(1024 + excess, 'x')).type ==
           expected);
   }
-  CHECK(holder_fixture().ask("talk").text ==
+  CHECK(holder_fixture().apply("talk").text ==
         "the response is too large: 100000 bytes, but max_request_size is 65536");
 }
 
-TEST_CASE("A request needs a ticket of this member that has not expired") {
+TEST_CASE("a request is executed only if it is addressed to this member and has not expired") {
   holder_fixture at;
   const auto reply_with = [&](void (*spoil)(request&)) {
     request change = at.change("a");
     spoil(change);
     return at.run({change})[0].type;
   };
-  CHECK(reply_with([](request& given) { given.holder += 2; }) == reply_type::needs_ticket);
-  CHECK(reply_with([](request& given) { given.deadline -= 15'000; }) == reply_type::needs_ticket);
+  CHECK(reply_with([](request& given) { given.holder += 2; }) == reply_type::needs_clock_reading);
+  CHECK(reply_with([](request& given) { given.deadline -= 15'000; }) ==
+        reply_type::needs_clock_reading);
   CHECK(reply_with([](request& given) { given.deadline -= 14'999; }) == reply_type::succeeded);
 }
 
-TEST_CASE("A holder reports a record that is older than its last save, and a null tenant") {
+TEST_CASE(
+    "a holder reports a record that is older than its last save, and a factory that returns null") {
   holder_fixture at;
-  at.ask("a");
+  at.apply("a");
   const model_store backup = at.store;
-  at.ask("b");
+  at.apply("b");
   at.store = backup;
   at.now.reloads = 1;  // So the tenant is loaded again, once.
   CHECK(at.read().text == "a");
-  CHECK(at.has_noticed(holder::notice::kind::rollback));
-  CHECK(at.machine->read_at_once("", at.now));
+  CHECK(at.has_notice(holder::notice::kind::rollback));
+  CHECK(at.machine->read_inline("", at.now));
 
   at.make = [](const std::string&, std::string_view) { return nullptr; };
   at.now.reloads = 2;
   CHECK(at.read().text.ends_with("\"acme\": the tenant_factory returned null"));
 }
 
-TEST_CASE("A member serves its own tenants, redirects to the holder, or explains why it can't") {
+TEST_CASE(
+    "a member serves its own tenants, redirects to the holder, or replies with the reason it "
+    "can't") {
   const auto reply_to = [](const location& found, const serving_state& self) {
     const reply made = route(found, self).value_or(reply{reply_type::succeeded, "served"});
     return std::pair(made.type, made.text);
@@ -644,7 +650,8 @@ std::string attempts_for(const reply& local, const std::optional<reply>& remote,
 }
 
 TEST_CASE(
-    "A caller waits on a live connection, pauses after errors, and says why it has timed out") {
+    "a caller doesn't resend on a live connection, backs off after errors, and explains a "
+    "timeout") {
   const reply to_b{reply_type::redirect, "b"}, no_lease{reply_type::retry, "no lease"};
   const std::pair<std::string, std::string> cases[] = {
       {attempts_for(to_b, reply{reply_type::succeeded, "yes"}, 1s), "0 0b yes"},
@@ -662,7 +669,7 @@ TEST_CASE(
     CHECK(actual == expected);
 }
 
-TEST_CASE("A caller resends only after a connection has failed, or the holder has changed") {
+TEST_CASE("a caller resends only after a connection has failed, or the holder has changed") {
   caller calls(1, defaults);
   calls.begin({operation::change, "acme", "body"}, 1h, {});
   time_point now{};
@@ -674,19 +681,20 @@ TEST_CASE("A caller resends only after a connection has failed, or the holder ha
     return calls.out().attempts.empty() ? "" : calls.out().attempts.at(0).address;
   };
   CHECK(sent_after_lookup("b") == "b");
-  CHECK(calls.out().attempts.back().asked.body == "");  // It only fetches a ticket.
-  calls.handle_reply(1, "b", {reply_type::needs_ticket, "", {7, 0, store_time(1s)}, 1, 1}, now);
-  CHECK(calls.out().attempts.back().asked.body == "body");
+  CHECK(calls.out().attempts.back().req.body == "");  // It only fetches a clock reading.
+  calls.handle_reply(1, "b", {reply_type::needs_clock_reading, "", {7, 0, store_time(1s)}, 1, 1},
+                     now);
+  CHECK(calls.out().attempts.back().req.body == "body");
   CHECK(sent_after_lookup("b") == "");
   CHECK(sent_after_lookup("c") == "c");
   CHECK(sent_after_lookup("b") == "");
   calls.handle_failure(1, "b", "closed", true, now);
   CHECK(sent_after_lookup("b") == "b");
-  CHECK(calls.out().attempts.back().asked.is_repeat);
+  CHECK(calls.out().attempts.back().req.is_retry);
   CHECK(sent_after_lookup("c") == "");
 }
 
-TEST_CASE("A request fails with busy only if none of its attempts can be applied") {
+TEST_CASE("a request fails with busy only if none of its attempts can be applied") {
   const operation type = GENERATE(operation::change, operation::read);
   caller calls(1, defaults);
   calls.begin({type, "acme"}, 15s, {});
@@ -718,7 +726,7 @@ TEST_CASE("A request fails with busy only if none of its attempts can be applied
   CHECK(calls.out().results.at(0).outcome.message.ends_with("because it is overloaded"));
 }
 
-TEST_CASE("After a rejection, a caller sends nothing more, but waits for its other attempts") {
+TEST_CASE("after a busy reply, a caller sends nothing more, but waits for its other attempts") {
   caller calls(1, defaults);
   calls.begin({operation::change, "acme"}, 15s, {});
   calls.advance(time_point(1s));
@@ -734,7 +742,7 @@ TEST_CASE("After a rejection, a caller sends nothing more, but waits for its oth
   CHECK(calls.out().results.at(0).latency == 10s);
 }
 
-TEST_CASE("An expired timeout fails without an attempt, and an unlimited one counts as an hour") {
+TEST_CASE("an expired timeout fails without an attempt, and an unlimited one counts as an hour") {
   for (const milliseconds timeout : {0ms, -1ms, milliseconds::min()}) {
     caller calls(1, defaults);
     calls.begin({operation::change, "acme"}, timeout, {});
@@ -746,22 +754,22 @@ TEST_CASE("An expired timeout fails without an attempt, and an unlimited one cou
   CHECK(calls.out().attempts.at(0).deadline == time_point(1h + 1s));
 }
 
-TEST_CASE("A request that expires at its holder just before its deadline is not resent") {
+TEST_CASE("a request that expires at its holder just before its deadline is not resent") {
   const bool is_late = GENERATE(true, false);
-  const ticket of_b{7, 0, store_time(1s)};
+  const clock_reading of_b{7, 0, store_time(1s)};
   caller calls(1, defaults);
-  calls.take_ticket("b", of_b, {});
+  calls.cache_clock_reading("b", of_b, {});
   calls.begin({operation::change, "acme", "body"}, 640ms, {});
   calls.handle_reply(1, "", {reply_type::redirect, "b"}, {});
   calls.out() = {};
-  calls.handle_reply(1, "b", {reply_type::needs_ticket, "", of_b, 1, 1},
+  calls.handle_reply(1, "b", {reply_type::needs_clock_reading, "", of_b, 1, 1},
                      time_point(is_late ? 620ms : 619ms));
   calls.advance(time_point(640ms));
   CHECK(calls.out().attempts.empty() == is_late);
   CHECK(calls.out().results.at(0).outcome.error == errc::timed_out);
 }
 
-TEST_CASE("Each reply that ends a request has the error code that the header names") {
+TEST_CASE("each final reply maps to its documented error code") {
   const std::pair<reply_type, std::error_code> cases[] = {
       {reply_type::threw, errc::internal_error},
       {reply_type::too_large, errc::message_too_large},
@@ -772,7 +780,8 @@ TEST_CASE("Each reply that ends a request has the error code that the header nam
     CHECK(result_of({type, "why"}, {}).error == code);
 }
 
-TEST_CASE("A rejection keeps its code, and can't be taken for a success or for lifering's error") {
+TEST_CASE(
+    "a rejection keeps its code, and can't be mistaken for a success or for a lifering error") {
   const std::array listed{&std::iostream_category()};
   const auto received = [&](std::error_code sent) {
     const reply made{.type = reply_type::rejected, .code = {sent.value(), sent.category().name()}};
@@ -790,63 +799,65 @@ TEST_CASE("A rejection keeps its code, and can't be taken for a success or for l
   CHECK_FALSE(tenants::is_rejection(errc::internal_error));
 }
 
-TEST_CASE("A caller limits the requests for one tenant and for all, until they end") {
+TEST_CASE(
+    "a caller limits the size of pending requests, for each tenant and for all tenants combined") {
   const tenants_options options{.max_queue_size = 2048};
   caller calls(1, options);
-  const auto refusal_for = [&](const std::string& key) {
+  const auto rejection_for = [&](const std::string& key) {
     calls.out() = {};
     calls.begin({operation::read, key}, 1s, {});
     return calls.out().results.empty() ? "" : calls.out().results[0].outcome.message;
   };
-  CHECK(refusal_for("acme") + refusal_for("acme") == "");
+  CHECK(rejection_for("acme") + rejection_for("acme") == "");
   CHECK(
-      refusal_for("acme") ==
+      rejection_for("acme") ==
       "too many pending requests for tenant \"acme\" (max_queue_size is 2048 bytes); retry later");
   for (int key = 2; key < 128; ++key)
-    REQUIRE(refusal_for(std::to_string(key)) == "");
-  CHECK(refusal_for("new") ==
+    REQUIRE(rejection_for(std::to_string(key)) == "");
+  CHECK(rejection_for("new") ==
         "too many pending requests for all tenants combined (max_queue_size is 2048 bytes); retry "
         "later");
   calls.end(1, {}, {});
-  CHECK(refusal_for("acme") == "");
+  CHECK(rejection_for("acme") == "");
 }
 
-TEST_CASE("A caller keeps a ticket for ten seconds, and translates its deadlines with it") {
+TEST_CASE("a caller caches a clock reading for ten seconds, and uses it to convert its deadlines") {
   caller calls(1, defaults);
   const auto attempt_at = [&](milliseconds now) {
     calls.begin({operation::change, "acme"}, 6400ms, time_point(now));
-    return calls.out().attempts.back().asked;
+    return calls.out().attempts.back().req;
   };
   CHECK(attempt_at(20s).holder == 0);
   calls.handle_reply(1, "", {reply_type::succeeded, "", {7, 500, store_time(100s)}},
                      time_point(20s));
   const request first = attempt_at(26'400ms);
-  CHECK(std::tuple(first.holder, first.deadline, first.expires, first.is_repeat) ==
+  CHECK(std::tuple(first.holder, first.deadline, first.expires, first.is_retry) ==
         std::tuple(7U, 500U + 12'600, store_time(100s + 12'800ms + 30s), false));
 
-  calls.take_ticket("", {7, 500, store_time(900s)}, time_point(20s));
+  calls.cache_clock_reading("", {7, 500, store_time(900s)}, time_point(20s));
   calls.advance(time_point(27'400ms));
-  CHECK(calls.out().attempts.back().asked.is_repeat);
-  CHECK(calls.out().attempts.back().asked.expires == first.expires);
+  CHECK(calls.out().attempts.back().req.is_retry);
+  CHECK(calls.out().attempts.back().req.expires == first.expires);
   CHECK(attempt_at(29'999ms).holder == 7);
   CHECK(attempt_at(30s).holder == 0);
 }
 
-TEST_CASE("A request is allowed to crash two holders, but may be given back by any number") {
+TEST_CASE("a request fails after two holders have crashed, but any number may reply with a retry") {
   const bool crashes = GENERATE(true, false);
   caller calls(1, defaults);
   calls.begin({GENERATE(operation::change, operation::read), "acme"}, 1h, {});
-  // Each holder lasts until it gets the request with its ticket. The third is the caller itself.
+  // Each holder lasts until it gets the request with its clock reading. The third is the caller
+  // itself.
   std::uint64_t current = 11;
   for (time_point now{}; calls.out().results.empty() && current < 20; calls.advance(now)) {
-    for (const auto& [address, asked, deadline] : std::exchange(calls.out().attempts, {})) {
+    for (const auto& [address, req, deadline] : std::exchange(calls.out().attempts, {})) {
       const std::string holder_address = current == 13 ? ""
                                          : crashes     ? "restarting"
                                                        : std::to_string(current);
-      reply got{reply_type::needs_ticket, "", {current, 0, store_time(1s)}, 1, 1};
+      reply got{reply_type::needs_clock_reading, "", {current, 0, store_time(1s)}, 1, 1};
       if (address != holder_address) {
         got = {reply_type::redirect, holder_address, {13, 0, store_time(1s)}};
-      } else if (asked.holder == current) {
+      } else if (req.holder == current) {
         ++current;
         if (crashes) {
           calls.handle_failure(1, address, "closed", true, now);

@@ -1,7 +1,7 @@
-// One member whose tenants are texts, for data_page_test.py. It answers each line "read KEY",
+// One member whose tenants are texts, for data_page_test.py. It responds to each line "read KEY",
 // "erase KEY" or "set KEY STATE" with a line. A state must begin with a brace.
 //
-//     one_member CLUSTER FOLDER_OF_LEASES CONNECTION_OR_PATH
+//     one_member CLUSTER LEASE_DIRECTORY CONNECTION_OR_PATH
 #include <iostream>
 #include <lifering/tenants.hpp>
 #include <lifering/tenants/postgres.hpp>

@@ -65,7 +65,8 @@ outcomes overload(const limit& member, std::uint64_t factor, std::uint64_t timeo
           1};
 }
 
-TEST_CASE("An overloaded member serves at its capacity, and rejects the rest at once", "[long]") {
+TEST_CASE("an overloaded member serves at its capacity, and rejects the excess immediately",
+          "[long]") {
   if (is_sanitized) return;
   for (const limit& member : {slow_saves, slow_cpu, slow_tenant, few_threads}) {
     for (const std::uint64_t factor : {2U, 10U}) {
@@ -81,14 +82,15 @@ TEST_CASE("An overloaded member serves at its capacity, and rejects the rest at 
   }
 }
 
-TEST_CASE("Throughput collapses without the admission rule, or the limit for workers", "[long]") {
+TEST_CASE("throughput collapses without the admission rule or without the worker limit", "[long]") {
   if (is_sanitized) return;
   CHECK(overload(slow_saves, 2, 1000, rule::admission).throughput(10'000, 15'000) < 20);
   CHECK(overload(slow_cpu, 2, 1000, rule::admission).throughput(10'000, 15'000) < 5);
   CHECK(overload(slow_cpu, 2, 1000, rule::worker_limit).throughput(10'000, 15'000) < 5);
 }
 
-TEST_CASE("An overloaded link carries requests and responses that arrive in time", "[long]") {
+TEST_CASE("an overloaded network link keeps its throughput by dropping messages that would be late",
+          "[long]") {
   if (is_sanitized) return;
   // Each of two links carries 20 messages a second. A third of the requests need no link.
   const stream client{.per_second = 120,
@@ -106,9 +108,9 @@ TEST_CASE("An overloaded link carries requests and responses that arrive in time
   CHECK(on_links(rule::drop_late_messages) < 20);
 }
 
-TEST_CASE("A burst that can finish within its timeout is not rejected") {
+TEST_CASE("a burst that can finish within its timeout is not rejected") {
   const limit member = GENERATE(slow_saves, slow_cpu, slow_tenant, few_threads);
-  // Six seconds of work arrive at once, within a second, or within three.
+  // Six seconds of work arrive simultaneously, within a second, or within three.
   const std::uint64_t time = GENERATE(1U, 1000U, 3000U), rate = member.per_second;
   INFO(member.name << ", a burst of " << time << " ms");
   const outcomes got = simulator({}).run_load(
@@ -118,7 +120,7 @@ TEST_CASE("A burst that can finish within its timeout is not rejected") {
   CHECK(got.latency({}, 100) > 3000);
 }
 
-TEST_CASE("Requests that are slow but don't pile up are not rejected") {
+TEST_CASE("requests that are slow but don't pile up are not rejected") {
   const auto failures = [](const capacities& resources, std::uint64_t tenants) {
     return outcomes(simulator({}).run_load(resources, {{20, 0, 20'000, 3000, tenants}})).failures();
   };
@@ -127,11 +129,11 @@ TEST_CASE("Requests that are slow but don't pile up are not rejected") {
     CHECK(failures({.store_time = 600}, tenants) == 0);
 }
 
-TEST_CASE("A store that is too slow for a full call within the timeout still serves requests") {
+TEST_CASE("a store that is too slow for a full call within the timeout still serves requests") {
   CHECK(overload({"the store", {.save_time = 60}, 66}, 10, 1000).throughput(5000, 15'000) >= 33);
 }
 
-TEST_CASE("Functions that compute for much of the timeout still reach most of the capacity") {
+TEST_CASE("throughput stays near capacity even if each function computes for much of the timeout") {
   const std::uint64_t factor = GENERATE(2U, 10U);
   const limit one_cpu{"one CPU", {.function_time = 200}, 5};
   const limit two_cpus{"two CPUs", {.cpus = 2, .function_time = 300}, 7};
@@ -139,14 +141,14 @@ TEST_CASE("Functions that compute for much of the timeout still reach most of th
   CHECK(overload(two_cpus, factor, 1000).throughput(5000, 15'000) >= 5);
 }
 
-TEST_CASE("Requests wait through a stall of the store, and its backlog is absorbed") {
+TEST_CASE("no request fails during a stall of the store, or in the backlog after it") {
   const outcomes got = simulator({}).run_load({.store_time = 5}, {{300, 0, 12'000}},
                                               {fault::store_stall, 2000, 7000});
   CHECK(got.failures() == 0);
   CHECK(got.latency({}, 100) >= 4900);
 }
 
-TEST_CASE("A flooded or hung tenant causes no rejections for others, and nothing is resent") {
+TEST_CASE("a flooded or hung tenant causes no rejections for others, and nothing is resent") {
   const bool hangs = GENERATE(true, false);
   const stream flood{500, 0, 10'000, 3000, 1};
   const stream others{
@@ -159,7 +161,7 @@ TEST_CASE("A flooded or hung tenant causes no rejections for others, and nothing
   CHECK(world.requests_on_links < history.size() * 7 / 10);  // A third needs no link.
 }
 
-TEST_CASE("On one CPU, cheap tenants don't wait for a tenant that is flooded with expensive work") {
+TEST_CASE("on one CPU, cheap tenants don't wait for a tenant that is flooded with expensive work") {
   const std::uint64_t cost = GENERATE(100U, 240U);
   INFO("each request of the flood computes for " << cost << " ms");
   const stream flood{20, 0, 5000, 3000, 1};
@@ -172,7 +174,7 @@ TEST_CASE("On one CPU, cheap tenants don't wait for a tenant that is flooded wit
   CHECK(outcomes(history, 1).latency({}, 99) < 50);
 }
 
-TEST_CASE("Reads from memory are served while the store is overloaded") {
+TEST_CASE("reads from memory are served while the store is overloaded") {
   const stream reads{.per_second = 50,
                      .begins = 0,
                      .ends = 8000,
@@ -186,14 +188,14 @@ TEST_CASE("Reads from memory are served while the store is overloaded") {
   CHECK(outcomes(history, 1).count(errc::busy) > 1000);
 }
 
-TEST_CASE("With mixed timeouts, an overloaded member still serves at its capacity") {
+TEST_CASE("with mixed timeouts, an overloaded member still serves at its capacity") {
   const auto history = simulator({}).run_load(slow_cpu.resources,
                                               {{100, 0, 30'000, 1000}, {100, 0, 30'000, 15'000}});
   CHECK(outcomes(history).throughput(0, 30'000) >= 45);
   CHECK(outcomes(history).count(errc::timed_out) < 60);
 }
 
-TEST_CASE("A handoff causes no rejections, and doesn't wait for the queue of an overload") {
+TEST_CASE("a handoff causes no rejections, and doesn't wait for an overloaded member's queue") {
   const auto run = [](std::uint64_t per_second, rule broken) {
     simulator world({1, broken});
     const outcomes got = world.run_load(slow_cpu.resources, {{per_second, 0, 40'000}},
@@ -207,7 +209,7 @@ TEST_CASE("A handoff causes no rejections, and doesn't wait for the queue of an 
   CHECK(run(100, rule::recall).second > 3000);
 }
 
-TEST_CASE("Workers are added for functions that block, but not for those that compute") {
+TEST_CASE("workers are added for functions that block, but not for those that compute") {
   const bool blocks = GENERATE(true, false);
   simulator world({});
   world.run_load({.cpus = 2, .function_time = 20, .functions_block = blocks}, {{2000, 0, 1000}});
@@ -218,7 +220,7 @@ TEST_CASE("Workers are added for functions that block, but not for those that co
 /// Runs at 40% of the capacity, and injects a fault, or else a load spike, for 1 to 40 s. Returns a
 /// message unless every request is served from 15 s after its end on, and from 40 s on as quickly
 /// as before.
-std::string recovery_from(fault injected, operation type, const story& scenario) {
+std::string recovery_from(fault injected, operation type, const run_config& scenario) {
   const std::uint64_t begins = 10'000,
                       ends = begins + 1000 + base::rng(scenario.seed).below(39'000);
   const stream steady{.per_second = 62,
@@ -250,7 +252,7 @@ std::string recovery_from(fault injected, operation type, const story& scenario)
   return "";
 }
 
-TEST_CASE("After any fault has ended, the load from before is served again within 15 s", "[long]") {
+TEST_CASE("after any fault has ended, all requests succeed again within 15 s", "[long]") {
   constexpr auto faults = static_cast<std::uint64_t>(fault::crash) + 1;
   const char* const given = std::getenv("LIFERING_RUNS");
   const std::uint64_t runs = given ? std::stoull(given) : is_sanitized ? 0 : 2 * faults;
@@ -261,7 +263,7 @@ TEST_CASE("After any fault has ended, the load from before is served again withi
   }
 }
 
-TEST_CASE("A request that waits in a queue is not sent again") {
+TEST_CASE("a request that waits in a queue is not sent again") {
   const auto attempts_per_100_requests = [](rule broken) {
     simulator world({1, broken});
     const std::size_t requests = world.run_load(slow_cpu.resources, {{100, 0, 8000}}).size();

@@ -1,4 +1,4 @@
-// The tenants' own port, on real sockets: its address, its allow list, and peers that fall silent.
+// The tenants' own port, on real sockets: its address, its allow list, and unresponsive peers.
 #include <asio.hpp>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
@@ -19,7 +19,7 @@ using namespace std::chrono_literals;
 using asio::ip::tcp;
 using testing::eventually;
 
-const request_options patiently{.timeout = 120s};
+const request_options long_timeout{.timeout = 120s};
 
 struct two_members {
   /// The first member holds all tenants, and later ones forward every request.
@@ -34,7 +34,8 @@ struct two_members {
     }
     given.lease = 500ms;
     given.shard_bits = 4;
-    return books.emplace_back(members.emplace_back(settings).start(), leases, states, make, given);
+    return notebooks.emplace_back(members.emplace_back(settings).start(), leases, states, make,
+                                  given);
   }
   std::string port() const { return members.front().self().services.at("lifering.port.tenants"); }
   tcp::socket connect() {
@@ -48,20 +49,20 @@ struct two_members {
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
   std::shared_ptr<state_store> states = std::make_shared<testing::memory_state_store>();
   std::list<cluster> members;
-  std::list<tenants> books;
+  std::list<tenants> notebooks;
 };
 
-bool comes_to_be_closed(tcp::socket& link) {
-  link.non_blocking(true);
+bool is_eventually_closed(tcp::socket& connection) {
+  connection.non_blocking(true);
   return eventually([&] {
     std::array<char, 512> bytes{};
     std::error_code error;
-    link.read_some(asio::buffer(bytes), error);
+    connection.read_some(asio::buffer(bytes), error);
     return error && error != asio::error::would_block;
   });
 }
 
-TEST_CASE("The port is the gossip port plus 2000, and an error names the option") {
+TEST_CASE("the default port is the gossip port plus 2000, and a bind error identifies the option") {
   two_members all;
   all.add({}, {.bind = own_host() + ":7946"});
   CHECK(all.port() == own_host() + ":9946");
@@ -73,11 +74,11 @@ TEST_CASE("The port is the gossip port plus 2000, and an error names the option"
       Catch::Matchers::ContainsSubstring("each lifering::ownership and lifering::tenants"));
   const tenants second(member, all.leases, all.states, all.make,
                        {.bind = own_host() + ":0", .name = "second"});
-  all.books.clear();
+  all.notebooks.clear();
   CHECK_FALSE(member.self().services.contains("lifering.port.tenants"));
 }
 
-TEST_CASE("Large requests and responses pass, and a read that hangs delays no other tenant") {
+TEST_CASE("large requests and responses are delivered, and a hung read delays no other tenant") {
   struct sleeper final : tenant {
     explicit sleeper(std::shared_future<void> given) : woken(std::move(given)) {}
     result<std::string> change(std::string_view) override { return {{}, ""}; }
@@ -98,32 +99,33 @@ TEST_CASE("Large requests and responses pass, and a read that hangs delays no ot
       .max_request_size = 8 << 20, .max_state_size = 8 << 20, .max_queue_size = 16 << 20};
   all.add(large);
   tenants& b = all.add(large);
-  CHECK(b.change("sleeper", "", patiently));
-  b.read("sleeper", "", patiently, [](const auto&) {});
+  CHECK(b.change("sleeper", "", long_timeout));
+  b.read("sleeper", "", long_timeout, [](const auto&) {});
   const std::string text(3 << 20, 'x');
-  CHECK(b.change("acme", text, patiently));
-  CHECK((b.read("acme", "", patiently).value == text));
+  CHECK(b.change("acme", text, long_timeout));
+  CHECK((b.read("acme", "", long_timeout).value == text));
   alarm.set_value();
 }
 
-TEST_CASE("The port follows the allow list, and says whom it turns away") {
+TEST_CASE("the port enforces the allow list, and reports the address that it rejects") {
   two_members all;
   tenants& a = all.add({}, {.allow = {"10.0.0.0/8"}});
-  tcp::socket link = all.connect();
-  CHECK(comes_to_be_closed(link));
+  tcp::socket connection = all.connect();
+  CHECK(is_eventually_closed(connection));
   CHECK(eventually([&] {
     return a.status().error_message.starts_with("connections from 127.0.0.1 are rejected");
   }));
 }
 
-TEST_CASE("A proxy that accepts for a silent peer is dialed again, and reported", "[long]") {
+TEST_CASE("an unresponsive peer behind a proxy that accepts connections is redialed and reported",
+          "[long]") {
   two_members all;
   tcp::acceptor proxy(all.io, {asio::ip::make_address("127.0.0.1"), 0});
   const std::string address = "127.0.0.1:" + std::to_string(proxy.local_endpoint().port());
   all.add({.advertise = address});
-  all.add().read("acme", "", patiently, [](const auto&) {});
+  all.add().read("acme", "", long_timeout, [](const auto&) {});
   tcp::socket first = proxy.accept();
-  CHECK(comes_to_be_closed(first));
+  CHECK(is_eventually_closed(first));
   const tcp::socket second = proxy.accept();
   CHECK(eventually([&] {
     const component_report report =

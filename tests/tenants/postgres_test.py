@@ -11,13 +11,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 import servers
 
 
-def ask(address, *keys):
+def run_client(address, *keys):
     return subprocess.check_output([sys.argv[1], address, *keys], text=True)
 
 
-def expect(part, address, *keys):
+def expect(text, address, *keys):
     """A busy machine may make a call miss its timeout."""
-    servers.eventually(lambda: part in ask(address, *keys), lambda: ask(address, *keys))
+    servers.eventually(lambda: text in run_client(address, *keys), lambda: run_client(address, *keys))
 
 
 @contextlib.contextmanager
@@ -37,12 +37,12 @@ def index_entries_read():
 with contextlib.ExitStack() as cleanup:
     server = servers.Postgres(cleanup, "--default_transaction_isolation=serializable", "--synchronous_commit=off")
     server.query("CREATE ROLE guest LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
-    guest = server.address_in(server.folder, user="guest")
+    guest = server.address_in(server.directory, user="guest")
     expect("failed to create table lifering_tenants", guest, "a")
 
     addresses = list(filter(None, [server.address, server.start_pgbouncer()]))
     for address in addresses:
-        assert (faults := ask(address)) == "", faults
+        assert (faults := run_client(address)) == "", faults
     # The erasure of many responses has really emptied them, and has finished.
     assert server.query("SELECT count(*) FROM lifering_tenants_responses WHERE length(name) = 4 AND response <> ''") == "0"
     assert server.query("SELECT count(*) FROM lifering_tenants_erasures") == "0"
@@ -63,7 +63,7 @@ with contextlib.ExitStack() as cleanup:
                     FROM generate_series(1, 20000) AS i""")
     with transaction("TABLE lifering_tenants_groups"):
         before = index_entries_read()
-        assert ask(server.address, "--sweep") == ""
+        assert run_client(server.address, "--sweep") == ""
         assert server.query("SELECT count(*) FROM lifering_tenants_responses WHERE key = 'old'") == "0"
         servers.wait_until(lambda: index_entries_read() >= before + 20000, "the statistics are up to date")
         assert (read := index_entries_read() - before) < 5 * 20000, read
@@ -76,7 +76,7 @@ with contextlib.ExitStack() as cleanup:
             servers.wait_until(lambda: server.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == "0", "the server has given up too")
 
     # A commit can fail after the statement has returned its rows.
-    server.query("""CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''not today''; END';
-                    CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON lifering_tenants INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()""")
+    server.query("""CREATE FUNCTION fail_commit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''not today''; END';
+                    CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON lifering_tenants INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail_commit()""")
     for address in addresses:
         expect("not today", address, "a")

@@ -21,15 +21,15 @@ struct valid_permit final : permit {
   const bool& recalled;
 };
 
-/// A scheduler whose workers and store calls the test runs by hand.
+/// A scheduler whose workers and store calls the test runs manually.
 struct member_fixture {
   explicit member_fixture(tenants_options given = {}) : options(std::move(given)) {
     machine.set_worker_limit(0, 1, {});
   }
 
-  resident& tenant_of(const std::string& key) {
-    if (!residents.contains(key)) residents[key] = &machine.open(key);
-    return *residents.at(key);
+  activation& tenant_of(const std::string& key) {
+    if (!activations.contains(key)) activations[key] = &machine.open(key);
+    return *activations.at(key);
   }
   /// An empty body stands for a read. The request expires after 15 s.
   request make_request(const std::string& body) {
@@ -43,20 +43,22 @@ struct member_fixture {
             steady_of(now + 15s),
             store_time::max()};
   }
-  void admit(const std::string& key, const request& asked, origin_id from = 1) {
-    machine.admit(tenant_of(key), asked, from, std::make_unique<valid_permit>(is_recalled), now);
+  void admit(const std::string& key, const request& req, origin_id from = 1) {
+    machine.admit(tenant_of(key), req, from, std::make_unique<valid_permit>(is_recalled), now);
   }
-  void ask(const std::string& key, const std::string& body = "") { admit(key, make_request(body)); }
-  void ask_many(int tenants, const std::string& body) {
+  void submit(const std::string& key, const std::string& body = "") {
+    admit(key, make_request(body));
+  }
+  void submit_many(int tenants, const std::string& body) {
     for (int key = 0; key < tenants; ++key)
-      ask(std::to_string(key), body);
+      submit(std::to_string(key), body);
   }
 
   member_snapshot snapshot() const { return {{7, steady_of(now), model_store().time}, true}; }
   bool starts_worker() { return std::exchange(machine.out().new_workers, 0) != 0; }
   void run_tasks() {
     if (!starts_worker()) return;
-    while (resident* task = machine.next_task(now)) {
+    while (activation* task = machine.next_task(now)) {
       task->run(snapshot());
       machine.finish_task(*task, now);
     }
@@ -88,13 +90,13 @@ struct member_fixture {
   /// Lets the scheduler measure that its only worker finishes one task a second.
   void measure_slow_tasks() {
     for (int key = 0; key < 5; ++key)
-      ask("slow" + std::to_string(key));
+      submit("slow" + std::to_string(key));
     run_tasks();
-    now += store_queue::gather_time;
+    now += store_queue::coalesce_time;
     const scheduler::store_call loads = machine.next_call(now).value();
     machine.loaded(loads, {{}, std::vector<state_record>(5)}, now);
     REQUIRE(starts_worker());
-    while (resident* task = machine.next_task(now)) {
+    while (activation* task = machine.next_task(now)) {
       task->run(snapshot());
       machine.finish_task(*task, now += 1s);
     }
@@ -104,8 +106,9 @@ struct member_fixture {
   strings replies() {
     strings all;
     for (const auto& [to, made] : std::exchange(machine.out().replies, {}))
-      all.push_back(std::to_string(to) + ':' +
-                    (made.type == reply_type::needs_ticket ? "ticket" : made.text));
+      all.push_back(
+          std::to_string(to) + ':' +
+          (made.type == reply_type::needs_clock_reading ? "needs_clock_reading" : made.text));
     return all;
   }
 
@@ -115,11 +118,13 @@ struct member_fixture {
   scheduler machine{7, options, make, base::rng(1)};
   time_point now{1s};
   std::uint64_t last_number = 0;
-  std::map<std::string, resident*> residents;
+  std::map<std::string, activation*> activations;
   std::map<std::string, model_store> stores;
 };
 
-TEST_CASE("A request is admitted only with a ticket, a known operation, and room in its queue") {
+TEST_CASE(
+    "a request is admitted only if it is unexpired, has a known operation, and fits into its "
+    "queue") {
   member_fixture at({.max_queue_size = 2048});
   request stale = at.make_request(""), later = at.make_request("");
   stale.deadline = steady_of(at.now);
@@ -127,29 +132,29 @@ TEST_CASE("A request is admitted only with a ticket, a known operation, and room
   at.admit("a", stale);
   at.admit("a", later);
   for (const char* key : {"a", "a", "a", "b"})
-    at.ask(key);
+    at.submit(key);
   CHECK(
       at.replies() ==
-      strings{"1:ticket",
+      strings{"1:needs_clock_reading",
               "1:the member that holds the tenant runs an older version of lifering that does not "
               "support this operation",
               "1:the tenant's request queue is full (max_queue_size reached)"});
   CHECK(at.machine.out().ended_permits.size() == 3);
   at.run();
-  at.ask("a");
+  at.submit("a");
   at.run();
   CHECK(at.replies() == strings(4, "1:"));
   CHECK(at.machine.out().ended_permits.size() == 7);
   CHECK(at.machine.is_drained(at.now));
 }
 
-TEST_CASE("A duplicate adds no work, and each attempt gets the reply") {
+TEST_CASE("a duplicate adds no work, and each attempt gets the reply") {
   member_fixture at({.on_request = [](const std::string&) {}});
-  const request asked = at.make_request("x");
-  at.admit("a", asked, 1);
-  at.admit("a", asked, 1);
+  const request req = at.make_request("x");
+  at.admit("a", req, 1);
+  at.admit("a", req, 1);
   const auto save = at.next_save();
-  at.admit("a", asked, 2);
+  at.admit("a", req, 2);
   CHECK(at.replies() == strings{});
   at.finish(save.value());
   CHECK(at.replies() == strings{"1:1", "2:1", "1:1"});
@@ -157,12 +162,12 @@ TEST_CASE("A duplicate adds no work, and each attempt gets the reply") {
   CHECK(at.machine.is_drained(at.now));
 }
 
-TEST_CASE("The changes that arrive during a save share the next one, up to 256") {
+TEST_CASE("the changes that arrive during a save share the next one, up to 256") {
   member_fixture at;
-  at.ask("a", "x");
+  at.submit("a", "x");
   auto save = at.next_save();
   for (int i = 0; i < 300; ++i)
-    at.ask("a", "x");
+    at.submit("a", "x");
   CHECK_FALSE(at.machine.begin_read(at.tenant_of("a"), at.now));
   for (const std::size_t expected : {1U, 256U, 44U}) {
     CHECK(save.value().writes.at(0).responses.size() == expected);
@@ -173,21 +178,21 @@ TEST_CASE("The changes that arrive during a save share the next one, up to 256")
   CHECK_FALSE(save);
 }
 
-TEST_CASE("A request that arrives during a read on the application's thread waits for it") {
+TEST_CASE("a request that arrives during a read on the application's thread waits for it") {
   member_fixture at;
   REQUIRE(at.machine.begin_read(at.tenant_of("a"), at.now));
-  at.ask("a");
+  at.submit("a");
   CHECK_FALSE(at.starts_worker());
   at.machine.end_read(at.tenant_of("a"), at.now);
   at.run();
   CHECK(at.replies().size() == 1);
 }
 
-TEST_CASE("A task gets a worker of its own only after it has waited behind another for 1 ms") {
+TEST_CASE("an additional worker starts only after a task has waited behind another for 1 ms") {
   member_fixture at;
   at.machine.set_worker_limit(0, 2, at.now);
   at.machine.advance(at.now);
-  at.ask_many(2, "");
+  at.submit_many(2, "");
   CHECK(at.starts_worker());
   at.machine.next_task(at.now);
   CHECK(at.machine.next_deadline() == at.now + 1ms);
@@ -197,11 +202,11 @@ TEST_CASE("A task gets a worker of its own only after it has waited behind anoth
   CHECK(at.starts_worker());
 }
 
-TEST_CASE("Beyond the number of CPUs, only a blocked task makes room for a worker") {
+TEST_CASE("beyond the number of CPUs, a worker is added only for a blocked task") {
   member_fixture at({.max_threads = 3});
-  at.ask_many(5, "");
+  at.submit_many(5, "");
   CHECK(at.starts_worker());
-  resident* const first = at.machine.next_task(at.now);
+  activation* const first = at.machine.next_task(at.now);
   const auto starts_worker_with = [&](unsigned blocked_tasks) {
     at.now = at.machine.next_worker_check_at();
     at.machine.set_worker_limit(blocked_tasks, 1, at.now);
@@ -219,9 +224,9 @@ TEST_CASE("Beyond the number of CPUs, only a blocked task makes room for a worke
   CHECK(at.machine.next_task(at.now) == nullptr);
 }
 
-TEST_CASE("Tasks that compute without end delay the others only briefly") {
+TEST_CASE("tasks that compute forever delay other tasks only briefly") {
   member_fixture at;
-  at.ask_many(5, "");
+  at.submit_many(5, "");
   const time_point began = at.now;
   std::vector<base::duration> starts;
   while (starts.size() < 3) {
@@ -231,12 +236,12 @@ TEST_CASE("Tasks that compute without end delay the others only briefly") {
   CHECK(starts == std::vector<base::duration>{0ms, 250ms, 1250ms});
 }
 
-TEST_CASE("A function that runs for 10 s is reported, and no longer delays a shutdown") {
+TEST_CASE("a function that runs for 10 s is reported, and no longer delays a shutdown") {
   member_fixture at;
-  at.ask("a");
+  at.submit("a");
   REQUIRE(at.starts_worker());
   at.machine.next_task(at.now);
-  at.ask("a");
+  at.submit("a");
   at.machine.stop(at.now);
   CHECK(at.replies() == strings{"1:the tenant is moving to another member"});
   CHECK_FALSE(at.machine.hung_tenant(at.now + 9999ms));
@@ -245,14 +250,14 @@ TEST_CASE("A function that runs for 10 s is reported, and no longer delays a shu
   CHECK(at.machine.is_drained(at.now + 10s));
 }
 
-TEST_CASE("A request that waits until it is late or recalled is never applied") {
+TEST_CASE("a queued request is never applied once it is late or its tenant has to move") {
   member_fixture at;
-  at.ask("a", "first");
+  at.submit("a", "first");
   at.run();
   at.replies();
   const bool is_new_tenant = GENERATE(true, false);
   const std::string key = is_new_tenant ? "b" : "a";
-  at.ask(key, "late");
+  at.submit(key, "late");
   std::string reason = "the state store is overloaded or unresponsive";
   SECTION("it waits for a worker") {
     reason = "the holder's worker threads are overloaded";
@@ -272,64 +277,64 @@ TEST_CASE("A request that waits until it is late or recalled is never applied") 
   if (!at.is_recalled) CHECK(at.replies() == strings{"1:" + reason});
   CHECK(at.machine.queued_requests() == 0);
   at.replies();
-  at.ask(key);
+  at.submit(key);
   at.run();
   CHECK(at.replies() == strings{is_new_tenant ? "1:" : "1:first"});
 }
 
-TEST_CASE("An overloaded member rejects a request before it opens the tenant") {
+TEST_CASE("an overloaded member rejects a request before it activates the tenant") {
   member_fixture at;
   CHECK_FALSE(at.machine.reject_early(at.make_request(""), 1, at.now));
-  at.ask("a");
+  at.submit("a");
   CHECK_FALSE(at.machine.reject_early(at.make_request(""), 1, at.now += 1s));
   CHECK(at.machine.reject_early(at.make_request(""), 1, at.now += 10s));
   CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
 }
 
-TEST_CASE("A rejection of one tenant's request doesn't turn the others' burst into an overload") {
+TEST_CASE("rejecting one tenant's request doesn't cause a burst for other tenants to be rejected") {
   member_fixture at;
   at.measure_slow_tasks();
   REQUIRE(at.machine.begin_read(at.tenant_of("hung"), at.now));
-  at.ask("hung");
+  at.submit("hung");
   at.now += 11s;
-  at.ask("hung");
+  at.submit("hung");
   CHECK(at.replies() == strings{"1:the tenant is overloaded or hung"});
-  at.ask_many(30, "");  // These would take 30 s if they were as slow as the earlier tasks.
+  at.submit_many(30, "");  // These would take 30 s if they were as slow as the earlier tasks.
   CHECK(at.replies() == strings{});
 }
 
-TEST_CASE("A request is rejected if its tenant's current batch and its own would take too long") {
+TEST_CASE("a request is rejected if its tenant's current batch and its own would take too long") {
   member_fixture at;
   at.measure_slow_tasks();
-  at.ask("a");
+  at.submit("a");
   at.run_tasks();  // The batch now waits for its load, and then for a worker.
-  at.ask_many(7, "");
+  at.submit_many(7, "");
   at.now += 2s;
-  at.ask("b");
+  at.submit("b");
   CHECK(at.replies() == strings{});
-  at.ask("a");
+  at.submit("a");
   CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
 }
 
-TEST_CASE("A slow save causes rejections only if its states are large") {
+TEST_CASE("a slow save causes rejections only if its states are large") {
   member_fixture at({.store_threads = 1});
   const bool is_large = GENERATE(true, false);
-  at.ask("a", std::string(is_large ? store_queue::max_bytes_per_call : 1, 'x'));
+  at.submit("a", std::string(is_large ? store_queue::max_bytes_per_call : 1, 'x'));
   REQUIRE(at.next_save());
   at.now += 11s;
-  at.ask("b", "x");
+  at.submit("b", "x");
   CHECK(at.replies() ==
         (is_large ? strings{"1:the state store is overloaded or unresponsive"} : strings{}));
 }
 
-TEST_CASE("The requests for which a batch had no time don't delay a handoff") {
+TEST_CASE("requests that are left over from a batch don't delay a handoff") {
   member_fixture at;
-  at.ask("a");
+  at.submit("a");
   at.run();
   at.replies();
   for (int i = 0; i < 3; ++i)
-    at.ask("a");
-  resident& task = *at.machine.next_task(at.now);
+    at.submit("a");
+  activation& task = *at.machine.next_task(at.now);
   static std::uint64_t clock = 0;
   clock = steady_of(at.now);
   member_snapshot slow = at.snapshot();
@@ -341,13 +346,13 @@ TEST_CASE("The requests for which a batch had no time don't delay a handoff") {
   CHECK(at.replies() == strings{"1:", returned, returned});
 }
 
-TEST_CASE("Tenants that are being loaded use at most half of max_memory") {
+TEST_CASE("tenants that are being loaded use at most half of max_memory") {
   member_fixture at({.max_memory = 20'000, .max_state_size = 1024, .store_threads = 2});
   const bool are_large = GENERATE(true, false);
   for (int key = 0; key < 30; ++key)
     at.stores[std::to_string(key)] = {.version = 1,
                                       .state = std::string(are_large ? 1000 : 1, 'x')};
-  at.ask_many(30, "");
+  at.submit_many(30, "");
   at.run_tasks();
   const auto call = at.machine.next_call(at.now).value();
   CHECK(call.queries.size() == 10);
@@ -363,11 +368,11 @@ TEST_CASE("Tenants that are being loaded use at most half of max_memory") {
   CHECK(at.replies().size() == 30);
 }
 
-TEST_CASE("While a store call is running, the next one waits for 16 tenants, or for 10 ms") {
+TEST_CASE("while a store call is running, the next one waits for 16 tenants, or for 10 ms") {
   member_fixture at({.max_state_size = 1024, .store_threads = 3});
   const auto call_after = [&](int more) {
     for (int i = 0; i < more; ++i)
-      at.ask("t" + std::to_string(at.last_number));
+      at.submit("t" + std::to_string(at.last_number));
     at.run_tasks();
     return at.machine.next_call(at.now).value_or(scheduler::store_call{});
   };
@@ -384,36 +389,38 @@ TEST_CASE("While a store call is running, the next one waits for 16 tenants, or 
   CHECK(call_after(0).queries.size() == 64);
 }
 
-TEST_CASE("A store call takes its share of the tenants, and saves go before younger loads") {
+TEST_CASE(
+    "waiting tenants are split evenly among store calls, and saves go before more recent loads") {
   member_fixture at({.max_state_size = 1024});
-  at.ask_many(100, "x");
+  at.submit_many(100, "x");
   at.run_tasks();
   const auto loads = at.machine.next_call(at.now).value();
   CHECK(loads.queries.size() == 25);
   while (const auto more = at.machine.next_call(at.now))
     CHECK(more->queries.size() == 25);
   at.now += 1ms;
-  at.ask("young");
+  at.submit("young");
   at.run_tasks();
   at.now += 1s;
   at.finish(loads);
   CHECK(at.machine.next_call(at.now).value().writes.size() == 25);
 }
 
-TEST_CASE("A save takes no further tenant once it has a mebibyte") {
+TEST_CASE("no further tenant is added to a save once it has 1 MiB") {
   member_fixture at;
-  at.ask_many(5, std::string(400'000, 'x'));
+  at.submit_many(5, std::string(400'000, 'x'));
   CHECK(at.next_save().value().writes.size() == 3);
 }
 
-TEST_CASE("Failed saves are halved until the culprit is alone, and then grow again") {
+TEST_CASE(
+    "a failed save is split in half until the failing tenant is alone, and then saves grow again") {
   member_fixture at({.store_threads = 2});
-  at.ask_many(8, "x");
+  at.submit_many(8, "x");
   at.finish(at.next_save().value(), {errc::unreachable, "a constraint"});
   CHECK(at.replies().at(0) == "1:state store request failed for tenant \"0\": a constraint");
   const auto save_sizes = [&] {
     std::vector<std::size_t> sizes;
-    at.ask_many(8, "x");
+    at.submit_many(8, "x");
     while (const auto call = at.next_save()) {
       CHECK_FALSE(at.machine.next_call(at.now));  // Suspects get only half of the threads.
       sizes.push_back(call->writes.size());
@@ -425,34 +432,34 @@ TEST_CASE("Failed saves are halved until the culprit is alone, and then grow aga
   CHECK(save_sizes() == std::vector<std::size_t>{4, 2, 2});
 }
 
-TEST_CASE("A store that returns too few results fails the call") {
+TEST_CASE("a store that returns too few results fails the call") {
   member_fixture at;
-  at.ask("a", "x");
+  at.submit("a", "x");
   at.machine.saved(at.next_save().value(), {}, at.snapshot(), at.now);
   CHECK(at.replies().at(0).ends_with("the store returned 0 results for 1 tenants"));
 }
 
-TEST_CASE("A tenant that was never loaded is removed without a worker") {
+TEST_CASE("a tenant that was never loaded is removed without a worker") {
   member_fixture at;
   at.machine.close(at.tenant_of("a"), at.now);
   CHECK_FALSE(at.starts_worker());
   CHECK(at.machine.is_drained(at.now));
 }
 
-TEST_CASE("Beyond max_memory, the idle tenants that were used least recently are unloaded") {
+TEST_CASE("when max_memory is exceeded, the least recently used idle tenants are unloaded") {
   member_fixture at({.max_memory = 20'000});
   const auto unloaded = [&] {
     at.machine.advance(at.now);
     return std::exchange(at.machine.out().keys_to_unload, {});
   };
   for (const char* key : {"a", "b", "c", "d", "e"}) {
-    at.ask(key, std::string(462, 'x'));  // So it counts as 4000 bytes.
+    at.submit(key, std::string(462, 'x'));  // So it counts as 4000 bytes.
     at.run();
   }
-  at.ask("a");
+  at.submit("a");
   at.run();
   CHECK(unloaded() == strings{});
-  at.ask("b");
+  at.submit("b");
   at.options.max_memory = 19'999;
   CHECK(unloaded() == strings{"c"});
   CHECK(unloaded() == strings{});

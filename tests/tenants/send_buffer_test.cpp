@@ -47,7 +47,7 @@ struct buffer_fixture {
   std::uint64_t number = 0;
 };
 
-TEST_CASE("Messages are sent in order, and in batches") {
+TEST_CASE("messages are sent in order, and in batches") {
   buffer_fixture at{GENERATE(true, false)};
   for (int i = 0; i < 3; ++i)
     at.push(1, 600);
@@ -57,7 +57,8 @@ TEST_CASE("Messages are sent in order, and in batches") {
   CHECK(at.take(1) == "");
 }
 
-TEST_CASE("A message is dropped after seven eighths of its time, but never on an idle link") {
+TEST_CASE(
+    "a message is dropped after seven eighths of its timeout, but never on an idle connection") {
   buffer_fixture at{GENERATE(true, false)};
   at.push(1, 1000, 8s);
   at.push(1, 1000, 8s);
@@ -72,7 +73,7 @@ TEST_CASE("A message is dropped after seven eighths of its time, but never on an
   CHECK(at.take(1) == "4 ");
 }
 
-TEST_CASE("A request is rejected immediately if the link is too slow for its timeout") {
+TEST_CASE("a request is rejected immediately if the connection is too slow for its timeout") {
   buffer_fixture at{true};
   for (int i = 0; i < 8; ++i)
     at.push(1, 1000);
@@ -85,7 +86,7 @@ TEST_CASE("A request is rejected immediately if the link is too slow for its tim
   CHECK(at.take(1) == "busy10 5 ");
 }
 
-TEST_CASE("A small reply is sent however late it is") {
+TEST_CASE("a small reply is sent however late it is") {
   buffer_fixture at{false};
   at.push(1, 412, 1s);
   at.push(1, 413, 1s);
@@ -93,7 +94,7 @@ TEST_CASE("A small reply is sent however late it is") {
   CHECK(at.take(1) == "1 busy2 ");
 }
 
-TEST_CASE("A queue is full until its messages have been written") {
+TEST_CASE("a queue is full until its messages have been written") {
   buffer_fixture at{false};
   at.push(1, 2899);
   at.push(2, 2900);
@@ -104,7 +105,7 @@ TEST_CASE("A queue is full until its messages have been written") {
   CHECK_FALSE(at.buffer.is_full(2));
 }
 
-TEST_CASE("A peer that doesn't read uses limited memory, and takes no room from the others") {
+TEST_CASE("a peer that doesn't read uses limited memory, and doesn't block other connections") {
   buffer_fixture at{GENERATE(true, false)};
   at.push(1, 5000);
   at.push(1, 5000);
@@ -119,11 +120,11 @@ TEST_CASE("A peer that doesn't read uses limited memory, and takes no room from 
   CHECK(at.take(2) == "6 ");
 }
 
-TEST_CASE("The ticket of a reply is current when the reply is sent") {
+TEST_CASE("the clock reading in a reply is updated when the reply is sent") {
   buffer_fixture at{false};
   at.buffer.push(1, {reply_type::succeeded, "", {7, 1000, store_time(50s)}}, at.now);
-  CHECK(std::get<reply>(at.buffer.take(1, at.now + 3s).at(0)).new_ticket ==
-        ticket{7, 4000, store_time(53s)});
+  CHECK(std::get<reply>(at.buffer.take(1, at.now + 3s).at(0)).sender_clocks ==
+        clock_reading{7, 4000, store_time(53s)});
 }
 
 }  // namespace

@@ -11,9 +11,10 @@ namespace {
 
 constexpr std::uint64_t day = 24 * 3600'000;
 /// As in connections.cpp, a connection fails if its peer is unresponsive for this long.
-constexpr std::uint64_t max_silence = 3000;
+constexpr std::uint64_t heartbeat_timeout = 3000;
 
-/// The ticket::steady of the member that is running a task, and what each function adds to it.
+/// The clock_reading::steady of the member that is running a task, and what each function adds to
+/// it.
 std::uint64_t task_clock = 0, function_time = 0;
 /// Whether this is simulator::run(). Otherwise, tenants accept all changes.
 bool is_strict = false;
@@ -61,7 +62,7 @@ std::function<std::vector<Result>()> all_of(std::vector<std::function<Result()>>
 }  // namespace
 
 std::string check(const std::vector<observation>& history, const std::string& log,
-                  const story& scenario) {
+                  const run_config& scenario) {
   // The n-th change has the place 2n in the linearization, and a read that follows it 2n + 1.
   std::map<std::size_t, std::size_t> places;
   std::istringstream numbers(log);
@@ -102,7 +103,7 @@ std::string check(const std::vector<observation>& history, const std::string& lo
   return "";
 }
 
-simulator::simulator(story scenario)
+simulator::simulator(run_config scenario)
     : scenario_(scenario), rng_(scenario.seed), make_(make_tenant<log_tenant>) {
   for (member& each : members_)
     restart(each);
@@ -182,9 +183,10 @@ void simulator::run_events() {
 
 void simulator::tick() {
   for (member& each : members_) {
-    const bool is_silent = now_ < each.paused_until && now_ >= each.paused_since + max_silence;
+    const bool is_unresponsive =
+        now_ < each.paused_until && now_ >= each.paused_since + heartbeat_timeout;
     for (member& dialer : members_) {
-      if (is_silent) disconnect(dialer, each);
+      if (is_unresponsive) disconnect(dialer, each);
     }
   }
   if (now_ < end_) after(250, [this] { tick(); });
@@ -228,7 +230,7 @@ void simulator::disturb() {
   } else if (kind == 1) {
     pause(victim, rng_.below(6000));
   } else {
-    // With `lease_for_reads` broken, the former holder goes on until it next hears of the move.
+    // With `lease_for_reads` broken, the former holder continues until it next learns of the move.
     for (member& each : members_) {
       if (each.held.empty() || (scenario_.has_two_holders && rng_.chance(3, 4))) continue;
       each.held.at("0")->is_valid = false;
@@ -278,10 +280,10 @@ void simulator::begin_operation() {
                                                             : operation::change,
                       now_});
   const bool has_key = rng_.chance(1, 3);
-  ask(history_.size() - 1, has_key, has_key ? 3 : 1, false);
+  submit(history_.size() - 1, has_key, has_key ? 3 : 1, false);
 }
 
-void simulator::ask(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress) {
+void simulator::submit(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress) {
   member& through = members_[rng_.below(3)];
   const std::string name = std::to_string(index);
   const std::uint64_t number =
@@ -291,8 +293,8 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries, bool may_be
     observation seen{history_[index].type, history_[index].began, now_, got.error, got.value};
     if (!seen.is_served() && tries > 1) {
       const bool has_ended = got.error == errc::timed_out;
-      return after(1,
-                   [=, this] { ask(index, has_key, tries - 1, may_be_in_progress || !has_ended); });
+      return after(
+          1, [=, this] { submit(index, has_key, tries - 1, may_be_in_progress || !has_ended); });
     }
     // An error describes only its own call, and an earlier one may still be applied. A real
     // connection never duplicates a request, which errc::busy relies on.
@@ -310,13 +312,13 @@ void simulator::send_load(const stream& client, std::size_t index, std::uint64_t
   history_.push_back({.type = client.type, .began = now_, .stream = index});
   member& through = members_[rng_.below(3)];
   const std::uint64_t tenant = client.first_tenant + rng_.below(client.tenants);
-  const request asked{
+  const request req{
       client.type, std::to_string(3 * tenant + (client.uses_all_members ? rng_.below(3) : 0)),
       client.type == operation::read ? std::to_string(client.size)
                                      : std::to_string(number) + std::string(client.size, '.')};
   at_member(through, 0, [=, this, &through] {
     const std::uint64_t call =
-        through.calls->begin(asked, milliseconds(client.timeout), time_at(through));
+        through.calls->begin(req, milliseconds(client.timeout), time_at(through));
     through.open[call] = [=, this](const result<std::string>& got) {
       history_[number].ended = now_;
       history_[number].error = got.error;
@@ -339,8 +341,8 @@ void simulator::drive(member& at) {
   });
   at.tenants->advance(now);
   if (now >= at.tenants->next_worker_check_at()) {
-    const bool lies = scenario_.broken == rule::worker_limit;
-    at.tenants->set_worker_limit(at.blocked_tasks + (lies ? at.computing_tasks : 0),
+    const bool misreports = scenario_.broken == rule::worker_limit;
+    at.tenants->set_worker_limit(at.blocked_tasks + (misreports ? at.computing_tasks : 0),
                                  capacities_.cpus, now);
   }
   while (const auto call = at.tenants->next_call(now))
@@ -376,34 +378,34 @@ void simulator::drive(member& at) {
 // --- The transport ---
 
 void simulator::send_request(member& from, const caller::attempt& made) {
-  trace.add(now_, made.address, made.asked.number, made.asked.deadline);
+  trace.add(now_, made.address, made.req.number, made.req.deadline);
   if (made.address.empty())
-    return at_member(from, 1, [=, this, &from] { serve(from, this_member, made.asked); });
+    return at_member(from, 1, [=, this, &from] { serve(from, this_member, made.req); });
 
   member& to = members_.at(std::stoul(made.address));
-  from.unanswered[index_of(to)].insert(made.asked.number);
+  from.pending_requests[index_of(to)].insert(made.req.number);
   if (scenario_.broken == rule::no_resend) {
     at_member(from, 1000, [=, this, &from] {
-      from.calls->handle_failure(made.asked.number, made.address, "silence", true, time_at(from));
+      from.calls->handle_failure(made.req.number, made.address, "silence", true, time_at(from));
     });
   }
   if (!is_hostile_) {
     const bool may_drop = scenario_.broken != rule::drop_late_messages;
-    from.unsent->push(index_of(to), made.asked, may_drop ? made.deadline : base::never,
+    from.unsent->push(index_of(to), made.req, may_drop ? made.deadline : base::never,
                       time_at(from));
-    requests_on_links += !made.asked.body.empty();
+    requests_on_links += !made.req.body.empty();
     return transmit_next(from, index_of(to));
   }
   for (unsigned copies = rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
-    if (copies > 1) duplicated_.insert(made.asked.body);
+    if (copies > 1) duplicated_.insert(made.req.body);
     const origin_id connection = 3 * copies + index_of(from);
-    transmit_unreliably(from, to, [=, this, &to] { serve(to, connection, passed_on(made.asked)); });
+    transmit_unreliably(from, to, [=, this, &to] { serve(to, connection, passed_on(made.req)); });
   }
 }
 
 void simulator::send_reply(member& from, origin_id origin, reply made) {
   trace.add(made.type, made.text, made.number);
-  made.new_ticket = seen_by(from).clocks;
+  made.sender_clocks = seen_by(from).clocks;
   if (scenario_.broken == rule::busy_is_never_applied) made.may_be_applied = false;
   const std::uint64_t number = made.number;
   if (origin == this_member)
@@ -423,7 +425,7 @@ void simulator::send_reply(member& from, origin_id origin, reply made) {
 }
 
 void simulator::deliver_reply(member& from, member& to, std::uint64_t number, const reply& made) {
-  to.unanswered[index_of(from)].erase(number);
+  to.pending_requests[index_of(from)].erase(number);
   to.calls->handle_reply(number, std::to_string(index_of(from)), passed_on(made), time_at(to));
 }
 
@@ -479,14 +481,15 @@ void simulator::read_requests(member& at, member& from) {
     serve(at, connection, socket.front());
 }
 
-/// Discards the undelivered messages between the two, and fails their unanswered requests.
+/// Discards the undelivered messages between the two, and fails their pending requests.
 void simulator::disconnect(member& one, member& other) {
   for (const auto& [dialer, acceptor] : {std::pair(&one, &other), std::pair(&other, &one)}) {
     dialer->unsent->close(index_of(*acceptor));
     acceptor->unsent->close(3 + index_of(*dialer));
     acceptor->unread[index_of(*dialer)].clear();
     ++disconnections_[index_of(*dialer)][index_of(*acceptor)];
-    for (const std::uint64_t number : std::exchange(dialer->unanswered[index_of(*acceptor)], {})) {
+    for (const std::uint64_t number :
+         std::exchange(dialer->pending_requests[index_of(*acceptor)], {})) {
       at_member(*dialer, 1,
                 [this, number, at = dialer, address = std::to_string(index_of(*acceptor))] {
                   at->calls->handle_failure(number, address, "closed", true, time_at(*at));
@@ -497,14 +500,14 @@ void simulator::disconnect(member& one, member& other) {
 
 // --- Holders and the store ---
 
-void simulator::serve(member& at, origin_id from, request asked) {
-  const auto respond = [&](reply made) { send_reply(at, from, addressed_to(asked, made)); };
-  if (scenario_.broken == rule::expiry) asked.expires = store_clock_ + std::chrono::minutes(1);
+void simulator::serve(member& at, origin_id from, request req) {
+  const auto respond = [&](reply made) { send_reply(at, from, addressed_to(req, made)); };
+  if (scenario_.broken == rule::expiry) req.expires = store_clock_ + std::chrono::minutes(1);
   if (scenario_.broken == rule::deadline || scenario_.broken == rule::admission)
-    asked.deadline = UINT64_MAX;
+    req.deadline = UINT64_MAX;
 
-  const std::size_t holder_index = (std::stoul(asked.key) + lease_at_) % 3;
-  location found{.is_here = at.held.contains(asked.key)};
+  const std::size_t holder_index = (std::stoul(req.key) + lease_at_) % 3;
+  location found{.is_here = at.held.contains(req.key)};
   if (!found.is_here && index_of(at) != holder_index) {
     const bool is_wrong = is_hostile_ && rng_.chance(1, 10);
     found.address = std::to_string(is_wrong ? rng_.below(3) : holder_index);
@@ -512,28 +515,28 @@ void simulator::serve(member& at, origin_id from, request asked) {
              !members_[(holder_index + 2) % 3].ending.empty()) {
     found.error = {errc::timed_out, "the handoff is not complete"};
   } else if (!found.is_here) {
-    if (at.tenants->reject_early(asked, from, time_at(at))) return;
-    at.held[asked.key] = std::make_shared<tenure>(tenure{at.tenants->open(asked.key)});
+    if (at.tenants->reject_early(req, from, time_at(at))) return;
+    at.held[req.key] = std::make_shared<tenure>(tenure{at.tenants->open(req.key)});
     found.is_here = true;
   }
   if (const auto made = route(found, {})) return respond(*made);
 
-  const std::shared_ptr<tenure>& held = at.held.at(asked.key);
-  if (is_hostile_ && asked.type == operation::read &&
-      has_valid_ticket(asked, at.id, now_ + at.steady_offset) &&
+  const std::shared_ptr<tenure>& held = at.held.at(req.key);
+  if (is_hostile_ && req.type == operation::read &&
+      may_execute(req, at.id, now_ + at.steady_offset) &&
       at.tenants->begin_read(held->tenant, time_at(at))) {
     member_snapshot seen = seen_by(at);
     seen.is_held = held->is_valid || scenario_.broken == rule::lease_for_reads;
-    const auto made = held->tenant.machine.read_at_once("", seen);
+    const auto made = held->tenant.machine.read_inline("", seen);
     at.tenants->end_read(held->tenant, time_at(at));
     if (made) return respond(*made);
   }
-  at.tenants->admit(held->tenant, std::move(asked), from,
+  at.tenants->admit(held->tenant, std::move(req), from,
                     std::make_unique<tenure_permit>(*this, held), time_at(at));
 }
 
 void simulator::run_worker(member& at) {
-  resident* const task = at.tenants->next_task(time_at(at));
+  activation* const task = at.tenants->next_task(time_at(at));
   if (task == nullptr) return;
   member_snapshot seen = seen_by(at);
   seen.read_steady = [] { return task_clock; };

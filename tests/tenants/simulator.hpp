@@ -68,7 +68,7 @@ enum class fault {
   handoff       ///< Every tenant moves to the next member, as soon as its requests have ended.
 };
 
-struct story {
+struct run_config {
   std::uint64_t seed = 1;
   rule broken = rule::none;
   bool has_two_holders = false;  ///< As after a wipe of the lease store. Reads may then be stale.
@@ -127,12 +127,12 @@ struct observation {
 /// Returns the first broken guarantee, or nothing. The number of a change is its index in
 /// `history`.
 std::string check(const std::vector<observation>& history, const std::string& log,
-                  const story& scenario);
+                  const run_config& scenario);
 
 class simulator {
  public:
-  explicit simulator(story scenario);
-  /// Runs for five minutes of virtual time, and returns the verdict of check().
+  explicit simulator(run_config scenario);
+  /// Runs for five minutes of virtual time, and returns the result of check().
   std::string run();
   /// Runs until all requests have ended, and returns what the clients have seen.
   std::vector<observation> run_load(const capacities& resources, const std::vector<stream>& clients,
@@ -146,7 +146,7 @@ class simulator {
 
  private:
   struct tenure {
-    resident& tenant;
+    activation& tenant;
     bool is_valid = true;
     bool is_recalled = false;
   };
@@ -162,8 +162,8 @@ class simulator {
     unsigned computing_tasks = 0, blocked_tasks = 0;
     std::map<std::uint64_t, std::function<void(result<std::string>)>> open{};
     std::map<std::string, std::shared_ptr<tenure>> held{};
-    std::vector<std::shared_ptr<tenure>> ending{};        ///< Tenures that wait for their permits.
-    std::array<std::set<std::uint64_t>, 3> unanswered{};  ///< Its requests at each member.
+    std::vector<std::shared_ptr<tenure>> ending{};  ///< Tenures that wait for their permits.
+    std::array<std::set<std::uint64_t>, 3> pending_requests{};  ///< Its requests at each member.
     std::uint64_t id = 0, steady_offset = 0, paused_since = 0, paused_until = 0, life = 0;
     time_point wakes_at = base::never;
     store_time store_start{};  ///< What it takes for the store's time at the start of the run.
@@ -181,7 +181,7 @@ class simulator {
   void hand_off();
 
   void begin_operation();
-  void ask(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress);
+  void submit(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress);
   void send_load(const stream& client, std::size_t index, std::uint64_t sent);
 
   void drive(member& at);
@@ -195,7 +195,7 @@ class simulator {
   void read_requests(member& at, member& from);
   void disconnect(member& one, member& other);
 
-  void serve(member& at, origin_id from, request asked);
+  void serve(member& at, origin_id from, request req);
   void run_worker(member& at);
   void call_store(member& at, const scheduler::store_call& call);
   std::function<std::vector<bool>()> prepare_save(const scheduler::store_call& call);
@@ -205,7 +205,7 @@ class simulator {
   time_point time_at(const member& at) const;
   std::size_t index_of(const member& which) const;
 
-  const story scenario_;
+  const run_config scenario_;
   base::rng rng_;
   tenants_options options_{.max_threads = 2};
   tenant_factory make_;

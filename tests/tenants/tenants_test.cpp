@@ -21,7 +21,7 @@
 
 #include "notebook.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #if defined(LIFERING_SQLITE)
 #include <lifering/tenants/sqlite.hpp>
 
@@ -35,7 +35,7 @@ using namespace lifering;
 using namespace std::chrono_literals;
 using testing::eventually;
 
-const request_options patient{.timeout = 120s};
+const request_options long_timeout{.timeout = 120s};
 
 /// A store in memory that passes each save to `on_save` first, which may change, delay or fail it.
 struct hooked_store final : state_store {
@@ -65,7 +65,7 @@ struct group {
   struct test_member {
     explicit test_member(const options& given) : member(given) {}
     cluster member;
-    std::optional<tenants> books;
+    std::optional<tenants> notebooks;
   };
 
   test_member& add(const std::string& name, tenants_options given = {},
@@ -80,24 +80,24 @@ struct group {
     made.member.start();
     given.lease = lease;
     given.shard_bits = 4;
-    made.books.emplace(made.member, leases, own_states ? own_states : states, make, given);
+    made.notebooks.emplace(made.member, leases, own_states ? own_states : states, make, given);
     return made;
   }
 
   /// Drains the member, so that it forwards every request.
-  static tenants& outsider(test_member& each) {
+  static tenants& drained(test_member& each) {
     each.member.drain();
     REQUIRE(eventually([&] {
       // A new member also has no shards while it is still about to take some.
-      const ownership_status state = each.books->status().ownership;
+      const ownership_status state = each.notebooks->status().ownership;
       return state.balanced && state.shards == 0;
     }));
-    return *each.books;
+    return *each.notebooks;
   }
 
   tenant_factory make = make_tenant<notebook>;
   std::chrono::milliseconds lease = 500ms;
-  log_memory log;
+  log_recorder log;
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
   std::shared_ptr<hooked_store> states = std::make_shared<hooked_store>();
@@ -114,23 +114,23 @@ bool is_degraded(const cluster& member) {
   return reports.contains("tenants store") && reports.at("tenants store").degraded;
 }
 
-TEST_CASE("Any member takes any request, in each form, and a successor has every change") {
+TEST_CASE("any member serves blocking and asynchronous requests, and changes survive a handoff") {
   std::atomic<int> counted = 0;
   group all;
   all.lease = 3s;  // If "a" stalls for longer, "b" revokes its lease, which fails the leave.
   auto& a = all.add("a", {.on_request = [&](const std::string&) { ++counted; }});
-  CHECK(a.books->change("acme", "1", patient).or_throw() == "1");
+  CHECK(a.notebooks->change("acme", "1", long_timeout).or_throw() == "1");
   CHECK(counted >= 1);
-  tenants& b = *all.add("b").books;
+  tenants& b = *all.add("b").notebooks;
   const request_options keyed{"k", 120s};
   CHECK(async_change(b, "acme", "2", keyed, asio::use_future).get().or_throw() == "2");
-  CHECK(a.books->change("acme", "2", keyed).or_throw() == "2");
+  CHECK(a.notebooks->change("acme", "2", keyed).or_throw() == "2");
   CHECK(b.change("acme", "3", keyed).error == errc::idempotency_key_reused);
-  CHECK(b.change("acme", "throw", patient).error == errc::internal_error);
+  CHECK(b.change("acme", "throw", long_timeout).error == errc::internal_error);
   REQUIRE(a.member.leave(120s));
-  CHECK(async_read(b, "acme", "", patient, asio::use_future).get().or_throw() == "12");
-  CHECK(async_erase(b, "acme", patient, asio::use_future).get());
-  CHECK(b.read("acme", "", patient).or_throw() == "");
+  CHECK(async_read(b, "acme", "", long_timeout, asio::use_future).get().or_throw() == "12");
+  CHECK(async_erase(b, "acme", long_timeout, asio::use_future).get());
+  CHECK(b.read("acme", "", long_timeout).or_throw() == "");
 
   // The read of an idle tenant stays on its thread.
   CHECK(eventually([&] {
@@ -140,20 +140,20 @@ TEST_CASE("Any member takes any request, in each form, and a successor has every
   }));
 }
 
-TEST_CASE("Bad options and requests get an error that names the value") {
+TEST_CASE("invalid options and requests get an error that identifies the value") {
   group all;
-  tenants& books = *all.add("a").books;
-  CHECK(books.read("", "").error == errc::empty_key);
-  CHECK(books.erase(std::string(1025, 'k')).error == errc::message_too_large);
-  CHECK(books.change("k", std::string(65537, 'x')).message ==
+  tenants& notebooks = *all.add("a").notebooks;
+  CHECK(notebooks.read("", "").error == errc::empty_key);
+  CHECK(notebooks.erase(std::string(1025, 'k')).error == errc::message_too_large);
+  CHECK(notebooks.change("k", std::string(65537, 'x')).message ==
         "the request is too large: 65537 bytes; the limit is 65536");
-  CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
+  CHECK(notebooks.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
   CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
   CHECK(tenants_options{.error_categories = {nullptr}}.validate());
   CHECK(tenants_options{.error_categories = {&error_category()}}.validate());
   CHECK(tenants_options{.advertise = "0.0.0.0:1"}.validate());
-  CHECK(
-      books.change(std::string(1024, 'k'), std::string(65536, 'x'), {std::string(255, 'k'), 120s}));
+  CHECK(notebooks.change(std::string(1024, 'k'), std::string(65536, 'x'),
+                         {std::string(255, 'k'), 120s}));
   const tenants_options good{.name = "other"};
   cluster& member = all.members.front().member;
   CHECK_THROWS(tenants(member, all.leases, nullptr, make_tenant<notebook>, good));
@@ -162,14 +162,14 @@ TEST_CASE("Bad options and requests get an error that names the value") {
                     "max_state_size is 1, but must be between 1024 and 268435456");
 }
 
-TEST_CASE("Every function accepts an expired or an unlimited timeout") {
+TEST_CASE("every function accepts an expired or an unlimited timeout") {
   group all;
   all.add("a");
-  tenants& books = group::outsider(all.add("b"));
+  tenants& notebooks = group::drained(all.add("b"));
   const request_options unlimited{.timeout = std::chrono::milliseconds::max()};
-  CHECK(books.erase("k", unlimited));
-  CHECK(books.change("k", "x", unlimited));
-  for (tenants* each : {&books, &*all.members.front().books}) {
+  CHECK(notebooks.erase("k", unlimited));
+  CHECK(notebooks.change("k", "x", unlimited));
+  for (tenants* each : {&notebooks, &*all.members.front().notebooks}) {
     for (const auto timeout : {0ms, -1ms, std::chrono::milliseconds::min()}) {
       CHECK(each->change("k", "y", {.timeout = timeout}).error == errc::timed_out);
       CHECK(each->read("k", "", {.timeout = timeout}).error == errc::timed_out);
@@ -179,7 +179,7 @@ TEST_CASE("Every function accepts an expired or an unlimited timeout") {
   }
 }
 
-TEST_CASE("A rejection reaches any member with the tenant's own code and message") {
+TEST_CASE("a rejection reaches any member with the tenant's own code and message") {
   struct picky final : tenant {
     explicit picky(std::string_view) {}
     result<std::string> change(std::string_view request) override { return read(request); }
@@ -191,17 +191,18 @@ TEST_CASE("A rejection reaches any member with the tenant's own code and message
   group all;
   all.make = make_tenant<picky>;
   const tenants_options given{.error_categories = {&std::future_category()}};
-  tenants& holder = *all.add("a", given).books;
-  tenants& other = group::outsider(all.add("b", given));
-  for (const auto& got : {other.change("k", "", patient), other.read("k", "", patient),
-                          holder.change("k", "", patient), holder.read("k", "", patient)}) {
+  tenants& holder = *all.add("a", given).notebooks;
+  tenants& other = group::drained(all.add("b", given));
+  for (const auto& got :
+       {other.change("k", "", long_timeout), other.read("k", "", long_timeout),
+        holder.change("k", "", long_timeout), holder.read("k", "", long_timeout)}) {
     CHECK(got.error == std::future_errc::no_state);
     CHECK(got.message == "not for you");
   }
   CHECK(holder.status().error_message == "");
 }
 
-TEST_CASE("A callback that blocks doesn't delay the requests for tenants that are not in memory") {
+TEST_CASE("a callback that blocks doesn't delay the requests for tenants that are not in memory") {
   std::latch gate(1);
   std::atomic<bool> is_blocked = false;
   group all;
@@ -212,20 +213,21 @@ TEST_CASE("A callback that blocks doesn't delay the requests for tenants that ar
     gate.wait();
   };
   REQUIRE(eventually([&] {
-    a.books->change("first", "2", patient, block);
+    a.notebooks->change("first", "2", long_timeout, block);
     return is_blocked.load();
   }));
   // A request that waited for that thread would succeed only at its next attempt, after a second.
   CHECK(eventually([&, key = 0]() mutable {
     bool are_served = true;
     for (int count = 0; count < 20; ++count)
-      are_served = are_served && a.books->change(std::to_string(++key), "1", {.timeout = 900ms});
+      are_served =
+          are_served && a.notebooks->change(std::to_string(++key), "1", {.timeout = 900ms});
     return are_served;
   }));
   gate.count_down();
 }
 
-TEST_CASE("The options have the ranges that the header names") {
+TEST_CASE("validate() enforces the documented range of each option") {
   const auto has_range = [](auto option, auto least, auto most) {
     const auto is_valid = [&](auto value) {
       tenants_options given;
@@ -246,40 +248,41 @@ TEST_CASE("The options have the ranges that the header names") {
 }
 
 /// Whether a short read eventually times out for this reason.
-bool comes_to_fail(tenants& books, const std::string& reason, const char* key = "acme") {
+bool eventually_fails(tenants& notebooks, const std::string& reason, const char* key = "acme") {
   return eventually(
-      [&] { return books.read(key, "", {.timeout = 100ms}).message.ends_with(reason); });
+      [&] { return notebooks.read(key, "", {.timeout = 100ms}).message.ends_with(reason); });
 }
 
-TEST_CASE("Each fault of the state store is counted, logged and reported while it lasts") {
-  std::atomic<bool> refuses = true;
+TEST_CASE("each fault of the state store is counted, logged and reported while it lasts") {
+  std::atomic<bool> rejects = true;
   group all;
   all.states->on_save = [&](std::vector<state_write>& writes) {
-    if (refuses.exchange(false)) writes[0].old_version = 99;
+    if (rejects.exchange(false)) writes[0].old_version = 99;
   };
   auto& a = all.add("a");
-  tenants& books = *a.books;
+  tenants& notebooks = *a.notebooks;
   const auto is_logged = [&](const char* line) {
-    return eventually([&] { return all.log.says(line); });
+    return eventually([&] { return all.log.contains(line); });
   };
-  CHECK(books.change("first", "1", patient));
+  CHECK(notebooks.change("first", "1", long_timeout));
   CHECK(is_logged(
       "warning tenants: state store request failed for tenant \"first\": write conflict"));
-  CHECK(books.status().error_message == "");
+  CHECK(notebooks.status().error_message == "");
 
   all.states->memory.stop();
-  auto waiting = async_read(books, "acme", "", patient, asio::use_future);
+  auto waiting = async_read(notebooks, "acme", "", long_timeout, asio::use_future);
   CHECK(is_logged("warning tenants: state store request failed for tenant \"acme\""));
   CHECK(eventually([&] { return is_degraded(a.member); }));
   all.states->memory.start();
   CHECK(waiting.get());
-  CHECK(books.change("acme", "1", patient));
+  CHECK(notebooks.change("acme", "1", long_timeout));
   CHECK(eventually([&] { return !is_degraded(a.member); }));
 
   const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
-  CHECK(books.read("junk", "", patient).error == errc::undecodable_state);
-  CHECK(books.status().error_message.starts_with("failed to decode the stored state of tenant"));
+  CHECK(notebooks.read("junk", "", long_timeout).error == errc::undecodable_state);
+  CHECK(
+      notebooks.status().error_message.starts_with("failed to decode the stored state of tenant"));
   CHECK(is_logged("warning tenants: failed to decode the stored state of tenant"));
   CHECK(eventually([&] {
     return extension(a.member).component_reports()["tenants store"].summary.ends_with(
@@ -287,9 +290,9 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   }));
   CHECK_FALSE(is_degraded(a.member));  // So a rollout can bring the version that reads it.
   all.states->memory.stop();
-  CHECK(comes_to_fail(books, "the in-memory state store is stopped", "unloaded"));
+  CHECK(eventually_fails(notebooks, "the in-memory state store is stopped", "unloaded"));
   CHECK(eventually([&] {
-    const tenants_status is = books.status();
+    const tenants_status is = notebooks.status();
     std::map<std::string, std::uint64_t> metrics;
     for (const metric& each : extension(a.member).component_metrics()) {
       if (each.name.starts_with("tenants_") && each.labels.size() == 1)
@@ -305,12 +308,13 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
                                         {"queued_requests", 0},
                                         {"bad_messages", 0}};
   }));
-  a.books.reset();
+  a.notebooks.reset();
   CHECK(extension(a.member).component_metrics().empty());
   CHECK(extension(a.member).component_reports().empty());
 }
 
-TEST_CASE("One flooded tenant is a warning with its name, and several make a member unhealthy") {
+TEST_CASE(
+    "one flooded tenant causes a warning with its name, and several make a member unhealthy") {
   std::latch gate(1);
   group all;
   all.lease = 3s;  // If "a" stalls for longer, "b" revokes its lease, which ends the blockage.
@@ -318,16 +322,16 @@ TEST_CASE("One flooded tenant is a warning with its name, and several make a mem
     gate.wait();
     return make_tenant<notebook>(key, stored);
   };
-  tenants& a = *all.add("a", {.max_queue_size = 1024}).books;
+  tenants& a = *all.add("a", {.max_queue_size = 1024}).notebooks;
   auto& b = all.add("b");
-  group::outsider(b);
+  group::drained(b);
   const auto flood = [&](const char* key) {
-    b.books->change(key, "1", patient, [](const auto&) {});
-    return b.books->status().busy;
+    b.notebooks->change(key, "1", long_timeout, [](const auto&) {});
+    return b.notebooks->status().busy;
   };
   CHECK(eventually([&] { return flood("acme") > 0 && has_warning(b.member); }));
   CHECK_FALSE(is_degraded(b.member));
-  CHECK_THAT(b.books->status().error_message,
+  CHECK_THAT(b.notebooks->status().error_message,
              Catch::Matchers::ContainsSubstring("mostly for tenant \"acme\"; request for tenant"));
   CHECK(a.status().queued_requests >= 2);
   CHECK(
@@ -336,7 +340,7 @@ TEST_CASE("One flooded tenant is a warning with its name, and several make a mem
   CHECK(eventually([&] { return a.status().queued_requests == 0; }));
 }
 
-TEST_CASE("Functions that block get more threads than there are CPUs") {
+TEST_CASE("functions that block get more threads than there are CPUs") {
   const unsigned count = std::thread::hardware_concurrency() + 20;
   std::atomic<unsigned> blocked = 0;
   std::latch gate(1);
@@ -346,35 +350,35 @@ TEST_CASE("Functions that block get more threads than there are CPUs") {
     gate.wait();
     return make_tenant<notebook>(key, stored);
   };
-  tenants& books = *all.add("a", {.max_threads = count}).books;
+  tenants& notebooks = *all.add("a", {.max_threads = count}).notebooks;
   for (unsigned key = 0; key < count; ++key)
-    books.read(std::to_string(key), "", patient, [](const auto&) {});
+    notebooks.read(std::to_string(key), "", long_timeout, [](const auto&) {});
   CHECK(eventually([&] { return blocked == count; }));
   gate.count_down();
 }
 
-TEST_CASE("Functions that compute get hardly more threads than there are CPUs") {
+TEST_CASE("functions that compute get hardly more threads than there are CPUs") {
   const unsigned cpus = std::thread::hardware_concurrency();
   std::atomic<unsigned> running = 0, finished = 0;
-  std::atomic<bool> is_crowded = false;
+  std::atomic<bool> has_too_many_threads = false;
   group all;
   all.make = [&](const std::string& key, std::string_view stored) {
-    if (++running > cpus + 8) is_crowded = true;
+    if (++running > cpus + 8) has_too_many_threads = true;
     for (const auto end = std::chrono::steady_clock::now() + 30ms;
          std::chrono::steady_clock::now() < end;) {
     }
     --running;
     return make_tenant<notebook>(key, stored);
   };
-  tenants& books = *all.add("a").books;
-  CHECK(books.read("first", "", patient));
+  tenants& notebooks = *all.add("a").notebooks;
+  CHECK(notebooks.read("first", "", long_timeout));
   for (unsigned key = 0; key < cpus + 20; ++key)
-    books.read(std::to_string(key), "", patient, [&](const auto&) { ++finished; });
+    notebooks.read(std::to_string(key), "", long_timeout, [&](const auto&) { ++finished; });
   CHECK(eventually([&] { return finished == cpus + 20; }));
-  CHECK_FALSE(is_crowded);
+  CHECK_FALSE(has_too_many_threads);
 }
 
-TEST_CASE("A function that blocks doesn't delay other tenants, not even during the shutdown") {
+TEST_CASE("a function that blocks doesn't delay other tenants, not even during the shutdown") {
   static std::atomic<bool> is_blocked, is_destroyed, has_seen_destruction;
   struct waiter final : tenant {
     explicit waiter(std::string_view) {}
@@ -390,14 +394,14 @@ TEST_CASE("A function that blocks doesn't delay other tenants, not even during t
   group all;
   all.make = make_tenant<waiter>;
   auto& a = all.add("a");
-  a.books->change("blocked", "", patient, [](const auto&) {});
+  a.notebooks->change("blocked", "", long_timeout, [](const auto&) {});
   REQUIRE(eventually([] { return is_blocked.load(); }));
-  CHECK(a.books->read("other", "", patient));
-  a.books.reset();
+  CHECK(a.notebooks->read("other", "", long_timeout));
+  a.notebooks.reset();
   CHECK(has_seen_destruction.load());
 }
 
-TEST_CASE("A request that waits behind a blocked function gets a worker promptly") {
+TEST_CASE("a request that waits behind a blocked function gets a worker promptly") {
   static std::atomic<bool> is_blocked;
   static std::latch gate(1);
   struct blocker final : tenant {
@@ -413,8 +417,8 @@ TEST_CASE("A request that waits behind a blocked function gets a worker promptly
   };
   group all;
   all.make = make_tenant<blocker>;
-  tenants& books = *all.add("a").books;
-  books.change("blocked", "block", patient, [](const auto&) {});
+  tenants& notebooks = *all.add("a").notebooks;
+  notebooks.change("blocked", "block", long_timeout, [](const auto&) {});
   REQUIRE(eventually([] { return is_blocked.load(); }));
   // The timer thread starts a further worker for each of these changes. If it woke only for its
   // housekeeping, four times a second, they would take five seconds.
@@ -422,14 +426,14 @@ TEST_CASE("A request that waits behind a blocked function gets a worker promptly
     const auto began = std::chrono::steady_clock::now();
     for (int count = 0; count < 20; ++count) {
       std::this_thread::sleep_for(5ms);  // Let the previous worker end.
-      CHECK(books.change("other", "", patient));
+      CHECK(notebooks.change("other", "", long_timeout));
     }
     return std::chrono::steady_clock::now() - began < 2s;
   }));
   gate.count_down();
 }
 
-TEST_CASE("A call from a tenant's function fails immediately") {
+TEST_CASE("a call from a tenant's function fails immediately") {
   static tenants* target = nullptr;
   static std::atomic<int> rejected, accepted;
   struct intruder final : tenant {
@@ -447,30 +451,30 @@ TEST_CASE("A call from a tenant's function fails immediately") {
   rejected = accepted = 0;
   group all;
   all.make = make_tenant<intruder>;
-  target = &*all.add("a").books;
-  CHECK(target->change("acme", "", patient));
+  target = &*all.add("a").notebooks;
+  CHECK(target->change("acme", "", long_timeout));
   // A callback is no tenant's function, even if it runs on the thread that has just run one.
   std::promise<bool> nested;
-  target->read("acme", "", patient, [&](const auto&) {
-    target->read("acme", "", patient, [&](const auto& got) { nested.set_value(bool(got)); });
+  target->read("acme", "", long_timeout, [&](const auto&) {
+    target->read("acme", "", long_timeout, [&](const auto& got) { nested.set_value(bool(got)); });
   });
   CHECK(nested.get_future().get());
   CHECK(rejected >= 5);
   CHECK(accepted == 0);
 
-  const auto outer = target->read("acme", "throw", patient);
+  const auto outer = target->read("acme", "throw", long_timeout);
   CHECK(outer.error == errc::internal_error);
   CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("from inside a tenant's method"));
 }
 
-TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
+TEST_CASE("the timer thread wakes immediately for a short timeout, and otherwise sleeps") {
   group all;
   all.states->memory.stop();
-  tenants& books = *all.add("a").books;
+  tenants& notebooks = *all.add("a").notebooks;
   CHECK(eventually([&] {
     const auto began = std::chrono::steady_clock::now();
     for (int count = 0; count < 10; ++count)
-      CHECK(books.read("acme", "", {.timeout = 2ms}).error == errc::timed_out);
+      CHECK(notebooks.read("acme", "", {.timeout = 2ms}).error == errc::timed_out);
     return std::chrono::steady_clock::now() - began < 1s;
   }));
   CHECK(eventually([] {
@@ -480,15 +484,16 @@ TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sle
   }));
 }
 
-TEST_CASE("After the last member has left, its requests end at once") {
+TEST_CASE("after the last member has left, its requests fail with errc::stopped") {
   group all;
   auto& a = all.add("a", {.on_request = [](const std::string&) { throw 7; }});
-  CHECK(a.books->change("acme", "1", patient));
+  CHECK(a.notebooks->change("acme", "1", long_timeout));
   static_cast<void>(a.member.leave(120s));
-  CHECK(a.books->change("acme", "2", patient).error == errc::stopped);
+  CHECK(a.notebooks->change("acme", "2", long_timeout).error == errc::stopped);
 }
 
-TEST_CASE("Open requests have a limit, and end when they are canceled or the object goes") {
+TEST_CASE(
+    "pending requests are limited, and end when they are canceled or the object is destroyed") {
   std::array<std::promise<std::error_code>, 3> endings;
   group all;
   all.states->memory.stop();
@@ -496,41 +501,42 @@ TEST_CASE("Open requests have a limit, and end when they are canceled or the obj
   std::vector<pending_call> calls;
   for (auto& each : endings)
     calls.push_back(
-        a.books->change("k", "x", patient, [&](auto got) { each.set_value(got.error); }));
-  CHECK(a.books->change("k", "x").error == errc::busy);
+        a.notebooks->change("k", "x", long_timeout, [&](auto got) { each.set_value(got.error); }));
+  CHECK(a.notebooks->change("k", "x").error == errc::busy);
   calls[0].cancel();
   CHECK(endings[0].get_future().get() == errc::canceled);
   CHECK(eventually([&] {
-    return a.books->change("k", "x", {.timeout = 200ms}).message.ends_with("is stopped");
+    return a.notebooks->change("k", "x", {.timeout = 200ms}).message.ends_with("is stopped");
   }));
   CHECK(eventually([&] { return is_degraded(a.member); }));
-  a.books.reset();
+  a.notebooks.reset();
   CHECK(endings[2].get_future().get() == errc::stopped);
 }
 
-TEST_CASE("Memory and threads keep their limits, and an unloaded tenant comes back") {
+TEST_CASE("max_memory and max_threads are enforced, and an unloaded tenant is reloaded on demand") {
   std::atomic<int> running = 0;
-  std::atomic<bool> is_crowded = false;
-  std::atomic<std::size_t> answered = 0;
+  std::atomic<bool> has_too_many_threads = false;
+  std::atomic<std::size_t> completed = 0;
   group all;
   all.make = [&](const std::string& key, std::string_view stored) {
-    if (++running > 3) is_crowded = true;
+    if (++running > 3) has_too_many_threads = true;
     std::this_thread::sleep_for(1ms);
     --running;
     return make_tenant<notebook>(key, stored);
   };
-  tenants& books = *all.add("a", {.max_memory = 100'000, .max_threads = 3}).books;
+  tenants& notebooks = *all.add("a", {.max_memory = 100'000, .max_threads = 3}).notebooks;
   for (int key = 0; key < 200; ++key) {
-    books.change(std::to_string(key), std::string(4000, 'x'), patient,
-                 [&](const auto& got) { answered += got ? 1 : 0; });
+    notebooks.change(std::to_string(key), std::string(4000, 'x'), long_timeout,
+                     [&](const auto& got) { completed += got ? 1 : 0; });
   }
-  CHECK(eventually([&] { return answered == 200 && books.status().ownership.active_keys <= 10; }));
-  CHECK_FALSE(is_crowded);
+  CHECK(eventually(
+      [&] { return completed == 200 && notebooks.status().ownership.active_keys <= 10; }));
+  CHECK_FALSE(has_too_many_threads);
   for (int key = 0; key < 20; ++key)
-    CHECK(books.read(std::to_string(key), "", patient).or_throw().size() == 4000);
+    CHECK(notebooks.read(std::to_string(key), "", long_timeout).or_throw().size() == 4000);
 }
 
-TEST_CASE("Readers of tenants that are not in memory start no more than max_threads threads") {
+TEST_CASE("readers of tenants that are not in memory start no more than max_threads threads") {
   const auto pool_threads = [] {
     int count = 0;
     for (const auto& task : std::filesystem::directory_iterator("/proc/self/task")) {
@@ -542,13 +548,13 @@ TEST_CASE("Readers of tenants that are not in memory start no more than max_thre
   };
   std::atomic<int> served = 0;
   group all;
-  tenants& books = *all.add("a", {.max_memory = 1024, .max_threads = 2}).books;
-  CHECK(books.read("first", "", patient));
+  tenants& notebooks = *all.add("a", {.max_memory = 1024, .max_threads = 2}).notebooks;
+  CHECK(notebooks.read("first", "", long_timeout));
   std::vector<std::jthread> readers;
   for (int reader = 0; reader < 64; ++reader) {
     readers.emplace_back([&, reader] {
       for (int key = 0; key < 20; ++key)
-        served += books.read(std::to_string(reader * 100 + key), "", patient) ? 1 : 0;
+        served += notebooks.read(std::to_string(reader * 100 + key), "", long_timeout) ? 1 : 0;
     });
   }
   readers.clear();
@@ -556,7 +562,7 @@ TEST_CASE("Readers of tenants that are not in memory start no more than max_thre
   CHECK(pool_threads() <= 2 + 1);  // Idle threads remain for 10 s. Ownership has one.
 }
 
-TEST_CASE("A tenant that hangs is reported, and blocks neither a rollout nor the exit", "[long]") {
+TEST_CASE("a tenant that hangs is reported, and blocks neither a rollout nor the exit", "[long]") {
   const auto gate = std::make_shared<std::latch>(1);
   {
     group all;
@@ -565,11 +571,12 @@ TEST_CASE("A tenant that hangs is reported, and blocks neither a rollout nor the
       return make_tenant<notebook>(key, stored);
     };
     auto& a = all.add("a");
-    a.books->read("hung", "", patient, [](const auto&) {});
-    CHECK(eventually([&] { return all.log.says("a method of tenant \"hung\" has not returned"); }));
+    a.notebooks->read("hung", "", long_timeout, [](const auto&) {});
+    CHECK(eventually(
+        [&] { return all.log.contains("a method of tenant \"hung\" has not returned"); }));
     CHECK(eventually([&] { return has_warning(a.member); }));
     CHECK_FALSE(is_degraded(a.member));
-    CHECK(a.books->change("acme", "1", patient));
+    CHECK(a.notebooks->change("acme", "1", long_timeout));
     CHECK(a.member.leave(4s).error != errc::keys_lost);
   }
   // If the function returns after all, its thread frees what it has kept alive.
@@ -577,9 +584,9 @@ TEST_CASE("A tenant that hangs is reported, and blocks neither a rollout nor the
   CHECK(eventually([&] { return gate.use_count() == 1; }));
 }
 
-TEST_CASE("A tenant that the store rejects doesn't fail those that share its save") {
+TEST_CASE("a tenant that the store rejects doesn't fail those that share its save") {
   std::latch gate(1);
-  std::atomic<std::size_t> answered = 0, failed = 0;
+  std::atomic<std::size_t> completed = 0, failed = 0;
   group all;
   all.states->on_save = [&](const std::vector<state_write>& writes) {
     gate.wait();
@@ -587,36 +594,39 @@ TEST_CASE("A tenant that the store rejects doesn't fail those that share its sav
       if (each.key == "t5") throw std::runtime_error("a constraint");
     }
   };
-  tenants& books = *all.add("a", {.store_threads = 1, .store_timeout = 60s}).books;
+  tenants& notebooks = *all.add("a", {.store_threads = 1, .store_timeout = 60s}).notebooks;
   for (const char* key : {"t0", "t1", "t2", "t3", "t4", "t5", "t6", "t7"})
-    CHECK(books.read(key, "", patient));
+    CHECK(notebooks.read(key, "", long_timeout));
   for (const char* key : {"t0", "t1", "t2", "t3", "t4", "t5", "t6", "t7"})
-    books.change(key, "x", patient, [&](const auto& got) { ++(got ? answered : failed); });
+    notebooks.change(key, "x", long_timeout,
+                     [&](const auto& got) { ++(got ? completed : failed); });
   std::this_thread::sleep_for(200ms);  // If that is too short, the case only tests less.
   gate.count_down();
-  CHECK(eventually([&] { return answered == 7; }));
+  CHECK(eventually([&] { return completed == 7; }));
   CHECK(failed == 0);
-  CHECK(books.read("t6", "", patient).or_throw() == "x");
-}
-
-TEST_CASE("A store that goes back is reported without a request, and costs only what it has lost") {
-  group all;
-  auto& a = all.add("a");
-  CHECK(a.books->change("acme", "1", patient));
-  const auto backup = all.states->memory.backup();
-  CHECK(a.books->change("acme", "2", patient));
-  CHECK(a.books->change("new", "2", patient));
-  all.states->memory.restore(backup);
-  CHECK(eventually([&] { return is_degraded(a.member); }));
-  CHECK(a.books->read("acme", "", patient).or_throw() == "1");
-  CHECK(a.books->change("new", "3", patient).or_throw() == "1");
-  CHECK(a.books->status().rollbacks == 1);
-  CHECK(
-      eventually([&] { return all.log.says("error tenants: the state store lost acknowledged"); }));
+  CHECK(notebooks.read("t6", "", long_timeout).or_throw() == "x");
 }
 
 TEST_CASE(
-    "A member that has only read notices a restore, and an edit that the operator announces") {
+    "a rollback of the store is detected without a request, and only the rolled-back changes are "
+    "lost") {
+  group all;
+  auto& a = all.add("a");
+  CHECK(a.notebooks->change("acme", "1", long_timeout));
+  const auto backup = all.states->memory.backup();
+  CHECK(a.notebooks->change("acme", "2", long_timeout));
+  CHECK(a.notebooks->change("new", "2", long_timeout));
+  all.states->memory.restore(backup);
+  CHECK(eventually([&] { return is_degraded(a.member); }));
+  CHECK(a.notebooks->read("acme", "", long_timeout).or_throw() == "1");
+  CHECK(a.notebooks->change("new", "3", long_timeout).or_throw() == "1");
+  CHECK(a.notebooks->status().rollbacks == 1);
+  CHECK(eventually(
+      [&] { return all.log.contains("error tenants: the state store lost acknowledged"); }));
+}
+
+TEST_CASE(
+    "a member that has only read reloads its tenants after a restore or a change of the edition") {
   group all;
   const auto edit = [&](const std::string& key, std::int64_t version, const std::string& state,
                         int editions) {
@@ -628,53 +638,54 @@ TEST_CASE(
   };
   edit("acme", 20, "new", 0);
   edit("other", 10, "broken", 0);
-  tenants& books = *all.add("a").books;
-  const auto comes_to_read = [&](const char* key, const char* state) {
-    return eventually([&] { return books.read(key, "", patient).value == state; });
+  tenants& notebooks = *all.add("a").notebooks;
+  const auto eventually_reads = [&](const char* key, const char* state) {
+    return eventually([&] { return notebooks.read(key, "", long_timeout).value == state; });
   };
-  CHECK(comes_to_read("acme", "new"));
-  CHECK(comes_to_read("other", "broken"));
+  CHECK(eventually_reads("acme", "new"));
+  CHECK(eventually_reads("other", "broken"));
   edit("other", 11, "repaired", 1);
-  CHECK(comes_to_read("other", "repaired"));
-  CHECK(comes_to_read("acme", "new"));
-  CHECK(books.status().rollbacks == 0);
+  CHECK(eventually_reads("other", "repaired"));
+  CHECK(eventually_reads("acme", "new"));
+  CHECK(notebooks.status().rollbacks == 0);
   edit("acme", 15, "old", 0);
-  CHECK(comes_to_read("acme", "old"));
-  CHECK(eventually([&] { return books.status().rollbacks == 1; }));
+  CHECK(eventually_reads("acme", "old"));
+  CHECK(eventually([&] { return notebooks.status().rollbacks == 1; }));
 }
 
-TEST_CASE("What has expired is removed without a request, and the tenant can begin again") {
+TEST_CASE("expired data is removed without a request, and an erased tenant can be created again") {
   group all;
-  tenants& books = *all.add("a").books;
-  CHECK(books.change("kept", "1", {"k", 120s}));
-  CHECK(books.change("rejected", "reject", patient).error == std::errc::invalid_argument);
-  CHECK(books.change("erased", "1", patient));
-  CHECK(books.erase("erased", patient));
+  tenants& notebooks = *all.add("a").notebooks;
+  CHECK(notebooks.change("kept", "1", {"k", 120s}));
+  CHECK(notebooks.change("rejected", "reject", long_timeout).error == std::errc::invalid_argument);
+  CHECK(notebooks.change("erased", "1", long_timeout));
+  CHECK(notebooks.erase("erased", long_timeout));
   all.states->memory.advance_clock(23h);
   CHECK(eventually([&] { return all.states->memory.backup().tenants.size() == 1; }));
-  CHECK(books.read("unloaded", "", patient));  // Unlike a removal, a load shows the store's time.
-  CHECK(books.change("kept", "1", {"k", 120s}).or_throw() == "1");
-  CHECK(books.change("erased", "2", patient).or_throw() == "1");
+  CHECK(notebooks.read("unloaded", "",
+                       long_timeout));  // Unlike a removal, a load shows the store's time.
+  CHECK(notebooks.change("kept", "1", {"k", 120s}).or_throw() == "1");
+  CHECK(notebooks.change("erased", "2", long_timeout).or_throw() == "1");
   all.states->memory.advance_clock(1h);
   CHECK(eventually([&] {
     return all.states->memory.backup().tenants.at({"tenants", "kept"}).responses.empty();
   }));
-  CHECK(books.status().rollbacks == 0);
+  CHECK(notebooks.status().rollbacks == 0);
 }
 
-TEST_CASE("A member with the wrong state store takes no tenants, until the operator overrules it") {
+TEST_CASE("a member with the wrong state store accepts no tenants until the store is corrected") {
   group all;
   auto& a = all.add("a");
-  CHECK(a.books->change("acme", "1", patient));
+  CHECK(a.notebooks->change("acme", "1", long_timeout));
   const state_group right = all.states->memory.backup().groups.at("tenants");
   const auto wrong = std::make_shared<testing::memory_state_store>();
   const bool is_of_other_cluster = GENERATE(true, false);
   if (is_of_other_cluster) CHECK(wrong->open_group("tenants", {"other", right.id}, 1s));
   all.own_states = wrong;
   auto& b = all.add("b");
-  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
+  CHECK(b.notebooks->read("acme", "", long_timeout).or_throw() == "1");
   CHECK(eventually(
-      [&] { return all.log.says("error tenants: this member is not accepting tenants"); }));
+      [&] { return all.log.contains("error tenants: this member is not accepting tenants"); }));
   CHECK_FALSE(extension(b.member).component_reports().at("tenants store").available);
   static_cast<void>(a.member.leave(1s));
   if (!is_of_other_cluster) {
@@ -686,23 +697,23 @@ TEST_CASE("A member with the wrong state store takes no tenants, until the opera
     REQUIRE(eventually([&] { return !registered().empty(); }));
     CHECK(registered().at(0).value == std::to_string(right.id));
   }
-  CHECK(comes_to_fail(*b.books, is_of_other_cluster
-                                    ? "the cluster column in the store's groups table"
-                                    : "the id column in its groups table to the expected id"));
-  CHECK(b.books->status().ownership.shards == 0);
+  CHECK(eventually_fails(
+      *b.notebooks, is_of_other_cluster ? "the cluster column in the store's groups table"
+                                        : "the id column in its groups table to the expected id"));
+  CHECK(b.notebooks->status().ownership.shards == 0);
   CHECK(wrong->backup().tenants.empty());
 
   wrong->restore(all.states->memory.backup());
-  CHECK(b.books->change("acme", "2", patient).or_throw() == "2");
+  CHECK(b.notebooks->change("acme", "2", long_timeout).or_throw() == "2");
 }
 
-TEST_CASE("A member that starts with the wrong state store after a wipe registers the right one") {
+TEST_CASE("a member that starts with the wrong state store after a wipe registers the right one") {
   group all;
   const auto leases = std::make_shared<testing::memory_lease_store>();
   const auto leases_of_a = leases->connect();
   all.leases = leases_of_a;
   auto& a = all.add("a");
-  CHECK(a.books->change("acme", "1", patient));
+  CHECK(a.notebooks->change("acme", "1", long_timeout));
   leases_of_a->stop();  // So only the new member can register an id.
   leases->wipe();
 
@@ -717,14 +728,14 @@ TEST_CASE("A member that starts with the wrong state store after a wipe register
     });
   }));
   leases_of_b->start();
-  REQUIRE(comes_to_fail(*b.books, "the id column in its groups table to the expected id"));
+  REQUIRE(eventually_fails(*b.notebooks, "the id column in its groups table to the expected id"));
   leases_of_a->start();
-  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
-  a.books.reset();
+  CHECK(b.notebooks->read("acme", "", long_timeout).or_throw() == "1");
+  a.notebooks.reset();
   CHECK_FALSE(a.member.self().services.contains("lifering.store.tenants"));
 }
 
-TEST_CASE("Three groups and the application's own service fit into a member's record") {
+TEST_CASE("three groups and the application's own service fit into a member's record") {
   group all;
   auto& a = all.add("a");
   a.member.update({.services = {{"http", "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:8080"}}});
@@ -733,14 +744,14 @@ TEST_CASE("Three groups and the application's own service fit into a member's re
     tenants& added =
         more.emplace_back(a.member, all.leases, all.states, all.make,
                           tenants_options{.bind = "10.0.0.1:0", .name = name, .shard_bits = 4});
-    CHECK(added.change("acme", "1", patient));
+    CHECK(added.change("acme", "1", long_timeout));
   }
-  CHECK(a.books->change("acme", "1", patient));
+  CHECK(a.notebooks->change("acme", "1", long_timeout));
   for (const std::string name : {"tenants", "accounts", "sessions"})
     CHECK(eventually([&] { return a.member.self().services.contains("lifering.store." + name); }));
 }
 
-TEST_CASE("A member advertises its entries as soon as its record has room for them", "[long]") {
+TEST_CASE("a member advertises its entries as soon as its record has room for them", "[long]") {
   group all;
   const auto leases = std::make_shared<testing::memory_lease_store>();
   all.leases = leases;
@@ -757,7 +768,7 @@ TEST_CASE("A member advertises its entries as soon as its record has room for th
     REQUIRE(full.code() == errc::service_too_long);
   }
   leases->start();
-  REQUIRE(eventually([&] { return all.log.says("failed to advertise the state store's id"); }));
+  REQUIRE(eventually([&] { return all.log.contains("failed to advertise the state store's id"); }));
   a.member.update({.services = padding});
   CHECK(eventually([&] {
     const service_map services = a.member.self().services;
@@ -765,10 +776,11 @@ TEST_CASE("A member advertises its entries as soon as its record has room for th
   }));
 }
 
-TEST_CASE("A member that alone has lost the state store hands its tenants over", "[long]") {
-  struct own_link final : state_store {
-    explicit own_link(state_store& to) : shared(to) {}
-    state_store& store() { return is_cut ? throw std::runtime_error("no route") : shared; }
+TEST_CASE("a member hands off its tenants if it is the only one that can't reach the state store",
+          "[long]") {
+  struct own_connection final : state_store {
+    explicit own_connection(state_store& to) : shared(to) {}
+    state_store& store() { return is_disconnected ? throw std::runtime_error("no route") : shared; }
     result<state_group> open_group(const std::string& group, const state_group& if_new,
                                    std::chrono::milliseconds timeout) override {
       return store().open_group(group, if_new, timeout);
@@ -786,29 +798,29 @@ TEST_CASE("A member that alone has lost the state store hands its tenants over",
       return store().remove_expired(timeout);
     }
     state_store& shared;
-    std::atomic<bool> is_cut = false;
+    std::atomic<bool> is_disconnected = false;
   };
   group all;
   all.add("a");
-  const auto link = std::make_shared<own_link>(*all.states);
-  all.own_states = link;
-  tenants& b = *all.add("b").books;
+  const auto connection = std::make_shared<own_connection>(*all.states);
+  all.own_states = connection;
+  tenants& b = *all.add("b").notebooks;
   CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
-  link->is_cut = true;
-  CHECK(eventually([&] {  // A stall that outlasts the lease also leaves it without shards.
+  connection->is_disconnected = true;
+  CHECK(eventually([&] {  // A stall that exceeds the lease also leaves it without shards.
     const tenants_status is = b.status();
     return is.ownership.shards == 0 &&
            is.error_message.starts_with("handing off tenants to other members");
   }));
   for (int key = 0; key < 20; ++key)
-    CHECK(b.change(std::to_string(key), "1", patient));
-  link->is_cut = false;
+    CHECK(b.change(std::to_string(key), "1", long_timeout));
+  connection->is_disconnected = false;
   CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
 }
 
-TEST_CASE("After a failed save, tenants soon share their saves again") {
+TEST_CASE("after a failed save, tenants soon share their saves again") {
   constexpr std::size_t count = 400;
-  std::atomic<std::size_t> calls = 0, answered = 0;
+  std::atomic<std::size_t> calls = 0, completed = 0;
   std::set<std::string, std::less<>> failed;
   group all;
   all.states->on_save = [&](const std::vector<state_write>& writes) {
@@ -819,39 +831,40 @@ TEST_CASE("After a failed save, tenants soon share their saves again") {
     if (failed.size() != before) throw std::runtime_error("a restart");
     ++calls;
   };
-  tenants& books = *all.add("a", {.store_threads = 1, .store_timeout = 60s}).books;
-  CHECK(books.read("acme", "", patient));
+  tenants& notebooks = *all.add("a", {.store_threads = 1, .store_timeout = 60s}).notebooks;
+  CHECK(notebooks.read("acme", "", long_timeout));
   // On a busy machine the requests may come back one by one, so it may need another round.
   CHECK(eventually([&, round = 0]() mutable {
-    calls = answered = 0;
+    calls = completed = 0;
     for (std::size_t key = 0; key < count; ++key)
-      books.change(std::to_string(++round), "x", patient, [&](const auto&) { ++answered; });
-    return eventually([&] { return answered == count; }) && calls < count / 4;
+      notebooks.change(std::to_string(++round), "x", long_timeout,
+                       [&](const auto&) { ++completed; });
+    return eventually([&] { return completed == count; }) && calls < count / 4;
   }));
 }
 
-TEST_CASE("Requests are served throughout a rotation of the encryption key") {
+TEST_CASE("requests are served throughout a rotation of the encryption key") {
   const std::string old_key(64, '1'), new_key(64, '2');
   const std::array rings{std::make_shared<keyring>(), std::make_shared<keyring>()};
   for (const auto& each : rings)
     each->add(old_key);
   group all;
-  tenants& a = *all.add("a", {}, rings[0]).books;
-  CHECK(a.read("acme", "", patient));
-  tenants& b = group::outsider(all.add("b", {}, rings[1]));
+  tenants& a = *all.add("a", {}, rings[0]).notebooks;
+  CHECK(a.read("acme", "", long_timeout));
+  tenants& b = group::drained(all.add("b", {}, rings[1]));
   const std::function<void(keyring&)> steps[] = {[&](keyring& ring) { ring.add(new_key); },
                                                  [](keyring& ring) { ring.use(ring.ids()[1]); },
                                                  [](keyring& ring) { ring.remove(ring.ids()[1]); }};
   for (const auto& step : steps) {
     for (const auto& ring : rings) {
       step(*ring);
-      CHECK(b.change("acme", "x", patient));
+      CHECK(b.change("acme", "x", long_timeout));
     }
   }
-  CHECK(b.read("acme", "", patient).or_throw() == "xxxxxx");
+  CHECK(b.read("acme", "", long_timeout).or_throw() == "xxxxxx");
 }
 
-TEST_CASE("The conformance test passes our stores, and fails broken ones") {
+TEST_CASE("the built-in stores pass the conformance test, and broken stores fail it") {
   const auto store = std::make_shared<hooked_store>();
   const auto faults = [&] { return testing::check_state_store([&] { return store; }).size(); };
   CHECK(faults() == 0);
@@ -880,14 +893,14 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   CHECK(faults() == 14);  // Every rule is tried.
 
 #if defined(LIFERING_SQLITE)
-  const scratch_folder folder;
-  CHECK(testing::check_state_store([&] { return sqlite_state_store(folder / "db"); }) ==
+  const scratch_directory directory;
+  CHECK(testing::check_state_store([&] { return sqlite_state_store(directory / "db"); }) ==
         std::vector<std::string>{});
-  const auto opened = sqlite_state_store(folder / "db");
+  const auto opened = sqlite_state_store(directory / "db");
   CHECK(opened->open_group("g", {}, 30s));
-  CHECK(std::filesystem::exists(folder / "db-wal"));  // So loads don't wait for saves.
-  const auto save_often = [&](const char* key) {      // Each save waits for the other's lock.
-    const auto own = sqlite_state_store(folder / "db");
+  CHECK(std::filesystem::exists(directory / "db-wal"));  // So loads don't wait for saves.
+  const auto save_often = [&](const char* key) {         // Each save waits for the other's lock.
+    const auto own = sqlite_state_store(directory / "db");
     for (std::int64_t version = 0; version < 20; ++version) {
       const state_write write{key, version, version + 1, "bytes"};
       own->save("g", {&write, 1}, 120s).or_throw();
@@ -901,10 +914,10 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   for (const state_write& write :
        {state_write{"large", 0, 1, large}, state_write{"small", 0, 1, "s"}})
     CHECK(opened->save("g", {&write, 1}, 120s));
-  CHECK(std::filesystem::file_size(folder / "db-wal") <= 32 << 20);
+  CHECK(std::filesystem::file_size(directory / "db-wal") <= 32 << 20);
   for (const char* path : {"", ":memory:"})
     CHECK_THROWS(sqlite_state_store(path));
-  CHECK(sqlite_state_store(folder / "none/db")
+  CHECK(sqlite_state_store(directory / "none/db")
             ->open_group("g", {}, 1s)
             .message.ends_with("unable to open database file"));
 #endif
@@ -912,8 +925,8 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
 
 #if defined(LIFERING_SQLITE)
 TEST_CASE("SQLite's cleanup keeps up with the saved responses, up to a limit for each call") {
-  const scratch_folder folder;
-  const auto store = sqlite_state_store(folder / "db");
+  const scratch_directory directory;
+  const auto store = sqlite_state_store(directory / "db");
   std::vector<stored_response> expired;
   while (expired.size() < 2800)
     expired.push_back({std::to_string(expired.size()), "bytes", store_time(1s)});

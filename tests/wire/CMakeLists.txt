@@ -9,7 +9,7 @@ if(TARGET wire_test)
   target_compile_definitions(wire_test PRIVATE LIFERING_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 endif()
 
-# Counts every operator new, so it is a program of its own.
+# Counts every operator new, so it is a separate program.
 lifering_test(wire_allocation
   SOURCES allocation_test.cpp
   LAYERS base swim wire

@@ -1,4 +1,5 @@
-// What packets cost on the heap. A program of its own, since it counts every operator new.
+// The heap allocations of encoding and decoding. This is a separate program, since it counts every
+// operator new.
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -20,7 +21,7 @@ namespace swim = lifering::swim;
 namespace {
 
 /// A ping, the usual packet of an idle cluster.
-std::vector<swim::packet> quiet_day(const std::string& name) {
+std::vector<swim::packet> idle_cluster_packets(const std::string& name) {
   std::vector<swim::packet> packets(4);
   for (auto& packet : packets)
     packet.from = {name, 70'000, 3, 1, 2, 3, 5};
@@ -33,30 +34,31 @@ std::vector<swim::packet> quiet_day(const std::string& name) {
 }
 
 swim::update failure(const std::string& name) {
-  swim::update made;
-  made.kind = swim::update_kind::failed;
-  made.name = made.accuser = name;
-  return made;
+  swim::update result;
+  result.kind = swim::update_kind::failed;
+  result.name = result.accuser = name;
+  return result;
 }
 
 }  // namespace
 
-TEST_CASE("A steady packet costs no heap allocation, however long its names are", "[wire]") {
+TEST_CASE("encoding and decoding a typical packet does not allocate, regardless of name length",
+          "[wire]") {
   const auto name = std::string(GENERATE(5U, 15U, 16U, 60U, 255U), 'n');
   const bool with_updates = GENERATE(false, true);
   if (with_updates && name.size() > 60) return;  // No datagram of usual size any more.
-  auto packets = quiet_day(name);
+  auto packets = idle_cluster_packets(name);
   for (auto& packet : packets) {
     if (with_updates) packet.updates.assign(3, failure(name));
   }
-  codec with("cluster");
+  codec packet_codec("cluster");
   std::vector<std::uint8_t> out;
   swim::packet received;
   const auto exchange_all = [&] {
     for (const auto& packet : packets) {
       out.clear();
-      with.encode(packet, out);
-      LIFERING_CHECK(with.decode(out, received) == decode_error::none);
+      packet_codec.encode(packet, out);
+      LIFERING_CHECK(packet_codec.decode(out, received) == decode_error::none);
     }
   };
   exchange_all();  // Warm: buffers and strings get their size.
@@ -68,25 +70,26 @@ TEST_CASE("A steady packet costs no heap allocation, however long its names are"
   CHECK(counted == 0);
 }
 
-TEST_CASE("Nor does a datagram that is full of the shortest updates", "[wire]") {
-  auto packet = quiet_day("cache-1").front();
+TEST_CASE("encoding and decoding a datagram that is full of short updates does not allocate",
+          "[wire]") {
+  auto packet = idle_cluster_packets("cache-1").front();
   while (swim::size_bound(packet) + swim::size_bound(failure("cache-12")) <= 1'350)
     packet.updates.push_back(failure("cache-12"));
   REQUIRE(packet.updates.size() > 30);
-  codec with("cluster");
+  codec packet_codec("cluster");
   std::vector<std::uint8_t> out;
   swim::packet received;
   for (int i = 0; i < 1'000; ++i) {
     if (i == 2) allocations = 0;
     out.clear();
-    with.encode(packet, out);
-    LIFERING_CHECK(with.decode(out, received) == decode_error::none);
+    packet_codec.encode(packet, out);
+    LIFERING_CHECK(packet_codec.decode(out, received) == decode_error::none);
   }
   const std::size_t counted = allocations;
   CHECK(counted == 0);
 }
 
-TEST_CASE("Decoding allocates in proportion to what a packet holds", "[wire]") {
+TEST_CASE("decoding allocates memory in proportion to the packet size", "[wire]") {
   // Empty items are the worst: two bytes of a packet make a whole object.
   const auto field = GENERATE(2U, 3U);  // updates, broadcasts
   const std::string sender = raw_bytes(1, raw_bytes(1, "sender"));
@@ -95,23 +98,23 @@ TEST_CASE("Decoding allocates in proportion to what a packet holds", "[wire]") {
     for (std::size_t i = 0; i < count; ++i)
       body += raw_bytes(field, "");
     const auto packet = in_envelope("c", body);
-    codec with("c");
+    codec packet_codec("c");
     swim::packet received;
     allocated_bytes = 0;
-    CHECK(with.decode(packet, received) != decode_error::none);
+    CHECK(packet_codec.decode(packet, received) != decode_error::none);
     const std::size_t counted = allocated_bytes;
     INFO(packet.size() << " bytes of packet, " << counted << " allocated");
     CHECK(counted <= 160 * packet.size());
   }
 }
 
-TEST_CASE("A packet that claims more than it holds allocates nothing", "[wire]") {
-  codec with("c");
+TEST_CASE("a length field that exceeds the packet size causes no large allocation", "[wire]") {
+  codec packet_codec("c");
   swim::packet received;
   auto packet = in_envelope("c", raw_bytes(1, raw_bytes(1, "sender")));
   packet[7] = 0x0f;  // The envelope: nearly a megabyte.
   allocations = 0;
-  auto error = with.decode(packet, received);
+  auto error = packet_codec.decode(packet, received);
   std::size_t counted = allocations;
   CHECK(error == decode_error::truncated);
   CHECK(counted == 0);
@@ -119,25 +122,25 @@ TEST_CASE("A packet that claims more than it holds allocates nothing", "[wire]")
   // Protobuf's own lengths: a name of 256 MiB.
   packet = in_envelope("c", raw_varint(1 << 3 | 2) + "\x08" + "\x0a\xff\xff\xff\x7f" + "abc");
   allocated_bytes = 0;
-  error = with.decode(packet, received);
+  error = packet_codec.decode(packet, received);
   counted = allocated_bytes;
   CHECK(error == decode_error::malformed_body);
   CHECK(counted < 1'000);
 }
 
-TEST_CASE("What a large packet took is given back", "[wire]") {
-  codec with("c");
+TEST_CASE("the memory for decoding a large packet is released afterwards", "[wire]") {
+  codec packet_codec("c");
   swim::packet large;
   large.from.name = "sender";
   large.updates.assign(1'000, failure("somebody"));
   swim::packet received;
   std::vector<std::uint8_t> out;
-  // If parts were kept, each exchange would use them again and allocate less than the first.
-  with.encode(large, out);
+  // If buffers were kept, each exchange would use them again and allocate less than the first.
+  packet_codec.encode(large, out);
   std::size_t counted[3] = {};
   for (auto& count : counted) {
     allocations = 0;
-    LIFERING_CHECK(with.decode(out, received) == decode_error::none);
+    LIFERING_CHECK(packet_codec.decode(out, received) == decode_error::none);
     count = allocations;
   }
   CHECK(counted[1] > 0);

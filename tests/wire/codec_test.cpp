@@ -21,22 +21,23 @@ namespace wire = lifering::wire;
 
 namespace {
 
-std::vector<std::uint8_t> encoded(codec& with, const swim::packet& packet) {
+std::vector<std::uint8_t> encoded(codec& packet_codec, const swim::packet& packet) {
   std::vector<std::uint8_t> out;
-  with.encode(packet, out);
+  packet_codec.encode(packet, out);
   return out;
 }
 
 swim::packet ping_from(std::string name) {
-  swim::packet made;
-  made.from = {std::move(name), 70'000, 3, 1, 2, 3, 5};
-  made.body = swim::ping{17, "target", 65'536};
-  return made;
+  swim::packet result;
+  result.from = {std::move(name), 70'000, 3, 1, 2, 3, 5};
+  result.body = swim::ping{17, "target", 65'536};
+  return result;
 }
 
 }  // namespace
 
-TEST_CASE("A packet is what it was after a round trip, and never larger than its bound", "[wire]") {
+TEST_CASE("a packet survives a round trip, and its encoding never exceeds its size bound",
+          "[wire]") {
   const auto size = GENERATE(extent::small, extent::hostile);
   const int packets = size == extent::small ? 20'000 : 400;
   codec sender("cluster");
@@ -53,8 +54,8 @@ TEST_CASE("A packet is what it was after a round trip, and never larger than its
   }
 }
 
-TEST_CASE("The bounds of what gossip counts item by item are exact", "[wire]") {
-  codec with("c");
+TEST_CASE("the size bounds of updates and broadcasts are exact", "[wire]") {
+  codec packet_codec("c");
   rng random(7);
   for (int i = 0; i < 3'000; ++i) {
     auto sent = random_packet(random, i % 10 == 0 ? extent::hostile : extent::small);
@@ -66,53 +67,57 @@ TEST_CASE("The bounds of what gossip counts item by item are exact", "[wire]") {
       bound += swim::size_bound(item);
     for (const auto& item : sent.broadcasts)
       bound += swim::size_bound(item);
-    REQUIRE(encoded(with, sent).size() - encoded(with, bare).size() == bound);
+    REQUIRE(encoded(packet_codec, sent).size() - encoded(packet_codec, bare).size() == bound);
   }
 }
 
-TEST_CASE("Every truncation of a packet is refused", "[wire]") {
-  codec with("cluster");
+TEST_CASE("a truncated packet is rejected, at any length", "[wire]") {
+  codec packet_codec("cluster");
   swim::packet received;
   rng random(1);
   for (int i = 0; i < 50; ++i) {
-    const auto bytes = encoded(with, random_packet(random, extent::small));
+    const auto bytes = encoded(packet_codec, random_packet(random, extent::small));
     for (std::size_t size = 0; size < bytes.size(); ++size) {
-      REQUIRE(with.decode(bytes_view(bytes).first(size), received) == decode_error::truncated);
+      REQUIRE(packet_codec.decode(bytes_view(bytes).first(size), received) ==
+              decode_error::truncated);
     }
   }
 }
 
-TEST_CASE("Every byte after a packet is refused", "[wire]") {
-  codec with("cluster");
+TEST_CASE("a packet with a trailing byte is rejected", "[wire]") {
+  codec packet_codec("cluster");
   swim::packet received;
   rng random(2);
   for (int i = 0; i < 20; ++i) {
-    auto bytes = encoded(with, random_packet(random, extent::small));
+    auto bytes = encoded(packet_codec, random_packet(random, extent::small));
     bytes.push_back(0);
     for (int last = 0; last < 256; ++last) {
       bytes.back() = static_cast<std::uint8_t>(last);
-      REQUIRE(with.decode(bytes, received) == decode_error::trailing_bytes);
+      REQUIRE(packet_codec.decode(bytes, received) == decode_error::trailing_bytes);
     }
   }
 }
 
-TEST_CASE("No flipped bit does harm, and one in the header is always noticed", "[wire]") {
-  codec with("cluster");
+TEST_CASE(
+    "a packet with a flipped bit is rejected or still valid, and header corruption is detected",
+    "[wire]") {
+  codec packet_codec("cluster");
   swim::packet received;
   swim::packet again;
   rng random(3);
-  const std::size_t header = with.overhead();
+  const std::size_t header = packet_codec.overhead();
   for (int i = 0; i < 100; ++i) {
-    auto bytes = encoded(with, random_packet(random, extent::small));
+    auto bytes = encoded(packet_codec, random_packet(random, extent::small));
     for (std::size_t bit = 0; bit < bytes.size() * 8; ++bit) {
       const auto mask = static_cast<std::uint8_t>(1U << (bit % 8));
       bytes[bit / 8] ^= mask;
-      const auto error = with.decode(bytes, received);
-      // A higher version alone isn't an error: it says that older readers will do.
+      const auto error = packet_codec.decode(bytes, received);
+      // A higher version alone isn't an error: the packet is still declared readable by older
+      // versions.
       if (bit / 8 < header && bit / 8 != 2) REQUIRE(error != decode_error::none);
       if (error == decode_error::none) {
         // An accepted packet survives another round trip unchanged.
-        REQUIRE(with.decode(encoded(with, received), again) == decode_error::none);
+        REQUIRE(packet_codec.decode(encoded(packet_codec, received), again) == decode_error::none);
         REQUIRE((again == received));
       }
       bytes[bit / 8] ^= mask;
@@ -120,7 +125,8 @@ TEST_CASE("No flipped bit does harm, and one in the header is always noticed", "
   }
 }
 
-TEST_CASE("Bytes that aren't ours are told from foreign clusters and versions", "[wire]") {
+TEST_CASE("decoding distinguishes another protocol, another cluster and another version",
+          "[wire]") {
   codec ours("cluster");
   codec theirs("clusteR");
   swim::packet received;
@@ -141,22 +147,22 @@ TEST_CASE("Bytes that aren't ours are told from foreign clusters and versions", 
   CHECK(ours.decode({}, received) == decode_error::truncated);
 }
 
-TEST_CASE("A cluster id of 1 and of 64 bytes serves, and overhead() counts it", "[wire]") {
+TEST_CASE("cluster ids of 1 and 64 bytes work, and overhead() includes their length", "[wire]") {
   const auto id = std::string(GENERATE(1U, 64U), 'i');
-  codec with(id);
+  codec packet_codec(id);
   swim::packet received;
-  const auto bytes = encoded(with, ping_from("a"));
-  CHECK(with.overhead() == 10 + id.size());
-  CHECK(with.decode(bytes, received) == decode_error::none);
+  const auto bytes = encoded(packet_codec, ping_from("a"));
+  CHECK(packet_codec.overhead() == 10 + id.size());
+  CHECK(packet_codec.decode(bytes, received) == decode_error::none);
   CHECK((received == ping_from("a")));
 }
 
-TEST_CASE("Encoding appends to what is there", "[wire]") {
-  codec with("c");
+TEST_CASE("encoding appends to the output buffer", "[wire]") {
+  codec packet_codec("c");
   std::vector<std::uint8_t> out{1, 2, 3};
-  with.encode(ping_from("a"), out);
+  packet_codec.encode(ping_from("a"), out);
   CHECK(std::vector<std::uint8_t>(out.begin(), out.begin() + 3) ==
         std::vector<std::uint8_t>{1, 2, 3});
   swim::packet received;
-  CHECK(with.decode(bytes_view(out).subspan(3), received) == decode_error::none);
+  CHECK(packet_codec.decode(bytes_view(out).subspan(3), received) == decode_error::none);
 }

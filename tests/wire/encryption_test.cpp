@@ -1,4 +1,4 @@
-// Encrypted packets: what is sent, what is taken, and from when to when.
+// Encrypted packets: their format, which ones are accepted, and the replay window.
 #include <algorithm>
 #include <cstdint>
 #include <memory>
@@ -36,31 +36,32 @@ namespace {
 
 using bytes = std::vector<std::uint8_t>;
 
-bytes encoded(codec& with, const swim::packet& packet) {
+bytes encoded(codec& packet_codec, const swim::packet& packet) {
   bytes out;
-  with.encode(packet, out);
+  packet_codec.encode(packet, out);
   return out;
 }
 
 swim::packet ping_from(std::string name, std::uint64_t epoch = 1) {
-  swim::packet made;
-  made.from.name = std::move(name);
-  made.from.epoch = epoch;
-  made.body = swim::ping{17, "target", 65'536};
-  return made;
+  swim::packet result;
+  result.from.name = std::move(name);
+  result.from.epoch = epoch;
+  result.body = swim::ping{17, "target", 65'536};
+  return result;
 }
 
 /// A node with keys of these bytes, the first of which encrypts.
 struct node {
   std::shared_ptr<keyring> keys;
-  codec with;
+  codec packet_codec;
 
   explicit node(encryption_mode mode, const std::vector<std::uint8_t>& key_bytes)
-      : keys(lifering::wire::testing::test_keyring(mode, key_bytes)), with("cluster", keys) {}
+      : keys(lifering::wire::testing::test_keyring(mode, key_bytes)),
+        packet_codec("cluster", keys) {}
 
-  decode_error takes_from(node& sender) {
+  decode_error receive_from(node& sender) {
     swim::packet received;
-    return with.decode(encoded(sender.with, ping_from("a")), received);
+    return packet_codec.decode(encoded(sender.packet_codec, ping_from("a")), received);
   }
 };
 
@@ -70,8 +71,9 @@ bool contains(const bytes& where, std::string_view what) {
 
 }  // namespace
 
-TEST_CASE("An encrypted packet is what it was, hides its content and keeps its bound",
-          "[wire][encryption]") {
+TEST_CASE(
+    "an encrypted packet survives a round trip, hides its content and stays within its size bound",
+    "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
@@ -79,81 +81,85 @@ TEST_CASE("An encrypted packet is what it was, hides its content and keeps its b
   for (int i = 0; i < 2'000; ++i) {
     auto sent = random_packet(random, i % 50 == 0 ? extent::hostile : extent::small);
     sent.from.name = "the name of the sender";
-    const auto out = encoded(sender.with, sent);
-    REQUIRE(out.size() <= sender.with.overhead() + swim::size_bound(sent));
+    const auto out = encoded(sender.packet_codec, sent);
+    REQUIRE(out.size() <= sender.packet_codec.overhead() + swim::size_bound(sent));
     REQUIRE_FALSE(contains(out, sent.from.name));
-    sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from a sender of its own.
-    REQUIRE(receiver.with.decode(encoded(sender.with, sent), received) == decode_error::none);
+    sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from a different sender.
+    REQUIRE(receiver.packet_codec.decode(encoded(sender.packet_codec, sent), received) ==
+            decode_error::none);
     REQUIRE((received == as_received(sent)));
-    REQUIRE(receiver.with.last_receipt().encrypted);
+    REQUIRE(receiver.packet_codec.last_receipt().encrypted);
   }
 }
 
-TEST_CASE("With a keyring the overhead leaves room for encryption and for vouchers in every mode",
+TEST_CASE("with a keyring the overhead leaves room for encryption and for vouchers in every mode",
           "[wire][encryption]") {
   node one(encryption_mode::off, {1});
   const std::size_t header = 10 + std::string("cluster").size();
-  CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
-  CHECK_FALSE(one.with.encrypts());
+  CHECK(one.packet_codec.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
+  CHECK_FALSE(one.packet_codec.encrypts());
   one.keys->set_mode(encryption_mode::accept);
-  CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
-  CHECK(one.with.encrypts());
+  CHECK(one.packet_codec.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
+  CHECK(one.packet_codec.encrypts());
   CHECK(codec("cluster").overhead() == header);
   CHECK_FALSE(codec("cluster").encrypts());
 }
 
-TEST_CASE("No bit of an encrypted packet can be changed, none be cut off and none added",
+TEST_CASE("an encrypted packet is rejected if it is modified, truncated or extended",
           "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
-  auto out = encoded(sender.with, ping_from("a"));
+  auto out = encoded(sender.packet_codec, ping_from("a"));
   for (std::size_t bit = 0; bit < out.size() * 8; ++bit) {
     const auto mask = static_cast<std::uint8_t>(1U << (bit % 8));
     out[bit / 8] ^= mask;
-    REQUIRE(receiver.with.decode(out, received) != decode_error::none);
+    REQUIRE(receiver.packet_codec.decode(out, received) != decode_error::none);
     out[bit / 8] ^= mask;
   }
   for (std::size_t size = 0; size < out.size(); ++size) {
-    REQUIRE(receiver.with.decode(bytes_view(out).first(size), received) != decode_error::none);
+    REQUIRE(receiver.packet_codec.decode(bytes_view(out).first(size), received) !=
+            decode_error::none);
   }
   out.push_back(0);
-  REQUIRE(receiver.with.decode(out, received) == decode_error::trailing_bytes);
+  REQUIRE(receiver.packet_codec.decode(out, received) == decode_error::trailing_bytes);
   out.pop_back();
-  CHECK(receiver.with.decode(out, received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode(out, received) == decode_error::none);
 }
 
-TEST_CASE("A key mismatch notice tells any reader the cluster's age, and is never a packet",
-          "[wire][encryption]") {
+TEST_CASE(
+    "a key mismatch notice carries the cluster's age in cleartext, and never decodes as a packet",
+    "[wire][encryption]") {
   node sender(GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require),
               {1});
   node receiver(GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require),
                 {2});
   std::vector<std::uint8_t> notice;
   const swim::rank own{GENERATE(false, true), 0x0102030405};
-  sender.with.encode_key_mismatch(own, notice);
+  sender.packet_codec.encode_key_mismatch(own, notice);
   CHECK((wire::rank_in(notice) == own));
   const std::uint8_t flags = own.is_starting ? 0x80 : 0;
   CHECK(std::vector(notice.end() - 9, notice.end()) ==
         std::vector<std::uint8_t>{0, flags, 0, 0, 1, 2, 3, 4, 5});
   swim::packet received;
-  CHECK(receiver.with.decode_frame(notice, received) ==
-        (sender.with.encrypts() ? decode_error::cannot_decrypt : decode_error::not_encrypted));
-  CHECK((wire::rank_in(encoded(sender.with, ping_from("a"))) == swim::rank{}));
+  CHECK(receiver.packet_codec.decode_frame(notice, received) ==
+        (sender.packet_codec.encrypts() ? decode_error::cannot_decrypt
+                                        : decode_error::not_encrypted));
+  CHECK((wire::rank_in(encoded(sender.packet_codec, ping_from("a"))) == swim::rank{}));
   CHECK((wire::rank_in(bytes_view(notice).first(notice.size() - 1)) == swim::rank{}));
 }
 
-TEST_CASE("The header is authenticated: a higher version can't be put on an encrypted packet",
+TEST_CASE("an encrypted packet is rejected if the version in its header is modified",
           "[wire][encryption]") {
   node sender(encryption_mode::accept, {1});
   node receiver(encryption_mode::accept, {1});
   swim::packet received;
-  auto out = encoded(sender.with, ping_from("a"));
-  out[2] = 200;  // Readable still, were it not for encryption.
-  CHECK(receiver.with.decode(out, received) == decode_error::cannot_decrypt);
+  auto out = encoded(sender.packet_codec, ping_from("a"));
+  out[2] = 200;  // Without encryption, this version would still be accepted.
+  CHECK(receiver.packet_codec.decode(out, received) == decode_error::cannot_decrypt);
 }
 
-TEST_CASE("Each mode takes what it says, and neighbours understand each other",
+TEST_CASE("adjacent encryption modes interoperate, and a missing or wrong key is rejected",
           "[wire][encryption]") {
   node plain(encryption_mode::off, {});
   node off(encryption_mode::off, {1});
@@ -161,25 +167,27 @@ TEST_CASE("Each mode takes what it says, and neighbours understand each other",
   node require(encryption_mode::require, {1});
   node outsider(encryption_mode::require, {2});
 
-  CHECK(off.takes_from(plain) == decode_error::none);
-  CHECK(off.takes_from(accept) == decode_error::none);
-  CHECK(accept.takes_from(off) == decode_error::none);
-  CHECK(accept.takes_from(require) == decode_error::none);
-  CHECK(require.takes_from(accept) == decode_error::none);
-  CHECK(require.takes_from(off) == decode_error::not_encrypted);
-  CHECK(plain.takes_from(require) == decode_error::cannot_decrypt);
-  CHECK(require.takes_from(outsider) == decode_error::cannot_decrypt);
-  CHECK(off.takes_from(outsider) == decode_error::cannot_decrypt);
+  CHECK(off.receive_from(plain) == decode_error::none);
+  CHECK(off.receive_from(accept) == decode_error::none);
+  CHECK(accept.receive_from(off) == decode_error::none);
+  CHECK(accept.receive_from(require) == decode_error::none);
+  CHECK(require.receive_from(accept) == decode_error::none);
+  CHECK(require.receive_from(off) == decode_error::not_encrypted);
+  CHECK(plain.receive_from(require) == decode_error::cannot_decrypt);
+  CHECK(require.receive_from(outsider) == decode_error::cannot_decrypt);
+  CHECK(off.receive_from(outsider) == decode_error::cannot_decrypt);
 }
 
-TEST_CASE("A key is rotated without a packet lost: everywhere, then encrypting, then gone",
+TEST_CASE("no packet is lost during the add, use and remove steps of a key rotation",
           "[wire][encryption]") {
   node a(encryption_mode::require, {1});
   node b(encryption_mode::require, {1});
   const auto both_ways = [&] {
     swim::packet received;
-    CHECK(b.with.decode(encoded(a.with, ping_from("a")), received) == decode_error::none);
-    CHECK(a.with.decode(encoded(b.with, ping_from("b")), received) == decode_error::none);
+    CHECK(b.packet_codec.decode(encoded(a.packet_codec, ping_from("a")), received) ==
+          decode_error::none);
+    CHECK(a.packet_codec.decode(encoded(b.packet_codec, ping_from("b")), received) ==
+          decode_error::none);
   };
   const auto old_id = test_key(1)->id();
   const auto new_id = test_key(2)->id();
@@ -197,110 +205,111 @@ TEST_CASE("A key is rotated without a packet lost: everywhere, then encrypting, 
   }
 }
 
-TEST_CASE("A repeated packet is dropped, a late one within the window isn't",
+TEST_CASE("a replayed packet is dropped, and a reordered packet within the window is accepted",
           "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
   std::vector<bytes> sent;
   for (int i = 0; i < 5'000; ++i)
-    sent.push_back(encoded(sender.with, ping_from("a")));
+    sent.push_back(encoded(sender.packet_codec, ping_from("a")));
 
-  CHECK(receiver.with.decode(sent[1], received) == decode_error::none);
-  CHECK(receiver.with.decode(sent[1], received) == decode_error::repeated);
-  CHECK(receiver.with.decode(sent[0], received) == decode_error::none);
-  CHECK(receiver.with.decode(sent[0], received) == decode_error::repeated);
-  CHECK(receiver.with.decode(sent[4'999], received) == decode_error::none);
-  CHECK(receiver.with.decode(sent[4'999 - 4'095], received) == decode_error::none);
-  CHECK(receiver.with.decode(sent[4'999 - 4'096], received) == decode_error::repeated);
+  CHECK(receiver.packet_codec.decode(sent[1], received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode(sent[1], received) == decode_error::repeated);
+  CHECK(receiver.packet_codec.decode(sent[0], received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode(sent[0], received) == decode_error::repeated);
+  CHECK(receiver.packet_codec.decode(sent[4'999], received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode(sent[4'999 - 4'095], received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode(sent[4'999 - 4'096], received) == decode_error::repeated);
 }
 
-TEST_CASE("A restart under the same name begins its numbers anew", "[wire][encryption]") {
+TEST_CASE("a restarted sender with a new epoch gets a new replay window", "[wire][encryption]") {
   node receiver(encryption_mode::require, {1});
   swim::packet received;
   for (std::uint64_t epoch = 1; epoch <= 3; ++epoch) {
     node instance(encryption_mode::require, {1});
-    const auto out = encoded(instance.with, ping_from("a", epoch));
-    CHECK(receiver.with.decode(out, received) == decode_error::none);
-    CHECK(receiver.with.decode(out, received) == decode_error::repeated);
+    const auto out = encoded(instance.packet_codec, ping_from("a", epoch));
+    CHECK(receiver.packet_codec.decode(out, received) == decode_error::none);
+    CHECK(receiver.packet_codec.decode(out, received) == decode_error::repeated);
   }
 }
 
-TEST_CASE("A packet that no key decrypts uses up no number", "[wire][encryption]") {
+TEST_CASE("a packet that fails to decrypt is not recorded in the replay window",
+          "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {2});
   swim::packet received;
-  const auto out = encoded(sender.with, ping_from("a"));
-  CHECK(receiver.with.decode(out, received) == decode_error::cannot_decrypt);
+  const auto out = encoded(sender.packet_codec, ping_from("a"));
+  CHECK(receiver.packet_codec.decode(out, received) == decode_error::cannot_decrypt);
   receiver.keys->add(lifering::wire::testing::test_key_text(1));
-  CHECK(receiver.with.decode(out, received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode(out, received) == decode_error::none);
 }
 
-TEST_CASE("A sender is verified by the packet that says so, and what it sent before counts no more",
+TEST_CASE("once a sender is verified, its earlier packets are dropped as replays",
           "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
   std::vector<bytes> sent;
   for (int i = 0; i < 200; ++i)
-    sent.push_back(encoded(sender.with, ping_from("a")));
-  REQUIRE(receiver.with.decode(sent[3], received) == decode_error::none);
-  CHECK_FALSE(receiver.with.last_receipt().verified);
-  REQUIRE(receiver.with.decode(sent[100], received) == decode_error::none);
-  receiver.with.mark_verified(received.from);
-  CHECK(receiver.with.last_receipt().verified);
+    sent.push_back(encoded(sender.packet_codec, ping_from("a")));
+  REQUIRE(receiver.packet_codec.decode(sent[3], received) == decode_error::none);
+  CHECK_FALSE(receiver.packet_codec.last_receipt().verified);
+  REQUIRE(receiver.packet_codec.decode(sent[100], received) == decode_error::none);
+  receiver.packet_codec.mark_verified(received.from);
+  CHECK(receiver.packet_codec.last_receipt().verified);
   for (const auto old : {0, 4, 63, 64, 99, 100}) {
-    CHECK(receiver.with.decode(sent[static_cast<std::size_t>(old)], received) ==
+    CHECK(receiver.packet_codec.decode(sent[static_cast<std::size_t>(old)], received) ==
           decode_error::repeated);
   }
   for (const auto later : {101, 127, 128, 199}) {
-    REQUIRE(receiver.with.decode(sent[static_cast<std::size_t>(later)], received) ==
+    REQUIRE(receiver.packet_codec.decode(sent[static_cast<std::size_t>(later)], received) ==
             decode_error::none);
-    CHECK(receiver.with.last_receipt().verified);
+    CHECK(receiver.packet_codec.last_receipt().verified);
   }
   // Another sender of that name needs its own handshake.
-  REQUIRE(receiver.with.decode(encoded(sender.with, ping_from("a", 2)), received) ==
+  REQUIRE(receiver.packet_codec.decode(encoded(sender.packet_codec, ping_from("a", 2)), received) ==
           decode_error::none);
-  CHECK_FALSE(receiver.with.last_receipt().verified);
+  CHECK_FALSE(receiver.packet_codec.last_receipt().verified);
 }
 
-TEST_CASE("A challenge and its echo travel under encryption, with the number of their packet",
+TEST_CASE("an encrypted packet carries its challenge, its echo and its packet number",
           "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
   bytes out;
-  sender.with.encode(ping_from("a"), out, {0x1234'5678'9abc'def1, 77});
-  REQUIRE(receiver.with.decode_frame(out, received) == decode_error::none);
-  CHECK(receiver.with.last_receipt().handshake.challenge == 0x1234'5678'9abc'def1);
-  CHECK(receiver.with.last_receipt().handshake.echo == 77);
-  CHECK(receiver.with.last_receipt().number == 1);
-  // Frames are told apart by their stream.
-  CHECK(receiver.with.decode_frame(out, received) == decode_error::none);
-  REQUIRE(receiver.with.decode(encoded(sender.with, ping_from("a")), received) ==
+  sender.packet_codec.encode(ping_from("a"), out, {0x1234'5678'9abc'def1, 77});
+  REQUIRE(receiver.packet_codec.decode_frame(out, received) == decode_error::none);
+  CHECK(receiver.packet_codec.last_receipt().handshake.challenge == 0x1234'5678'9abc'def1);
+  CHECK(receiver.packet_codec.last_receipt().handshake.echo == 77);
+  CHECK(receiver.packet_codec.last_receipt().number == 1);
+  // For frames, the stream detects replays instead of the codec.
+  CHECK(receiver.packet_codec.decode_frame(out, received) == decode_error::none);
+  REQUIRE(receiver.packet_codec.decode(encoded(sender.packet_codec, ping_from("a")), received) ==
           decode_error::none);
-  CHECK(receiver.with.last_receipt().handshake.challenge == 0);
-  CHECK(receiver.with.last_receipt().handshake.echo == 0);
+  CHECK(receiver.packet_codec.last_receipt().handshake.challenge == 0);
+  CHECK(receiver.packet_codec.last_receipt().handshake.echo == 0);
 }
 
-TEST_CASE("What was encrypted for a stream is no datagram, nor the other way round",
+TEST_CASE("a stream frame cannot be replayed as a datagram, nor a datagram as a frame",
           "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
-  const auto both = [&](const wire::handshake_numbers& with, decode_error as_frame,
+  const auto both = [&](const wire::handshake_numbers& numbers, decode_error as_frame,
                         decode_error as_datagram) {
-    CAPTURE(with.challenge, with.echo);
+    CAPTURE(numbers.challenge, numbers.echo);
     bytes out;
-    sender.with.encode(ping_from("a"), out, with);
-    CHECK(receiver.with.decode_frame(out, received) == as_frame);
-    CHECK(receiver.with.decode(out, received) == as_datagram);
+    sender.packet_codec.encode(ping_from("a"), out, numbers);
+    CHECK(receiver.packet_codec.decode_frame(out, received) == as_frame);
+    CHECK(receiver.packet_codec.decode(out, received) == as_datagram);
   };
   constexpr auto none = decode_error::none;
   constexpr auto repeated = decode_error::repeated;
-  const challenger by;
+  const challenger issuer;
   const auto stream = challenger::random_for_stream();
-  const auto datagram = by.challenge_for("a", 1, *endpoint::parse("10.0.0.1:7946"), 10);
+  const auto datagram = issuer.challenge_for("a", 1, *endpoint::parse("10.0.0.1:7946"), 10);
   both({stream, 0}, none, repeated);
   both({0, stream}, none, repeated);
   both({stream, stream}, none, repeated);
@@ -311,7 +320,7 @@ TEST_CASE("What was encrypted for a stream is no datagram, nor the other way rou
   both({datagram, stream}, repeated, repeated);
 }
 
-TEST_CASE("A packet is filled up to the size that it may have, and never beyond it",
+TEST_CASE("encode_within() pads a packet up to the size limit, and never exceeds it",
           "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
@@ -319,10 +328,10 @@ TEST_CASE("A packet is filled up to the size that it may have, and never beyond 
   swim::packet bare;
   bare.from.name = "a";
   bare.from.epoch = 1;
-  const auto smallest = encoded(sender.with, bare).size() + 9;  // With a challenge.
+  const auto smallest = encoded(sender.packet_codec, bare).size() + 9;  // With a challenge.
   for (std::size_t size = smallest - 3; size < smallest + 400; ++size) {
     bytes out;
-    const bool fits = sender.with.encode_within(bare, {6, 0}, size, out);
+    const bool fits = sender.packet_codec.encode_within(bare, {6, 0}, size, out);
     CAPTURE(size);
     REQUIRE(fits == (size >= smallest));
     REQUIRE(out.size() <= size);
@@ -331,17 +340,17 @@ TEST_CASE("A packet is filled up to the size that it may have, and never beyond 
       continue;
     }
     REQUIRE(out.size() + 5 >= std::min(size, smallest + 400));
-    REQUIRE(receiver.with.decode(out, received) == decode_error::none);
+    REQUIRE(receiver.packet_codec.decode(out, received) == decode_error::none);
     REQUIRE((received == bare));
   }
 }
 
-TEST_CASE("No two nonces are alike", "[wire][encryption]") {
+TEST_CASE("each encrypted packet has a distinct nonce", "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   std::vector<bytes> nonces;
   const std::size_t at = 10 + std::string("cluster").size();
   for (int i = 0; i < 1'000; ++i) {
-    const auto out = encoded(sender.with, ping_from("a"));
+    const auto out = encoded(sender.packet_codec, ping_from("a"));
     nonces.emplace_back(out.begin() + static_cast<std::ptrdiff_t>(at),
                         out.begin() + static_cast<std::ptrdiff_t>(at + wire::nonce_size));
   }

@@ -1,4 +1,4 @@
-// Streams: whole frames come out however the bytes come in.
+// Streams: frames are reassembled however the bytes are split.
 #include "wire/frame_reader.hpp"
 
 #include <cstdint>
@@ -27,17 +27,17 @@ bytes to_bytes(bytes_view view) {
   return {view.begin(), view.end()};
 }
 
-/// Some frames, each for itself and as one stream.
+/// Random frames, both separately and concatenated.
 struct stream {
   std::vector<bytes> frames;
   bytes all;
 
   explicit stream(std::uint64_t seed, int count) {
-    codec with("cluster");
+    codec packet_codec("cluster");
     rng random(seed);
     for (int i = 0; i < count; ++i) {
       bytes frame;
-      with.encode(random_packet(random, wire::testing::extent::small), frame);
+      packet_codec.encode(random_packet(random, wire::testing::extent::small), frame);
       all.insert(all.end(), frame.begin(), frame.end());
       frames.push_back(std::move(frame));
     }
@@ -54,7 +54,7 @@ std::vector<bytes> take_all(frame_reader& reader) {
 
 }  // namespace
 
-TEST_CASE("Frames come out whole when bytes come one at a time", "[wire]") {
+TEST_CASE("frames are reassembled when bytes arrive one at a time", "[wire]") {
   const stream sent(1, 20);
   frame_reader reader;
   std::vector<bytes> taken;
@@ -68,7 +68,7 @@ TEST_CASE("Frames come out whole when bytes come one at a time", "[wire]") {
   CHECK(reader.buffered() == 0);
 }
 
-TEST_CASE("Many frames come out of one piece", "[wire]") {
+TEST_CASE("many frames are extracted from a single chunk", "[wire]") {
   const stream sent(2, 100);
   frame_reader reader;
   reader.feed(sent.all);
@@ -76,7 +76,7 @@ TEST_CASE("Many frames come out of one piece", "[wire]") {
   CHECK(reader.buffered() == 0);
 }
 
-TEST_CASE("Frames come out whole from pieces of any size", "[wire]") {
+TEST_CASE("frames are reassembled from chunks of any size", "[wire]") {
   const stream sent(3, 50);
   rng random(4);
   for (int round = 0; round < 50; ++round) {
@@ -93,7 +93,7 @@ TEST_CASE("Frames come out whole from pieces of any size", "[wire]") {
   }
 }
 
-TEST_CASE("A stream that is cut within a frame leaves bytes behind", "[wire]") {
+TEST_CASE("an incomplete frame stays buffered, without an error", "[wire]") {
   const stream sent(5, 2);
   frame_reader reader;
   reader.feed(bytes_view(sent.all).first(sent.all.size() - 1));
@@ -102,7 +102,7 @@ TEST_CASE("A stream that is cut within a frame leaves bytes behind", "[wire]") {
   CHECK(reader.buffered() == sent.frames.back().size() - 1);
 }
 
-TEST_CASE("An over-long frame is refused at its first ten bytes", "[wire]") {
+TEST_CASE("an oversized frame is rejected after its first ten bytes", "[wire]") {
   const std::size_t max_frame = 100;
   frame_reader reader;
   const auto largest = in_envelope("c", std::string(max_frame - 11, 'x'));
@@ -118,7 +118,7 @@ TEST_CASE("An over-long frame is refused at its first ten bytes", "[wire]") {
   CHECK(reader.error() == decode_error::over_limit);
 }
 
-TEST_CASE("A frame may claim 4 GiB and gets no room for it", "[wire]") {
+TEST_CASE("a frame that declares a length of 4 GiB is rejected without being buffered", "[wire]") {
   bytes claim = in_envelope("c", "");
   claim[6] = claim[7] = claim[8] = claim[9] = 0xff;
   frame_reader reader;
@@ -128,8 +128,7 @@ TEST_CASE("A frame may claim 4 GiB and gets no room for it", "[wire]") {
   CHECK(reader.buffered() == 0);
 }
 
-TEST_CASE("An unknown sender's first byte ends a stream, and nothing after it is looked at",
-          "[wire]") {
+TEST_CASE("a wrong first byte fails the stream, and later bytes are ignored", "[wire]") {
   frame_reader reader;
   const std::string request = "GET / HTTP/1.1\r\n";
   reader.feed(bytes_view(reinterpret_cast<const std::uint8_t*>(request.data()), 1));
@@ -141,7 +140,7 @@ TEST_CASE("An unknown sender's first byte ends a stream, and nothing after it is
   CHECK(reader.buffered() == 0);
 }
 
-TEST_CASE("A stream of a version that we can't read says so", "[wire]") {
+TEST_CASE("a stream with an unsupported version fails with wrong_version", "[wire]") {
   auto frame = in_envelope("c", "x");
   frame[2] = frame[3] = wire::protocol_version + 1;
   frame_reader reader;

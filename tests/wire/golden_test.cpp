@@ -1,4 +1,4 @@
-// The bytes of version 1, for ever. A change that breaks one of these files breaks clusters: it is
+// The bytes of version 1 are stable. A change that breaks one of these files breaks clusters: it is
 // a new version of the protocol, and lib/protocols.md has the rule for that.
 #include <algorithm>
 #include <cstdint>
@@ -64,113 +64,113 @@ std::string to_hex(const bytes& from) {
 }
 
 swim::packet from_a() {
-  swim::packet made;
-  made.from = {"a", 0x1'2345, 7, 0x1111222233334444, 0x5555666677778888, 0x9999aaaabbbbcccc, 3};
-  return made;
+  swim::packet result;
+  result.from = {"a", 0x1'2345, 7, 0x1111222233334444, 0x5555666677778888, 0x9999aaaabbbbcccc, 3};
+  return result;
 }
 
 swim::record_ptr record_b() {
-  swim::record_fields made;
-  made.name = "b";
-  made.epoch = 0x2'0001;
-  made.incarnation = 300;
-  made.address = endpoint::v4({10, 0, 0, 2}, 7946);
-  made.weight = *weight::parse("2.5");
-  made.phase = member_phase::draining;
-  made.zone = "zone-1";
-  made.service = "10.0.0.2:80";
-  made.metadata = std::string("\x00\xff{}", 4);
-  return swim::make_record(made);
+  swim::record_fields result;
+  result.name = "b";
+  result.epoch = 0x2'0001;
+  result.incarnation = 300;
+  result.address = endpoint::v4({10, 0, 0, 2}, 7946);
+  result.weight = *weight::parse("2.5");
+  result.phase = member_phase::draining;
+  result.zone = "zone-1";
+  result.service = "10.0.0.2:80";
+  result.metadata = std::string("\x00\xff{}", 4);
+  return swim::make_record(result);
 }
 
 swim::record_ptr record_c() {
-  swim::record_fields made;
-  made.name = "c";
-  made.epoch = 0xffff'ffff'ffff'ffff;
-  made.address = *endpoint::parse("[fe80::1%3]:65535");
-  made.weight = *weight::parse("0");
-  made.unknown_fields = raw_number(10, 1) + raw_bytes(100, "later");
-  return swim::make_record(made);
+  swim::record_fields result;
+  result.name = "c";
+  result.epoch = 0xffff'ffff'ffff'ffff;
+  result.address = *endpoint::parse("[fe80::1%3]:65535");
+  result.weight = *weight::parse("0");
+  result.unknown_fields = raw_number(10, 1) + raw_bytes(100, "later");
+  return swim::make_record(result);
 }
 
 swim::packet with_body(swim::body body) {
-  auto made = from_a();
-  made.body = std::move(body);
-  return made;
+  auto result = from_a();
+  result.body = std::move(body);
+  return result;
 }
 
 swim::update update_of(swim::update_kind kind) {
-  swim::update made;
-  made.kind = kind;
-  made.name = "b";
-  made.epoch = 0x2'0001;
-  made.incarnation = 300;
-  return made;
+  swim::update result;
+  result.kind = kind;
+  result.name = "b";
+  result.epoch = 0x2'0001;
+  result.incarnation = 300;
+  return result;
 }
 
 swim::packet all_updates() {
-  auto made = with_body(swim::ack{1});
+  auto result = with_body(swim::ack{1});
   swim::update alive;
-  alive.subject = record_b();
-  alive.incarnation = alive.subject->incarnation;
+  alive.record = record_b();
+  alive.incarnation = alive.record->incarnation;
   auto suspect = update_of(swim::update_kind::suspect);
   suspect.accuser = "c";
   suspect.accuser_epoch = 5;
-  suspect.refused = true;
+  suspect.port_closed = true;
   auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
   failed.accuser_count = 3;
-  made.updates = {alive, suspect, failed, update_of(swim::update_kind::left)};
-  made.broadcasts = {{"b", 0x2'0001, 9, "to all"}};
-  return made;
+  result.updates = {alive, suspect, failed, update_of(swim::update_kind::left)};
+  result.broadcasts = {{"b", 0x2'0001, 9, "to all"}};
+  return result;
 }
 
 swim::record_ptr record_d() {
-  swim::record_fields made;
-  made.name = "d";
-  made.epoch = 0x1'0002;
-  made.incarnation = 2;
-  made.address = endpoint::v4({10, 0, 0, 4}, 7946);
+  swim::record_fields result;
+  result.name = "d";
+  result.epoch = 0x1'0002;
+  result.incarnation = 2;
+  result.address = endpoint::v4({10, 0, 0, 4}, 7946);
   // Field 16, the hash of large metadata, has been removed. It is relayed like any unknown field.
-  made.unknown_fields = "\x81\x01\x20\xbb\x9c\xca\xa5\x3b\x5c\xee";
-  return swim::make_record(made);
+  result.unknown_fields = "\x81\x01\x20\xbb\x9c\xca\xa5\x3b\x5c\xee";
+  return swim::make_record(result);
 }
 
 /// A record and a failed update, each recorded with a field that has been removed.
 swim::packet flapping() {
-  auto made = with_body(swim::ack{1});
+  auto result = with_body(swim::ack{1});
   swim::update alive;
-  alive.subject = record_d();
-  alive.incarnation = alive.subject->incarnation;
+  alive.record = record_d();
+  alive.incarnation = alive.record->incarnation;
   auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
   failed.accuser_count = 3;
-  made.updates = {alive, failed};
-  return made;
+  result.updates = {alive, failed};
+  return result;
 }
 
 swim::packet with_seniority() {
-  auto made = with_body(swim::ack{1, true, 60'000});
-  made.from.is_starting = true;
-  return made;
+  auto result = with_body(swim::ack{1, true, 60'000});
+  result.from.is_starting = true;
+  return result;
 }
 
 /// A record with further services, pins, claims and the library's version.
 swim::record_ptr record_e() {
-  swim::record_fields made;
-  made.name = "e";
-  made.epoch = 0x1'0003;
-  made.address = endpoint::v4({10, 0, 0, 5}, 7946);
-  made.broadcasts = 9;
-  made.services = {{"db", "e:5432"}, {"http", "e:80"}};
-  made.claims = {{"", {.pins = {{"big", 258}, {"small", 0}}, .dedicated = true}},
-                 {"db", {.segments = {7, 70000}, .claims_only = true, .segment_bits = 18}}};
-  made.version = "0.1.0";
-  return swim::make_record(made);
+  swim::record_fields result;
+  result.name = "e";
+  result.epoch = 0x1'0003;
+  result.address = endpoint::v4({10, 0, 0, 5}, 7946);
+  result.broadcasts = 9;
+  result.services = {{"db", "e:5432"}, {"http", "e:80"}};
+  result.claims = {{"", {.pins = {{"big", 258}, {"small", 0}}, .dedicated = true}},
+                   {"db", {.segments = {7, 70000}, .claims_only = true, .segment_bits = 18}}};
+  result.version = "0.1.0";
+  return swim::make_record(result);
 }
 
 const std::vector<std::pair<std::string, swim::packet>>& packets() {
-  const swim::view_rows rows{
+  const swim::view_entries entries{
       {{record_b(), 301, member_state::suspect}, {record_c(), 0, member_state::left}}, true};
   static const std::vector<std::pair<std::string, swim::packet>> all{
       {"v1-empty", from_a()},
@@ -181,12 +181,13 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-nack", with_body(swim::nack{3})},
       {"v1-sync-request", with_body(swim::sync_request{true, true})},
       {"v1-sync-reply", with_body(swim::sync_reply{9})},
-      {"v1-view-rows", with_body(rows)},
-      {"v1-refusal", with_body(swim::refusal{swim::refusal_reason::name_in_use, "b is a member"})},
+      {"v1-view-rows", with_body(entries)},
+      {"v1-refusal",
+       with_body(swim::rejection{swim::rejection_reason::name_in_use, "b is a member"})},
       {"v1-refusal-of-a-message",
-       with_body(swim::refusal{swim::refusal_reason::not_listening, "it takes no messages"})},
-      {"v1-refusal-of-ourselves",
-       with_body(swim::refusal{swim::refusal_reason::ourselves, "its address leads to ourselves"})},
+       with_body(swim::rejection{swim::rejection_reason::not_listening, "it takes no messages"})},
+      {"v1-refusal-of-ourselves", with_body(swim::rejection{swim::rejection_reason::ourselves,
+                                                            "its address leads to ourselves"})},
       {"v1-user-message", with_body(swim::user_message{4, "hello"})},
       {"v1-view-compare", with_body(swim::view_compare{{1, 0xffff'ffff'ffff'ffff}})},
       {"v1-view-summary", with_body(swim::view_summary{128, {0, 127}, {1, 2}, {3, 4}})},
@@ -214,25 +215,25 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
 
 /// These recordings hold a message or a field that has been removed since. It is skipped when they
 /// are read, and it is no longer written.
-bool has_removed_part(const std::string& name) {
+bool has_removed_field(const std::string& name) {
   return name == "v1-sync-reply" || name == "v1-metadata-pull" || name == "v1-metadata-push" ||
          name == "v1-flapping" || name == "v1-old-tombstone";
 }
 
 swim::packet from_b_alone() {
-  swim::packet made;
-  made.from.name = "b";
-  made.from.epoch = 0x2'0001;
-  return made;
+  swim::packet result;
+  result.from.name = "b";
+  result.from.epoch = 0x2'0001;
+  return result;
 }
 
-/// A challenge that answers another one, filled up to 100 bytes.
+/// A challenge that also echoes another one, padded to 100 bytes.
 bytes challenge() {
-  codec with(cluster);
-  bytes made;
-  CHECK(with.encode_within(from_b_alone(), {0x0102'0304'0506'0708, 0xfffe'fdfc'fbfa'f9f8}, 100,
-                           made));
-  return made;
+  codec packet_codec(cluster);
+  bytes result;
+  CHECK(packet_codec.encode_within(from_b_alone(), {0x0102'0304'0506'0708, 0xfffe'fdfc'fbfa'f9f8},
+                                   100, result));
+  return result;
 }
 
 /// A ping as it was encrypted with the key of 32 times 0x2a and the nonce 0, 1, 2, ...
@@ -241,14 +242,15 @@ bytes encrypted_ping() {
                     raw_bytes(4, raw_number(1, 1) + raw_bytes(2, "b"));
   wire::encryption_nonce nonce;
   std::iota(nonce.begin(), nonce.end(), std::uint8_t{0});
-  bytes made;
-  wire::append_header(cluster, true, body.size() + wire::encryption_size, made);
-  const std::size_t header_size = made.size();
-  made.resize(header_size + body.size() + wire::encryption_size);
-  const auto payload = std::span(made).subspan(header_size);
+  bytes result;
+  wire::append_header(cluster, true, body.size() + wire::encryption_size, result);
+  const std::size_t header_size = result.size();
+  result.resize(header_size + body.size() + wire::encryption_size);
+  const auto payload = std::span(result).subspan(header_size);
   std::copy(body.begin(), body.end(), payload.begin() + wire::nonce_size);
-  wire::encrypt_payload(*test_key(0x2a), nonce, wire::bytes_view(made).first(header_size), payload);
-  return made;
+  wire::encrypt_payload(*test_key(0x2a), nonce, wire::bytes_view(result).first(header_size),
+                        payload);
+  return result;
 }
 
 std::shared_ptr<const lifering::keyring> one_key() {
@@ -257,15 +259,15 @@ std::shared_ptr<const lifering::keyring> one_key() {
 
 /// An encrypted stream with every packet of the list, as frames one after the other.
 bytes encrypted_stream() {
-  codec with(cluster, one_key());
-  bytes made;
+  codec packet_codec(cluster, one_key());
+  bytes result;
   for (const auto& [name, packet] : packets())
-    with.encode_frame(packet, made, {0x1111, 0x2223});  // Odd, as those of streams are.
-  return made;
+    packet_codec.encode_frame(packet, result, {0x1111, 0x2223});  // Odd, as those of streams are.
+  return result;
 }
 
-/// A packet of the next version, as its rule allows: fields that we don't know in every message,
-/// and the word that readers of version 1 will do.
+/// A packet of the next version, as the compatibility rule allows: it has unknown fields in every
+/// message, and declares that version 1 can read it.
 bytes from_a_newer_node() {
   const auto later = raw_number(14, 5) + raw_bytes(99, "later");
   const auto address = raw_bytes(4, raw_bytes(1, std::string("\x0a\x00\x00\x02", 4)));
@@ -274,108 +276,109 @@ bytes from_a_newer_node() {
                     raw_bytes(2, raw_bytes(2, record) + raw_bytes(99, "later")) +
                     raw_bytes(4, raw_number(1, 1) + raw_bytes(2, "b") + later) +
                     raw_bytes(120, "a new part of packets");
-  auto made = in_envelope(cluster, body);
-  made[2] = wire::protocol_version + 1;
-  return made;
+  auto result = in_envelope(cluster, body);
+  result[2] = wire::protocol_version + 1;
+  return result;
 }
 
 }  // namespace
 
-TEST_CASE("Recorded bytes decode to the packets that they were", "[wire][golden]") {
-  codec with(cluster);
+TEST_CASE("the golden bytes decode to the expected packets", "[wire][golden]") {
+  codec packet_codec(cluster);
   swim::packet received;
   for (const auto& [name, packet] : packets()) {
     INFO(name);
-    REQUIRE(with.decode(read_golden(name), received) == decode_error::none);
+    REQUIRE(packet_codec.decode(read_golden(name), received) == decode_error::none);
     CHECK((received == packet));
   }
 }
 
-TEST_CASE("Packets encode to the bytes that were recorded", "[wire][golden]") {
-  codec with(cluster);
+TEST_CASE("packets encode to the golden bytes", "[wire][golden]") {
+  codec packet_codec(cluster);
   for (const auto& [name, packet] : packets()) {
-    if (has_removed_part(name)) continue;
+    if (has_removed_field(name)) continue;
     INFO(name);
     bytes out;
-    with.encode(packet, out);
+    packet_codec.encode(packet, out);
     CHECK(to_hex(out) == to_hex(read_golden(name)));
   }
 }
 
-TEST_CASE("A recorded encrypted packet opens, and is encrypted to the same bytes",
+TEST_CASE("the golden encrypted packet decrypts, and encrypts to the same bytes",
           "[wire][golden][encryption]") {
   const auto recorded = read_golden("v1-sealed-ping");
   CHECK(to_hex(encrypted_ping()) == to_hex(recorded));
-  codec with(cluster, one_key());
+  codec packet_codec(cluster, one_key());
   swim::packet received;
-  REQUIRE(with.decode(recorded, received) == decode_error::none);
+  REQUIRE(packet_codec.decode(recorded, received) == decode_error::none);
   CHECK(received.from.epoch == 5);
   CHECK(std::get<swim::ping>(received.body).target == "b");
-  CHECK(with.decode(recorded, received) == decode_error::repeated);
+  CHECK(packet_codec.decode(recorded, received) == decode_error::repeated);
 }
 
-TEST_CASE("Of every kind of packet there is a recorded one", "[wire][golden]") {
+TEST_CASE("every kind of packet has a golden file", "[wire][golden]") {
   std::set<std::size_t> kinds;
   for (const auto& [name, packet] : packets())
     kinds.insert(packet.body.index());
   CHECK(kinds.size() == std::variant_size_v<swim::body>);
 }
 
-TEST_CASE("A recorded encrypted stream is read frame by frame", "[wire][golden][encryption]") {
+TEST_CASE("the golden encrypted stream decodes frame by frame", "[wire][golden][encryption]") {
   const auto recorded = read_golden("v1-sealed-stream");
   wire::frame_reader frames;
   frames.feed(recorded);
-  codec with(cluster, one_key());
+  codec packet_codec(cluster, one_key());
   swim::packet received;
   for (const auto& [name, packet] : packets()) {
     if (name == std::string_view("v1-query-request")) break;  // The recording is older.
     INFO(name);
-    REQUIRE(with.decode_frame(frames.next(), received) == decode_error::none);
+    REQUIRE(packet_codec.decode_frame(frames.next(), received) == decode_error::none);
     CHECK((received == packet));
-    CHECK(with.last_receipt().handshake.echo == 0x2223);
+    CHECK(packet_codec.last_receipt().handshake.echo == 0x2223);
   }
   CHECK(frames.buffered() == 0);
 }
 
-TEST_CASE("A recorded challenge is understood, and encodes to the same bytes", "[wire][golden]") {
+TEST_CASE("the golden challenge decodes, and encodes to the same bytes", "[wire][golden]") {
   const auto recorded = read_golden("v1-challenge");
   CHECK(to_hex(challenge()) == to_hex(recorded));
-  codec with(cluster);
+  codec packet_codec(cluster);
   swim::packet received;
-  REQUIRE(with.decode(recorded, received) == decode_error::none);
+  REQUIRE(packet_codec.decode(recorded, received) == decode_error::none);
   CHECK((received == from_b_alone()));
-  CHECK(with.last_receipt().handshake.challenge == 0x0102'0304'0506'0708);
-  CHECK(with.last_receipt().handshake.echo == 0xfffe'fdfc'fbfa'f9f8);
+  CHECK(packet_codec.last_receipt().handshake.challenge == 0x0102'0304'0506'0708);
+  CHECK(packet_codec.last_receipt().handshake.echo == 0xfffe'fdfc'fbfa'f9f8);
 }
 
-TEST_CASE("A newer version is understood, and a relay passes on what it doesn't know", "[wire]") {
-  codec with(cluster);
+TEST_CASE("a packet of a newer version decodes, and a relay preserves its unknown record fields",
+          "[wire]") {
+  codec packet_codec(cluster);
   swim::packet received;
   const auto newer = from_a_newer_node();
   CHECK(to_hex(newer) == to_hex(read_golden("v2-newer-node")));
-  REQUIRE(with.decode(newer, received) == decode_error::none);
+  REQUIRE(packet_codec.decode(newer, received) == decode_error::none);
   CHECK(std::get<swim::ping>(received.body).target == "b");
   REQUIRE(received.updates.size() == 1);
-  const auto first = received.updates[0].subject;
+  const auto first = received.updates[0].record;
   CHECK(first->name() == "b");
   CHECK(first->unknown_fields() == raw_number(14, 5) + raw_bytes(99, "later"));
 
   bytes relayed;
-  with.encode(received, relayed);
-  REQUIRE(with.decode(relayed, received) == decode_error::none);
-  CHECK((*received.updates[0].subject == *first));
+  packet_codec.encode(received, relayed);
+  REQUIRE(packet_codec.decode(relayed, received) == decode_error::none);
+  CHECK((*received.updates[0].record == *first));
 }
 
 // Writes the files that aren't there yet; run by name after adding a packet to the list.
-TEST_CASE("Record golden bytes", "[.record]") {
-  codec with(cluster);
+TEST_CASE("record golden bytes", "[.record]") {
+  codec packet_codec(cluster);
   const auto record = [](const std::string& name, const bytes& content) {
     if (std::ifstream(path_of(name))) return;
     std::ofstream(path_of(name)) << "# cluster id \"" << cluster << "\"\n" << to_hex(content);
   };
   for (const auto& [name, packet] : packets()) {
     bytes out;
-    with.encode(packet, out);
+    packet_codec.encode(packet, out);
     record(name, out);
   }
   record("v1-challenge", challenge());

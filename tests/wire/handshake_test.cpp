@@ -26,41 +26,41 @@ swim::body ping(std::uint64_t sequence) {
 }
 
 /// A member that requires encryption.
-struct party {
-  explicit party(const std::string& name) : machine({}, fields(name), base::rng(1), start) {}
+struct test_member {
+  explicit test_member(const std::string& name) : machine({}, fields(name), base::rng(1), start) {}
 
   static swim::record_fields fields(const std::string& name) {
-    swim::record_fields made;
-    made.name = name;
-    made.epoch = 1;
-    made.address = host(100);
-    return made;
+    swim::record_fields result;
+    result.name = name;
+    result.epoch = 1;
+    result.address = host(100);
+    return result;
   }
 
   std::vector<std::uint8_t> encode(const swim::body& content, const handshake_numbers& numbers) {
     auto packet = empty_packet(*machine.self());
     packet.body = content;
     std::vector<std::uint8_t> out;
-    with.encode(packet, out, numbers);
+    packet_codec.encode(packet, out, numbers);
     return out;
   }
 
-  datagram_handshake::verdict receive(bytes_view datagram, const endpoint& from,
-                                      base::time_point now) {
-    REQUIRE(with.decode(datagram, last) == decode_error::none);
+  datagram_handshake::decision receive(bytes_view datagram, const endpoint& from,
+                                       base::time_point now) {
+    REQUIRE(packet_codec.decode(datagram, last) == decode_error::none);
     return datagrams.receive(last, from, now);
   }
 
   step receive(bytes_view frame, stream_handshake& on) {
-    REQUIRE(with.decode_frame(frame, last) == decode_error::none);
-    return on.receive(with, last);
+    REQUIRE(packet_codec.decode_frame(frame, last) == decode_error::none);
+    return on.receive(packet_codec, last);
   }
 
   /// The body that accompanies the echo of a challenge from that address.
-  swim::body answer_challenge(const endpoint& by, base::time_point now, std::uint64_t number = 2) {
+  swim::body echo_challenge(const endpoint& by, base::time_point now, std::uint64_t number = 2) {
     std::vector<std::uint8_t> out;
     REQUIRE(datagrams.encode_reply({0, number}, by, true, 500, machine, now, out));
-    REQUIRE(with.decode(out, last) == decode_error::none);
+    REQUIRE(packet_codec.decode(out, last) == decode_error::none);
     return last.body;
   }
 
@@ -69,36 +69,36 @@ struct party {
   }
 
   swim::protocol machine;
-  codec with{"c", testing::test_keyring(encryption_mode::require, {1})};
-  datagram_handshake datagrams{with, 1400};
+  codec packet_codec{"c", testing::test_keyring(encryption_mode::require, {1})};
+  datagram_handshake datagrams{packet_codec, 1400};
   swim::packet last;
 };
 
-TEST_CASE("A first ping is delivered with the third packet, and both sides are verified",
+TEST_CASE("a first ping is delivered with the third packet, and both sides are verified",
           "[wire][encryption]") {
-  party us("us");
-  party peer("peer");
+  test_member us("us");
+  test_member peer("peer");
   const auto first = us.encode(ping(7), us.datagrams.numbers_for(ping(7), host(2), start));
-  auto verdict = peer.receive(first, host(1), start);
-  CHECK_FALSE(verdict.deliver);
+  auto decision = peer.receive(first, host(1), start);
+  CHECK_FALSE(decision.deliver);
   std::vector<std::uint8_t> second;
-  REQUIRE(peer.datagrams.encode_reply(verdict.reply, host(1), false, first.size(), peer.machine,
+  REQUIRE(peer.datagrams.encode_reply(decision.reply, host(1), false, first.size(), peer.machine,
                                       start, second));
   CHECK(second.size() <= first.size());
-  verdict = us.receive(second, host(2), start);
-  CHECK(us.with.is_verified("peer", 1));
+  decision = us.receive(second, host(2), start);
+  CHECK(us.packet_codec.is_verified("peer", 1));
   std::vector<std::uint8_t> third;
-  REQUIRE(us.datagrams.encode_reply(verdict.reply, host(2), true, second.size(), us.machine, start,
+  REQUIRE(us.datagrams.encode_reply(decision.reply, host(2), true, second.size(), us.machine, start,
                                     third));
-  verdict = peer.receive(third, host(1), start);
-  CHECK(verdict.deliver);
-  CHECK(verdict.reply.empty());
+  decision = peer.receive(third, host(1), start);
+  CHECK(decision.deliver);
+  CHECK(decision.reply.empty());
   CHECK(peer.last.body == ping(7));
 }
 
-TEST_CASE("An echo carries gossip only to a member", "[wire][encryption]") {
+TEST_CASE("an echo carries gossip only to a member", "[wire][encryption]") {
   const bool is_member = GENERATE(false, true);
-  party us("us");
+  test_member us("us");
   swim::effects ignored;
   swim::update_command change{};
   change.metadata = "news";
@@ -106,14 +106,14 @@ TEST_CASE("An echo carries gossip only to a member", "[wire][encryption]") {
   if (GENERATE(false, true)) us.datagrams.numbers_for(ping(7), host(2), start);
   std::vector<std::uint8_t> out;
   REQUIRE(us.datagrams.encode_reply({0, 2}, host(2), is_member, 500, us.machine, start, out));
-  REQUIRE(us.with.decode(out, us.last) == decode_error::none);
+  REQUIRE(us.packet_codec.decode(out, us.last) == decode_error::none);
   CHECK(us.last.updates.empty() == !is_member);
 }
 
-TEST_CASE("An echo counts from the challenged address only, and for ten seconds at most",
+TEST_CASE("an echo is accepted only from the challenged address, and for at most ten seconds",
           "[wire][encryption]") {
-  party us("us");
-  party peer("peer");
+  test_member us("us");
+  test_member peer("peer");
   const auto challenge = us.receive(peer.encode(ping(1), {}), host(2), start).reply.challenge;
   const auto echo = [&] { return peer.encode(ping(1), {0, challenge}); };
   CHECK_FALSE(us.receive(echo(), host(3), start).deliver);
@@ -121,12 +121,12 @@ TEST_CASE("An echo counts from the challenged address only, and for ten seconds 
   CHECK(us.receive(echo(), host(2), start + delay).deliver == (delay < 10s));
 }
 
-TEST_CASE("Packets echo their peer's latest challenge for two seconds", "[wire][encryption]") {
-  party us("us");
+TEST_CASE("packets echo their peer's latest challenge for two seconds", "[wire][encryption]") {
+  test_member us("us");
   CHECK(us.echo_for(host(1), start) == 0);
-  us.answer_challenge(host(1), start, 12);
-  us.answer_challenge(host(2), start + 1s, 22);
-  us.answer_challenge(host(1), start + 1500ms, 32);
+  us.echo_challenge(host(1), start, 12);
+  us.echo_challenge(host(2), start + 1s, 22);
+  us.echo_challenge(host(1), start + 1500ms, 32);
   CHECK(us.echo_for(host(1), start + 1500ms) == 32);
   CHECK(us.echo_for(host(3), start + 1500ms) == 0);
   CHECK(us.echo_for(host(2), start + 3000ms) == 22);
@@ -135,49 +135,49 @@ TEST_CASE("Packets echo their peer's latest challenge for two seconds", "[wire][
   CHECK(us.echo_for(host(1), start + 3501ms) == 0);
 }
 
-TEST_CASE("The 32 latest requests and challenges are kept", "[wire][encryption]") {
-  party us("us");
+TEST_CASE("the 32 latest requests and challenges are kept", "[wire][encryption]") {
+  test_member us("us");
   for (unsigned i = 1; i <= 33; ++i)
     us.datagrams.numbers_for(ping(i), host(i), start);
   for (unsigned i = 1; i <= 33; ++i)
-    CHECK(us.answer_challenge(host(i), start, 2 * i) == (i == 1 ? swim::body{} : ping(i)));
+    CHECK(us.echo_challenge(host(i), start, 2 * i) == (i == 1 ? swim::body{} : ping(i)));
   for (unsigned i = 1; i <= 33; ++i)
     CHECK(us.echo_for(host(i), start) == (i == 1 ? 0 : 2 * i));
 }
 
-TEST_CASE("Requests are sent again with an echo in their order, once each, within a second",
+TEST_CASE("requests from the last second are resent with an echo, once each and in order",
           "[wire][encryption]") {
-  party us("us");
+  test_member us("us");
   const auto record = swim::make_record({});
   us.datagrams.numbers_for(ping(1), host(1), start);
   us.datagrams.numbers_for(swim::view_delta{{{record}}, {}}, host(2), start);
   us.datagrams.numbers_for(ping(3), host(1), start);
-  CHECK(us.answer_challenge(host(1), start + 1s) == ping(1));
-  CHECK(us.answer_challenge(host(1), start + 1s) == ping(3));
-  CHECK(us.answer_challenge(host(1), start + 1s) == swim::body{});
+  CHECK(us.echo_challenge(host(1), start + 1s) == ping(1));
+  CHECK(us.echo_challenge(host(1), start + 1s) == ping(3));
+  CHECK(us.echo_challenge(host(1), start + 1s) == swim::body{});
   CHECK(record->owners() == 2);
-  CHECK(us.answer_challenge(host(2), start + 1001ms) == swim::body{});
+  CHECK(us.echo_challenge(host(2), start + 1001ms) == swim::body{});
   CHECK(record->owners() == 1);
 }
 
-TEST_CASE("Acks, nacks and user messages are never sent again", "[wire][encryption]") {
-  party us("us");
+TEST_CASE("acks, nacks and user messages are never sent again", "[wire][encryption]") {
+  test_member us("us");
   us.datagrams.numbers_for(swim::ack{1}, host(1), start);
   us.datagrams.numbers_for(swim::nack{1}, host(1), start);
   us.datagrams.numbers_for(swim::user_message{1, "text"}, host(1), start);
-  CHECK(us.answer_challenge(host(1), start) == swim::body{});
+  CHECK(us.echo_challenge(host(1), start) == swim::body{});
 }
 
-TEST_CASE("A stream delivers a frame once, and a replay of the whole stream delivers nothing",
+TEST_CASE("a stream delivers a frame once, and a replay of the whole stream delivers nothing",
           "[wire][encryption]") {
-  party us("us");
-  party peer("peer");
+  test_member us("us");
+  test_member peer("peer");
   stream_handshake opener(true);
   stream_handshake acceptor(false);
   const auto first = us.encode({}, opener.begin());
   CHECK(opener.is_waiting());
-  REQUIRE(peer.receive(first, acceptor) == step::answer);
-  CHECK_FALSE(peer.with.is_verified("us", 1));
+  REQUIRE(peer.receive(first, acceptor) == step::send_challenge);
+  CHECK_FALSE(peer.packet_codec.is_verified("us", 1));
   REQUIRE(us.receive(peer.encode({}, acceptor.challenge()), opener) == step::established);
   CHECK_FALSE(opener.is_waiting());
   CHECK(opener.has_proved_key());
@@ -186,14 +186,14 @@ TEST_CASE("A stream delivers a frame once, and a replay of the whole stream deli
   CHECK(acceptor.has_proved_key());
   const auto frame = us.encode(ping(1), opener.echo());
   CHECK(peer.receive(frame, acceptor) == step::deliver);
-  CHECK(peer.with.is_verified("us", 1));
-  CHECK(peer.receive(frame, acceptor) == step::refuse);
+  CHECK(peer.packet_codec.is_verified("us", 1));
+  CHECK(peer.receive(frame, acceptor) == step::reject);
 
-  party restarted("peer");
+  test_member restarted("peer");
   stream_handshake replayed(false);
-  REQUIRE(restarted.receive(first, replayed) == step::answer);
-  CHECK(restarted.receive(frame, replayed) == step::refuse);
-  CHECK_FALSE(restarted.with.is_verified("us", 1));
+  REQUIRE(restarted.receive(first, replayed) == step::send_challenge);
+  CHECK(restarted.receive(frame, replayed) == step::reject);
+  CHECK_FALSE(restarted.packet_codec.is_verified("us", 1));
   CHECK_FALSE(replayed.has_proved_key());
 }
 

@@ -1,4 +1,4 @@
-// Keys: how they are changed, read from files and kept to themselves.
+// Encryption keys: how they are changed, read from files, and kept secret.
 
 #include <unistd.h>
 
@@ -44,7 +44,7 @@ std::string text_of(const secret_key& key) {
 
 }  // namespace
 
-TEST_CASE("A key is added to decrypt, used to encrypt, and removed when it no longer encrypts",
+TEST_CASE("a key can be added and made primary, and can be removed only while it is not primary",
           "[wire][encryption]") {
   const auto ring = test_keyring(encryption_mode::require, {1});
   const auto first = test_key(1)->id();
@@ -64,7 +64,7 @@ TEST_CASE("A key is added to decrypt, used to encrypt, and removed when it no lo
   CHECK(ring->ids() == std::vector{second});
 }
 
-TEST_CASE("A keyring without keys can't encrypt, and the primary key can't go",
+TEST_CASE("an empty keyring cannot enable encryption, and the key in use cannot be removed",
           "[wire][encryption]") {
   keyring ring;
   CHECK_THROWS_WITH(ring.set_mode(encryption_mode::accept),
@@ -79,7 +79,8 @@ TEST_CASE("A keyring without keys can't encrypt, and the primary key can't go",
   CHECK(ring.ids().empty());
 }
 
-TEST_CASE("A key means encryption, unless another mode was set", "[wire][encryption]") {
+TEST_CASE("adding a key enables encryption, unless a mode was set explicitly",
+          "[wire][encryption]") {
   keyring by_text;
   CHECK(by_text.mode() == encryption_mode::off);
   by_text.add(new_key());
@@ -95,7 +96,7 @@ TEST_CASE("A key means encryption, unless another mode was set", "[wire][encrypt
   CHECK(rolling_out.mode() == encryption_mode::off);
 }
 
-TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
+TEST_CASE("a keyring holds at most eight keys", "[wire][encryption]") {
   keyring ring;
   for (std::size_t i = 0; i < keyring::max_keys; ++i)
     ring.add(new_key());
@@ -103,12 +104,12 @@ TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   CHECK(ring.ids().size() == keyring::max_keys);
 }
 
-TEST_CASE("A malformed key is refused, and the message does not show it", "[wire][encryption]") {
+TEST_CASE("the error for a malformed key does not contain the key", "[wire][encryption]") {
   const std::string almost = new_key().substr(0, 43);
   CHECK_THROWS_WITH(keyring().add(almost), !Catch::Matchers::ContainsSubstring(almost));
 }
 
-TEST_CASE("Readers never see half of a change", "[wire][encryption][threads]") {
+TEST_CASE("concurrent readers never see a partial keyring update", "[wire][encryption][threads]") {
   const auto ring = test_keyring(encryption_mode::require, {1});
   const auto first = test_key(1);
   const auto second = test_key(2);
@@ -137,7 +138,8 @@ TEST_CASE("Readers never see half of a change", "[wire][encryption][threads]") {
   CHECK(torn == 0);
 }
 
-TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][encryption]") {
+TEST_CASE("add_file() adds either all new keys of a file or none, and its errors contain no key",
+          "[wire][encryption]") {
   const auto first = new_key();
   const auto with_new_keys = [&](int count) {
     std::string text = "# keys\n" + first + '\n';
@@ -163,7 +165,7 @@ TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][encry
   CHECK(mistaken.message.find(first) == std::string::npos);
 }
 
-TEST_CASE("Saved keys are read back, and a removed key doesn't return from its file",
+TEST_CASE("saved keys can be reloaded, and a reload does not restore a removed key",
           "[wire][encryption]") {
   const lifering_test::scratch_file file(test_key_text(1) + '\n' + test_key_text(2));
   keyring keys;
@@ -177,13 +179,13 @@ TEST_CASE("Saved keys are read back, and a removed key doesn't return from its f
   CHECK(keys.save());
   CHECK(keys.reload());
   CHECK(keys.ids() == std::vector{test_key(2)->id()});
-  CHECK(std::distance(fs::directory_iterator(file.folder.path), {}) == 1);
+  CHECK(std::distance(fs::directory_iterator(file.directory.path), {}) == 1);
 }
 
-TEST_CASE("Keys are read through a symbolic link, but never written through one",
+TEST_CASE("keys are read through a symbolic link, but never written through one",
           "[wire][encryption]") {
   const lifering_test::scratch_file file(test_key_text(1));
-  const auto link = file.folder.path + "/link";
+  const auto link = file.directory.path + "/link";
   fs::create_symlink(file.path(), link);
   keyring keys;
   REQUIRE(keys.add_file(link));
@@ -193,19 +195,20 @@ TEST_CASE("Keys are read through a symbolic link, but never written through one"
   CHECK(load_keys(file.path()).value.size() == 1);
 }
 
-TEST_CASE("Modes have their names as words", "[wire][encryption]") {
+TEST_CASE("encryption modes survive a round trip through their names", "[wire][encryption]") {
   for (const auto mode : {encryption_mode::off, encryption_mode::accept, encryption_mode::require})
     CHECK(lifering::parse_encryption_mode(to_string(mode)) == mode);
   CHECK_FALSE(lifering::parse_encryption_mode("on"));
 }
 
-TEST_CASE("A secret that was wiped is gone", "[wire][encryption]") {
+TEST_CASE("wipe() overwrites a secret with zeros", "[wire][encryption]") {
   auto key = new_key();
   lifering::wipe(key);
   CHECK(key == std::string(lifering::key_text_size, '\0'));
 }
 
-TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][encryption]") {
+TEST_CASE("generated keys are distinct, and a key's id is not a substring of the key",
+          "[wire][encryption]") {
   const auto a = secret_key::generate();
   const auto b = secret_key::generate();
   CHECK(a->id() != b->id());
@@ -218,7 +221,7 @@ TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][encryp
   static_assert(!std::is_copy_constructible_v<secret_text>);
 }
 
-TEST_CASE("Malformed keys are refused", "[wire][encryption]") {
+TEST_CASE("malformed keys are rejected", "[wire][encryption]") {
   const auto good = text_of(*test_key(7));
   CHECK(secret_key::from_text(good));
   for (const auto& bad :
@@ -230,7 +233,8 @@ TEST_CASE("Malformed keys are refused", "[wire][encryption]") {
   }
 }
 
-TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][encryption]") {
+TEST_CASE("a key file has one key per line, and may contain comments and whitespace",
+          "[wire][encryption]") {
   const auto first = text_of(*test_key(1));
   const auto second = std::string(64, '2');
   const auto text = "\xef\xbb\xbf# made in May\r\n\n  " + first + " \t\r\n# older\n" + second;
@@ -240,26 +244,29 @@ TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][encry
   CHECK(keys[1]->id() == test_key(0x22)->id());
 }
 
-TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wire][encryption]") {
+TEST_CASE("an error in a key file reports the path and the line, but never the key",
+          "[wire][encryption]") {
   const auto good = text_of(*test_key(1));
-  const auto said = [&](const std::string& text) {
+  const auto error_for = [&](const std::string& text) {
     const auto found = parse_keys("/etc/keys", text);
     REQUIRE_FALSE(found);
     CHECK(found.message.find("\"/etc/keys\"") != std::string::npos);
     CHECK(found.message.find(good.substr(0, 10)) == std::string::npos);
     return found.message;
   };
-  CHECK(said("") == "the key file \"/etc/keys\" contains no encryption keys");
-  CHECK(said("# nothing\n") == "the key file \"/etc/keys\" contains no encryption keys");
-  CHECK(said(good + "\n\n" + good.substr(0, 40) + "\n").find("on line 3") != std::string::npos);
-  CHECK(said(good + "\n" + good + "\n").find("contains the duplicate key") != std::string::npos);
+  CHECK(error_for("") == "the key file \"/etc/keys\" contains no encryption keys");
+  CHECK(error_for("# nothing\n") == "the key file \"/etc/keys\" contains no encryption keys");
+  CHECK(error_for(good + "\n\n" + good.substr(0, 40) + "\n").find("on line 3") !=
+        std::string::npos);
+  CHECK(error_for(good + "\n" + good + "\n").find("contains the duplicate key") !=
+        std::string::npos);
   std::string many;
   for (std::uint8_t i = 0; i <= keyring::max_keys; ++i)
     many += text_of(*test_key(i)) + "\n";
-  CHECK(said(many) == "the key file \"/etc/keys\" has more than 8 keys");
+  CHECK(error_for(many) == "the key file \"/etc/keys\" has more than 8 keys");
 }
 
-TEST_CASE("A key file that others may read or write is refused", "[wire][encryption]") {
+TEST_CASE("a key file that other users can read or write is rejected", "[wire][encryption]") {
   lifering_test::scratch_file file(text_of(*test_key(1)) + "\n");
   const auto keys = load_keys(file.path()).or_throw();
   REQUIRE(keys.size() == 1);
@@ -272,12 +279,12 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][encrypt
   }
   file.set_mode(0400);
   CHECK(load_keys(file.path()));
-  // As Kubernetes and systemd hand secrets out: root's, and readable by our group but by no other.
+  // As Kubernetes and systemd provide secrets: owned by root, and readable only by our group.
   file.set_mode(0440);
   CHECK(!load_keys(file.path()) == (::geteuid() != 0));
   if (::chown(file.path().c_str(), 0, 65534) == 0) CHECK_FALSE(load_keys(file.path()));
   file.set_mode(0400);
-  // Only root can give a file away.
+  // Only root can change a file's owner.
   if (::geteuid() == 0 && ::chown(file.path().c_str(), 65534, 65534) == 0) {
     const auto found = load_keys(file.path());
     REQUIRE_FALSE(found);
@@ -285,18 +292,19 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][encrypt
   }
 }
 
-TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
+TEST_CASE("a key file is rejected if it is missing, too large or not a regular file",
           "[wire][encryption]") {
   const lifering_test::scratch_file file(std::string(wire::max_key_file + 1, '#'));
   CHECK(load_keys(file.path()).message.find("exceeds the size limit of 4096 bytes") !=
         std::string::npos);
-  CHECK(load_keys(file.folder.path).message.find("is not a regular file") != std::string::npos);
-  CHECK(load_keys(file.folder.path + "/none").message.find("cannot be read: ") !=
+  CHECK(load_keys(file.directory.path).message.find("is not a regular file") != std::string::npos);
+  CHECK(load_keys(file.directory.path + "/none").message.find("cannot be read: ") !=
         std::string::npos);
   CHECK(load_keys("/dev/zero").message.find("is not a regular file") != std::string::npos);
 }
 
-TEST_CASE("Secret text is wiped where it is cut and when it moves", "[wire][encryption]") {
+TEST_CASE("secret_text wipes the bytes that shrink() removes, and keeps its content when moved",
+          "[wire][encryption]") {
   secret_text text(4);
   std::string("abcd").copy(text.data(), 4);
   text.shrink(2);

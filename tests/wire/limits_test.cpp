@@ -1,4 +1,4 @@
-// What a peer may write into a well-formed body and is refused for.
+// The limits on the fields of a well-formed body. A packet that exceeds one is rejected.
 #include <string>
 
 #include "support/catch.hpp"
@@ -30,9 +30,9 @@ constexpr unsigned view_delta_field = 15;
 const std::string sender = raw_bytes(sender_field, raw_bytes(1, "sender"));
 
 decode_error outcome(const std::string& body) {
-  codec with("c");
+  codec packet_codec("c");
   swim::packet received;
-  return with.decode(in_envelope("c", body), received);
+  return packet_codec.decode(in_envelope("c", body), received);
 }
 
 decode_error outcome_beside_sender(unsigned field, const std::string& content) {
@@ -47,8 +47,8 @@ std::string record(const std::string& rest = {}, const std::string& name = "n",
 
 decode_error outcome_of_record(const std::string& record) {
   const auto as_update = outcome_beside_sender(updates_field, raw_bytes(2, record));
-  const auto as_row = outcome_beside_sender(view_rows_field, raw_bytes(1, raw_bytes(1, record)));
-  CHECK(as_update == as_row);
+  const auto as_entry = outcome_beside_sender(view_rows_field, raw_bytes(1, raw_bytes(1, record)));
+  CHECK(as_update == as_entry);
   return as_update;
 }
 
@@ -58,7 +58,7 @@ std::string of_size(std::size_t size) {
 
 }  // namespace
 
-TEST_CASE("A packet needs a sender with a name", "[wire]") {
+TEST_CASE("a packet is rejected if its sender name is missing or too long", "[wire]") {
   CHECK(outcome(sender) == decode_error::none);
   CHECK(outcome("") == decode_error::bad_field);
   CHECK(outcome(raw_bytes(sender_field, raw_number(2, 5))) == decode_error::bad_field);
@@ -66,19 +66,19 @@ TEST_CASE("A packet needs a sender with a name", "[wire]") {
   CHECK(outcome(raw_bytes(sender_field, raw_bytes(1, of_size(256)))) == decode_error::over_limit);
 }
 
-TEST_CASE("A packet has at most one body", "[wire]") {
+TEST_CASE("a packet with more than one body is rejected", "[wire]") {
   const auto ping = raw_bytes(ping_field, raw_number(1, 1));
   const auto ack = raw_bytes(ack_field, raw_number(1, 1));
   CHECK(outcome(sender + ping) == decode_error::none);
   CHECK(outcome(sender + ping + ack) == decode_error::bad_field);
 }
 
-TEST_CASE("A body that isn't Protobuf is refused", "[wire]") {
+TEST_CASE("a body that is not valid Protobuf is rejected", "[wire]") {
   CHECK(outcome(sender + "\x0f") == decode_error::malformed_body);
   CHECK(outcome(sender + "\x12\x7f" + "short") == decode_error::malformed_body);
 }
 
-TEST_CASE("A record's texts are limited", "[wire]") {
+TEST_CASE("a record is rejected if a text field exceeds its size limit", "[wire]") {
   CHECK(outcome_of_record(record()) == decode_error::none);
   CHECK(outcome_of_record(record("", "")) == decode_error::bad_field);
   CHECK(outcome_of_record(record("", of_size(255))) == decode_error::none);
@@ -91,12 +91,13 @@ TEST_CASE("A record's texts are limited", "[wire]") {
   CHECK(outcome_of_record(record(raw_bytes(9, of_size(513)))) == decode_error::over_limit);
 }
 
-TEST_CASE("Named services are whole pairs, sorted by name, and limited in sum", "[wire]") {
-  const auto outcome_of_services = [](std::initializer_list<std::string> parts,
+TEST_CASE("named services must be complete pairs, sorted by name, and within the total size limit",
+          "[wire]") {
+  const auto outcome_of_services = [](std::initializer_list<std::string> fields,
                                       std::size_t cut = 0) {
     std::string text;
-    for (const auto& part : parts)
-      text += static_cast<char>(part.size()) + part;
+    for (const auto& field : fields)
+      text += static_cast<char>(field.size()) + field;
     return outcome_of_record(record(raw_bytes(17, text.substr(0, text.size() - cut))));
   };
   CHECK(outcome_of_services({"a", "", "b", "host:1"}) == decode_error::none);
@@ -111,7 +112,7 @@ TEST_CASE("Named services are whole pairs, sorted by name, and limited in sum", 
         decode_error::over_limit);
 }
 
-TEST_CASE("A record's unknown fields are limited in sum", "[wire]") {
+TEST_CASE("a record is rejected if its unknown fields exceed the total size limit", "[wire]") {
   CHECK(outcome_of_record(record(raw_bytes(100, of_size(1020)))) == decode_error::none);
   CHECK(outcome_of_record(record(raw_bytes(100, of_size(1021)))) == decode_error::over_limit);
   std::string many;
@@ -120,7 +121,8 @@ TEST_CASE("A record's unknown fields are limited in sum", "[wire]") {
   CHECK(outcome_of_record(record(many)) == decode_error::over_limit);
 }
 
-TEST_CASE("A record's unknown fields are limited in depth, so that they can be relayed", "[wire]") {
+TEST_CASE("a record is rejected if its unknown fields are nested too deeply to be relayed",
+          "[wire]") {
   const auto nested_groups = [](int depth) {
     std::string groups;
     for (int i = 0; i < depth; ++i)
@@ -133,7 +135,7 @@ TEST_CASE("A record's unknown fields are limited in depth, so that they can be r
   CHECK(outcome_of_record(record(nested_groups(200))) == decode_error::malformed_body);
 }
 
-TEST_CASE("A weight is 0 or from 0.01 to 1000000", "[wire]") {
+TEST_CASE("a weight is rejected unless it is 0 or between 0.01 and 1000000", "[wire]") {
   const auto outcome_of_weight = [](std::uint64_t thousandths) {
     return outcome_of_record(record(raw_number(5, thousandths)));
   };
@@ -146,16 +148,16 @@ TEST_CASE("A weight is 0 or from 0.01 to 1000000", "[wire]") {
   CHECK(outcome_of_weight(0xffffffff) == decode_error::bad_field);
 }
 
-TEST_CASE("Enumerations hold values that this version knows", "[wire]") {
+TEST_CASE("an unknown enum value is rejected", "[wire]") {
   CHECK(outcome_of_record(record(raw_number(6, 2))) == decode_error::none);
   CHECK(outcome_of_record(record(raw_number(6, 3))) == decode_error::bad_field);
   CHECK(outcome_of_record(record(raw_number(6, 0xffffffff))) == decode_error::bad_field);
-  const auto row = [](std::uint64_t state) {
+  const auto entry = [](std::uint64_t state) {
     return outcome_beside_sender(view_rows_field,
                                  raw_bytes(1, raw_bytes(1, record()) + raw_number(3, state)));
   };
-  CHECK(row(3) == decode_error::none);
-  CHECK(row(4) == decode_error::bad_field);
+  CHECK(entry(3) == decode_error::none);
+  CHECK(entry(4) == decode_error::bad_field);
   const auto update = [](std::uint64_t kind) {
     return outcome_beside_sender(updates_field, raw_number(1, kind) + raw_bytes(3, "n"));
   };
@@ -166,7 +168,7 @@ TEST_CASE("Enumerations hold values that this version knows", "[wire]") {
   CHECK(outcome_beside_sender(refusal_field, raw_number(1, 9)) == decode_error::bad_field);
 }
 
-TEST_CASE("An address has 4 or 16 bytes and a port of 16 bits, wherever it stands", "[wire]") {
+TEST_CASE("an address is rejected unless it has 4 or 16 bytes and a 16-bit port", "[wire]") {
   const auto outcome_of_address = [](const std::string& address) {
     const auto in_record = outcome_of_record(raw_bytes(1, "n") + raw_bytes(4, address));
     CHECK(outcome_beside_sender(ping_request_field, raw_bytes(4, address)) == in_record);
@@ -185,17 +187,17 @@ TEST_CASE("An address has 4 or 16 bytes and a port of 16 bits, wherever it stand
   CHECK(outcome_of_address(raw_bytes(1, of_size(16)) + raw_number(3, 1)) == decode_error::none);
 }
 
-TEST_CASE("A v4-mapped address arrives as the IPv4 address that it is", "[wire]") {
-  codec with("c");
+TEST_CASE("an IPv4-mapped address decodes as an IPv4 address", "[wire]") {
+  codec packet_codec("c");
   swim::packet received;
   const auto mapped = std::string(10, '\0') + "\xff\xff" + "\x0a\x01\x02\x03";
   const auto body = sender + raw_bytes(ping_request_field, raw_bytes(4, raw_bytes(1, mapped)));
-  REQUIRE(with.decode(in_envelope("c", body), received) == decode_error::none);
+  REQUIRE(packet_codec.decode(in_envelope("c", body), received) == decode_error::none);
   CHECK(std::get<swim::ping_request>(received.body).target_address ==
         lifering::endpoint::v4({10, 1, 2, 3}, 0));
 }
 
-TEST_CASE("An update names its member", "[wire]") {
+TEST_CASE("an alive update must carry a record, and any other update must carry a name", "[wire]") {
   const auto outcome_of_update = [](const std::string& content) {
     return outcome_beside_sender(updates_field, content);
   };
@@ -211,7 +213,7 @@ TEST_CASE("An update names its member", "[wire]") {
         decode_error::over_limit);
 }
 
-TEST_CASE("Targets, details and payloads are limited", "[wire]") {
+TEST_CASE("an oversized ping target, rejection detail or payload is rejected", "[wire]") {
   CHECK(outcome_beside_sender(ping_field, raw_bytes(2, of_size(256))) == decode_error::over_limit);
   CHECK(outcome_beside_sender(ping_request_field, raw_bytes(2, of_size(256)) +
                                                       raw_bytes(4, raw_bytes(1, of_size(4)))) ==
@@ -230,21 +232,22 @@ TEST_CASE("Targets, details and payloads are limited", "[wire]") {
         decode_error::bad_field);
 }
 
-TEST_CASE("The items of a packet are limited in number", "[wire]") {
+TEST_CASE("a packet with more than max_items items is rejected", "[wire]") {
   const auto update = raw_bytes(updates_field, raw_number(1, 1) + raw_bytes(3, "n"));
   const auto broadcast = raw_bytes(broadcasts_field, raw_bytes(1, "n"));
-  const auto row = raw_bytes(1, raw_bytes(1, record()));
+  const auto entry = raw_bytes(1, raw_bytes(1, record()));
   std::string body = sender + broadcast;
   for (std::size_t i = 2; i < wire::max_items; ++i)
     body += update;
   CHECK(outcome(body + update) == decode_error::none);
-  CHECK(outcome(body + raw_bytes(view_rows_field, row)) == decode_error::none);
+  CHECK(outcome(body + raw_bytes(view_rows_field, entry)) == decode_error::none);
   CHECK(outcome(body + update + broadcast) == decode_error::over_limit);
-  CHECK(outcome(body + raw_bytes(view_rows_field, row + row)) == decode_error::over_limit);
+  CHECK(outcome(body + raw_bytes(view_rows_field, entry + entry)) == decode_error::over_limit);
 }
 
-TEST_CASE("A view is cut into a power of two of buckets: at most 128, or 32768 in a summary",
-          "[wire]") {
+TEST_CASE(
+    "a bucket count must be a power of two, at most 128 in a comparison and 32768 in a summary",
+    "[wire]") {
   const auto expected = [](std::size_t count, std::size_t max) {
     const bool is_good = count != 0 && (count & (count - 1)) == 0 && count <= max;
     return is_good ? decode_error::none : decode_error::bad_field;
@@ -258,7 +261,7 @@ TEST_CASE("A view is cut into a power of two of buckets: at most 128, or 32768 i
   }
 }
 
-TEST_CASE("A summary lists buckets that there are, and a digest for each name", "[wire]") {
+TEST_CASE("a view summary must list valid buckets, and one digest for each name", "[wire]") {
   const auto outcome_of_summary = [](const std::string& buckets, std::size_t names,
                                      std::size_t digests) {
     return outcome_beside_sender(view_summary_field, raw_number(1, 4) + raw_bytes(2, buckets) +
@@ -273,14 +276,14 @@ TEST_CASE("A summary lists buckets that there are, and a digest for each name", 
   CHECK(outcome_of_summary("", 8'193, 8'193) == decode_error::over_limit);
 }
 
-TEST_CASE("What a delta wants is limited in number, and its rows are items", "[wire]") {
-  const auto row = raw_bytes(1, raw_bytes(1, record()));
-  CHECK(outcome_beside_sender(view_delta_field, row + raw_bytes(2, of_size(8 * 8'192))) ==
+TEST_CASE("a view delta is rejected if it requests or contains too many entries", "[wire]") {
+  const auto entry = raw_bytes(1, raw_bytes(1, record()));
+  CHECK(outcome_beside_sender(view_delta_field, entry + raw_bytes(2, of_size(8 * 8'192))) ==
         decode_error::none);
   CHECK(outcome_beside_sender(view_delta_field, raw_bytes(2, of_size(8 * 8'193))) ==
         decode_error::over_limit);
   std::string many;
   for (std::size_t i = 0; i <= wire::max_items; ++i)
-    many += row;
+    many += entry;
   CHECK(outcome_beside_sender(view_delta_field, many) == decode_error::over_limit);
 }

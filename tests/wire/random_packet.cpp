@@ -18,14 +18,14 @@ class maker {
   maker(base::rng& random, extent size) : random_(random), size_(size) {}
 
   swim::packet packet() {
-    swim::packet made;
-    made.from = sender();
-    made.body = body();
+    swim::packet result;
+    result.from = sender();
+    result.body = body();
     const std::uint64_t most = size_ == extent::small ? 4 : 40;
     for (auto left = random_.below(most); left != 0; --left)
-      made.updates.push_back(update());
-    if (random_.chance(1, 4)) made.broadcasts.push_back(broadcast());
-    return made;
+      result.updates.push_back(update());
+    if (random_.chance(1, 4)) result.broadcasts.push_back(broadcast());
+    return result;
   }
 
  private:
@@ -60,66 +60,67 @@ class maker {
     std::size_t size = random_.below(std::min<std::size_t>(limit, 30) + 1);
     if (size_ == extent::hostile && random_.chance(1, 8)) size = limit;
     if (size_ == extent::hostile && random_.chance(1, 8)) size = random_.below(limit + 1);
-    std::string made;
-    if (random_.chance(1, 3)) made = hostile[random_.below(hostile.size())].substr(0, limit);
-    while (made.size() < size)
-      made.push_back(static_cast<char>(random_.next()));
-    return made;
+    std::string result;
+    if (random_.chance(1, 3)) result = hostile[random_.below(hostile.size())].substr(0, limit);
+    while (result.size() < size)
+      result.push_back(static_cast<char>(random_.next()));
+    return result;
   }
 
   std::string name() {
-    std::string made = text(swim::max_name);
-    return made.empty() ? "n" : made;
+    std::string result = text(swim::max_name);
+    return result.empty() ? "n" : result;
   }
 
   endpoint address() {
-    endpoint made;
+    endpoint result;
     if (random_.chance(1, 2)) {
-      made = endpoint::v4({10, 0, 0, static_cast<std::uint8_t>(random_.next())}, 0);
+      result = endpoint::v4({10, 0, 0, static_cast<std::uint8_t>(random_.next())}, 0);
     } else {
-      for (auto& byte : made.bytes)
+      for (auto& byte : result.bytes)
         byte = static_cast<std::uint8_t>(random_.next());
-      if (!made.is_v4()) made.scope = number32();
+      if (!result.is_v4()) result.scope = number32();
     }
-    made.port = static_cast<std::uint16_t>(number());
-    return made;
+    result.port = static_cast<std::uint16_t>(number());
+    return result;
   }
 
   /// Fields that this version doesn't know: numbers from 10 upwards, of every wire type.
   std::string unknown_fields() {
-    std::string made;
-    if (random_.chance(2, 3)) return made;
-    made += "\x50\x07";                        // 10: the varint 7.
-    made += "\x5a\x03"s + "new";               // 11: three bytes.
-    made += "\x61"s + std::string(8, '\x11');  // 12: a fixed64.
-    made += "\x6d"s + std::string(4, '\x22');  // 13: a fixed32.
+    std::string result;
+    if (random_.chance(2, 3)) return result;
+    result += "\x50\x07";                        // 10: the varint 7.
+    result += "\x5a\x03"s + "new";               // 11: three bytes.
+    result += "\x61"s + std::string(8, '\x11');  // 12: a fixed64.
+    result += "\x6d"s + std::string(4, '\x22');  // 13: a fixed32.
     if (size_ == extent::hostile && random_.chance(1, 3)) {
-      const std::size_t size = swim::max_unknown_fields - made.size() - 3;
-      made += '\x72';  // 14: as many bytes as are allowed.
-      made += static_cast<char>((size & 127) | 128);
-      made += static_cast<char>(size >> 7);
-      made += std::string(size, 'u');
+      const std::size_t size = swim::max_unknown_fields - result.size() - 3;
+      result += '\x72';  // 14: as many bytes as are allowed.
+      result += static_cast<char>((size & 127) | 128);
+      result += static_cast<char>(size >> 7);
+      result += std::string(size, 'u');
     }
-    return made;
+    return result;
   }
 
   swim::record_ptr record() {
-    swim::record_fields made;
-    made.name = name();
-    made.epoch = number();
-    made.incarnation = number();
-    made.address = address();
-    made.weight =
+    swim::record_fields result;
+    result.name = name();
+    result.epoch = number();
+    result.incarnation = number();
+    result.address = address();
+    result.weight =
         weight::from_thousandths(random_.chance(1, 4) ? 0 : 10 + random_.below(99'991)).value();
-    made.phase = static_cast<member_phase>(random_.below(3));
-    made.zone = text(swim::max_zone);
-    made.service = text(swim::max_service);
-    if (random_.chance(1, 3)) made.services = {{"http", text(200)}, {"rpc" + text(40), text(200)}};
-    made.metadata = text(size_ == extent::small ? 64 : swim::max_metadata);
-    if (random_.chance(1, 4)) made.broadcasts = number();
-    if (random_.chance(1, 2)) made.version = text(swim::max_version);
-    made.unknown_fields = unknown_fields();
-    return swim::make_record(made);
+    result.phase = static_cast<member_phase>(random_.below(3));
+    result.zone = text(swim::max_zone);
+    result.service = text(swim::max_service);
+    if (random_.chance(1, 3))
+      result.services = {{"http", text(200)}, {"rpc" + text(40), text(200)}};
+    result.metadata = text(size_ == extent::small ? 64 : swim::max_metadata);
+    if (random_.chance(1, 4)) result.broadcasts = number();
+    if (random_.chance(1, 2)) result.version = text(swim::max_version);
+    result.unknown_fields = unknown_fields();
+    return swim::make_record(result);
   }
 
   swim::sender sender() {
@@ -143,10 +144,10 @@ class maker {
       case 5:
         return swim::sync_reply{number(), number()};
       case 6:
-        return view_rows();
+        return view_entries();
       case 7:
-        return swim::refusal{static_cast<swim::refusal_reason>(random_.below(9)),
-                             text(swim::max_name), number()};
+        return swim::rejection{static_cast<swim::rejection_reason>(random_.below(9)),
+                               text(swim::max_name), number()};
       case 8:
         return swim::user_message{number(), text(size_ == extent::small ? 100 : 70'000)};
       case 9:
@@ -154,7 +155,7 @@ class maker {
       case 10:
         return view_summary();
       case 11:
-        return swim::view_delta{rows(), numbers(random_.below(100))};
+        return swim::view_delta{entries(), numbers(random_.below(100))};
       case 12:
         return swim::broadcast_pull{name(), number(), number(), number()};
       case 13:
@@ -172,58 +173,59 @@ class maker {
     }
   }
 
-  std::vector<swim::view_row> rows() {
-    std::vector<swim::view_row> made;
+  std::vector<swim::view_entry> entries() {
+    std::vector<swim::view_entry> result;
     for (auto left = random_.below(size_ == extent::small ? 5 : 60); left != 0; --left) {
-      made.push_back({record(), number(), static_cast<member_state>(random_.below(4)), number32()});
-      made.back().is_forced = made.back().state == member_state::left && random_.chance(1, 2);
+      result.push_back(
+          {record(), number(), static_cast<member_state>(random_.below(4)), number32()});
+      result.back().is_forced = result.back().state == member_state::left && random_.chance(1, 2);
     }
-    return made;
+    return result;
   }
 
-  swim::view_rows view_rows() { return {rows(), random_.chance(1, 2)}; }
+  swim::view_entries view_entries() { return {entries(), random_.chance(1, 2)}; }
 
   std::vector<std::uint64_t> numbers(std::size_t count) {
-    std::vector<std::uint64_t> made(count);
-    for (auto& each : made)
+    std::vector<std::uint64_t> result(count);
+    for (auto& each : result)
       each = number();
-    return made;
+    return result;
   }
 
   swim::view_summary view_summary() {
-    swim::view_summary made;
-    made.bucket_count = std::uint32_t{1} << random_.below(16);
-    const std::uint32_t stride = std::max(1u, made.bucket_count / 128);
-    for (std::uint32_t bucket = 0; bucket < made.bucket_count; bucket += stride) {
-      if (random_.chance(1, 3)) made.buckets.push_back(bucket);
+    swim::view_summary result;
+    result.bucket_count = std::uint32_t{1} << random_.below(16);
+    const std::uint32_t stride = std::max(1u, result.bucket_count / 128);
+    for (std::uint32_t bucket = 0; bucket < result.bucket_count; bucket += stride) {
+      if (random_.chance(1, 3)) result.buckets.push_back(bucket);
     }
-    made.names = numbers(random_.below(size_ == extent::small ? 5 : 2'000));
-    made.digests = numbers(made.names.size());
-    return made;
+    result.names = numbers(random_.below(size_ == extent::small ? 5 : 2'000));
+    result.digests = numbers(result.names.size());
+    return result;
   }
 
   swim::update update() {
-    swim::update made;
-    made.kind = static_cast<swim::update_kind>(random_.below(4));
-    if (made.kind == swim::update_kind::alive) {
-      made.subject = record();
-      made.incarnation = made.subject->incarnation;
-      return made;
+    swim::update result;
+    result.kind = static_cast<swim::update_kind>(random_.below(4));
+    if (result.kind == swim::update_kind::alive) {
+      result.record = record();
+      result.incarnation = result.record->incarnation;
+      return result;
     }
     if (random_.chance(1, 2)) {
-      made.subject = record();
+      result.record = record();
     } else {
-      made.name = name();
-      made.epoch = number();
+      result.name = name();
+      result.epoch = number();
     }
-    made.incarnation = number();
-    made.accuser = text(swim::max_name);
-    made.accuser_epoch = number();
-    made.refused = random_.chance(1, 2);
-    made.unreachable = random_.chance(1, 2);
-    made.accuser_count = number32();
-    made.is_forced = made.kind == swim::update_kind::left && random_.chance(1, 2);
-    return made;
+    result.incarnation = number();
+    result.accuser = text(swim::max_name);
+    result.accuser_epoch = number();
+    result.port_closed = random_.chance(1, 2);
+    result.unreachable = random_.chance(1, 2);
+    result.accuser_count = number32();
+    result.is_forced = result.kind == swim::update_kind::left && random_.chance(1, 2);
+    return result;
   }
 
   swim::broadcast broadcast() {
@@ -242,10 +244,10 @@ swim::packet random_packet(base::rng& random, extent size) {
 
 swim::packet as_received(swim::packet sent) {
   for (auto& update : sent.updates) {
-    if (update.kind == swim::update_kind::alive || !update.subject) continue;
-    update.name = update.subject->name();
-    update.epoch = update.subject->epoch;
-    update.subject.reset();
+    if (update.kind == swim::update_kind::alive || !update.record) continue;
+    update.name = update.record->name();
+    update.epoch = update.record->epoch;
+    update.record.reset();
   }
   return sent;
 }

@@ -15,8 +15,8 @@ enum class extent : std::uint8_t {
 
 swim::packet random_packet(base::rng& random, extent size);
 
-/// What decoding makes of an encoded packet: updates other than alive name their subject, and do
-/// not carry its record.
+/// The expected result of decoding an encoded packet: updates other than alive carry their member's
+/// name instead of its record.
 swim::packet as_received(swim::packet sent);
 
 }  // namespace lifering::wire::testing

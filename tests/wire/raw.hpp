@@ -1,5 +1,5 @@
-// Bodies written field by field, as a peer might that keeps no limit, and the envelope around them.
-// Independent of the generated code, so that field numbers are checked too.
+// Bodies written field by field, as by a peer that ignores the limits, and the envelope around
+// them. Independent of the generated code, so that field numbers are checked too.
 #pragma once
 
 #include <cstdint>

@@ -39,7 +39,8 @@ class plain_window {
 
 }  // namespace
 
-TEST_CASE("The window agrees with a model that stores whole numbers", "[wire][encryption]") {
+TEST_CASE("the replay window matches a reference model that stores full packet numbers",
+          "[wire][encryption]") {
   for (std::uint64_t seed = 0; seed < 20; ++seed) {
     rng random(seed);
     replay_window window;
@@ -57,7 +58,7 @@ TEST_CASE("The window agrees with a model that stores whole numbers", "[wire][en
   }
 }
 
-TEST_CASE("A packet that 15 later ones have overtaken is taken, once, and no later",
+TEST_CASE("a packet that is reordered behind 15 later packets is accepted once, but not behind 16",
           "[wire][encryption]") {
   for (const std::uint64_t later : {replay_window::max_recent - 1, replay_window::max_recent}) {
     replay_window window;
@@ -70,7 +71,7 @@ TEST_CASE("A packet that 15 later ones have overtaken is taken, once, and no lat
   }
 }
 
-TEST_CASE("The last number there is can be used, once", "[wire][encryption]") {
+TEST_CASE("the maximum packet number is accepted once", "[wire][encryption]") {
   replay_window window;
   CHECK(window.accept(1));
   CHECK(window.accept(UINT64_MAX));
@@ -80,8 +81,7 @@ TEST_CASE("The last number there is can be used, once", "[wire][encryption]") {
   CHECK_FALSE(window.accept(UINT64_MAX - replay_window::width));
 }
 
-TEST_CASE("Senders don't share their numbers, whether of one name or of two",
-          "[wire][encryption]") {
+TEST_CASE("each sender name and epoch has a separate replay window", "[wire][encryption]") {
   replay_guard guard(10);
   CHECK(guard.accept("a", 1, 5));
   CHECK(guard.accept("a", 2, 5));
@@ -92,12 +92,12 @@ TEST_CASE("Senders don't share their numbers, whether of one name or of two",
   CHECK(guard.size() == 3);
 }
 
-TEST_CASE("The sender that was heard longest ago is forgotten first", "[wire][encryption]") {
+TEST_CASE("the least recently heard sender is evicted first", "[wire][encryption]") {
   replay_guard guard(3);
   guard.accept("a", 1, 1);
   guard.accept("b", 1, 1);
   guard.accept("c", 1, 1);
-  CHECK_FALSE(guard.accept("a", 1, 1));  // Heard, though to no avail.
+  CHECK_FALSE(guard.accept("a", 1, 1));  // Dropped, but it counts as recent use.
   CHECK(guard.accept("d", 1, 1));        // Evicts b.
   CHECK(guard.size() == 3);
   CHECK_FALSE(guard.accept("a", 1, 1));
@@ -105,7 +105,7 @@ TEST_CASE("The sender that was heard longest ago is forgotten first", "[wire][en
   CHECK(guard.accept("b", 1, 1));
 }
 
-TEST_CASE("Unverified senders evict no verified one", "[wire][encryption]") {
+TEST_CASE("unverified senders never evict a verified sender", "[wire][encryption]") {
   replay_guard guard(3);
   guard.mark_verified("a", 1, 10);
   guard.mark_verified("b", 1, 10);
@@ -126,7 +126,7 @@ TEST_CASE("Unverified senders evict no verified one", "[wire][encryption]") {
   CHECK(guard.is_verified("c", 1));
 }
 
-TEST_CASE("A voucher verifies a sender from its number on, and makes no verified one forgotten",
+TEST_CASE("a voucher verifies a sender's later packets, and never evicts a verified sender",
           "[wire][encryption]") {
   replay_guard guard(3);
   CHECK(guard.last_verified("a", 1) == 0);
@@ -136,7 +136,7 @@ TEST_CASE("A voucher verifies a sender from its number on, and makes no verified
   CHECK(guard.is_verified("a", 1));
   CHECK(guard.last_verified("a", 1) == 20);
   CHECK_FALSE(guard.accept("a", 1, 15));
-  guard.vouch("a", 1, 1000);  // It is verified by now, and its next packet must be heard.
+  guard.vouch("a", 1, 1000);  // It is verified by now, and its next packet must be accepted.
   CHECK(guard.accept("a", 1, 21));
 
   guard.vouch("b", 1, 5);
@@ -151,7 +151,8 @@ TEST_CASE("A voucher verifies a sender from its number on, and makes no verified
   CHECK_FALSE(guard.is_verified("e", 1));
 }
 
-TEST_CASE("A flood of senders takes no more room than its limit", "[wire][encryption]") {
+TEST_CASE("a flood of senders does not grow the replay guard beyond its limit",
+          "[wire][encryption]") {
   replay_guard guard(100);
   for (std::uint64_t i = 0; i < 10'000; ++i) {
     REQUIRE(guard.accept("sender " + std::to_string(i), i, 1));
@@ -159,7 +160,7 @@ TEST_CASE("A flood of senders takes no more room than its limit", "[wire][encryp
   }
 }
 
-TEST_CASE("A window that begins after a number takes what is above it, once",
+TEST_CASE("after begin_after(n), only numbers above n are accepted, once each",
           "[wire][encryption]") {
   for (const std::uint64_t begin :
        {1ULL, 63ULL, 64ULL, 65ULL, 127ULL, 4'095ULL, 4'096ULL, 100'000ULL}) {
@@ -175,12 +176,12 @@ TEST_CASE("A window that begins after a number takes what is above it, once",
   }
 }
 
-TEST_CASE("A window that begins after an old number keeps what is beyond it",
+TEST_CASE("begin_after() with an old number does not move the replay window back",
           "[wire][encryption]") {
   replay_window window;
   REQUIRE(window.accept(200));
   window.begin_after(150);
-  CHECK_FALSE(window.accept(151));  // Rather one too many than one twice.
+  CHECK_FALSE(window.accept(151));  // Dropping a valid packet is safer than accepting a replay.
   CHECK_FALSE(window.accept(200));
   CHECK(window.accept(201));
 }

@@ -28,236 +28,246 @@ namespace {
 using bytes = std::vector<std::uint8_t>;
 
 swim::record_ptr record_of(const std::string& name) {
-  swim::record_fields made;
-  made.name = name;
-  made.epoch = 1;
-  made.incarnation = 1;
-  made.address = endpoint::v4({10, 0, 0, 1}, 7946);
-  return swim::make_record(made);
+  swim::record_fields result;
+  result.name = name;
+  result.epoch = 1;
+  result.incarnation = 1;
+  result.address = endpoint::v4({10, 0, 0, 1}, 7946);
+  return swim::make_record(result);
 }
 
 swim::update alive(const std::string& name) {
-  swim::update made;
-  made.subject = record_of(name);
-  made.incarnation = 1;
-  return made;
+  swim::update result;
+  result.record = record_of(name);
+  result.incarnation = 1;
+  return result;
 }
 
-/// One sender of a member, with the key that all have.
+/// One process of a member. All processes have the same key.
 struct node {
   std::string name;
-  codec with;
+  codec packet_codec;
 
-  explicit node(std::string called, encryption_mode mode = encryption_mode::require)
-      : name(std::move(called)), with("cluster", test_keyring(mode, {1})) {}
+  explicit node(std::string node_name, encryption_mode mode = encryption_mode::require)
+      : name(std::move(node_name)), packet_codec("cluster", test_keyring(mode, {1})) {}
 
-  swim::packet says(swim::body content = {}) const {
-    swim::packet made;
-    made.from.name = name;
-    made.from.epoch = 1;
-    made.body = std::move(content);
-    return made;
+  swim::packet make_packet(swim::body content = {}) const {
+    swim::packet result;
+    result.from.name = name;
+    result.from.epoch = 1;
+    result.body = std::move(content);
+    return result;
   }
 
-  bytes sends(const swim::packet& what) {
+  bytes encode(const swim::packet& content) {
     bytes out;
-    with.encode(what, out);
+    packet_codec.encode(content, out);
     return out;
   }
 
-  bytes speaks() { return sends(says(swim::ack{1})); }
+  bytes encode_ack() { return encode(make_packet(swim::ack{1})); }
 
-  decode_error takes(const bytes& datagram) {
+  decode_error receive(const bytes& datagram) {
     swim::packet received;
-    return with.decode(datagram, received);
+    return packet_codec.decode(datagram, received);
   }
 
   /// Decodes a packet, marks its sender as verified and accepts its vouchers.
-  void believes(const bytes& datagram) {
+  void receive_and_verify(const bytes& datagram) {
     swim::packet received;
-    REQUIRE(with.decode(datagram, received) == decode_error::none);
-    believes(received);
+    REQUIRE(packet_codec.decode(datagram, received) == decode_error::none);
+    verify(received);
   }
 
-  void believes_frame(const bytes& frame) {
+  void receive_frame_and_verify(const bytes& frame) {
     swim::packet received;
-    REQUIRE(with.decode_frame(frame, received) == decode_error::none);
-    believes(received);
+    REQUIRE(packet_codec.decode_frame(frame, received) == decode_error::none);
+    verify(received);
   }
 
-  bool has_verified(const std::string& subject) const { return with.is_verified(subject, 1); }
+  bool has_verified(const std::string& member_name) const {
+    return packet_codec.is_verified(member_name, 1);
+  }
 
  private:
-  void believes(const swim::packet& received) {
-    with.mark_verified(received.from);
-    with.accept_vouchers(received);
+  void verify(const swim::packet& received) {
+    packet_codec.mark_verified(received.from);
+    packet_codec.accept_vouchers(received);
   }
 };
 
 /// The sender that is vouched for, the member that vouches, and the receiver.
-struct scene {
-  node instance{"sender"};
-  node teller{"teller"};
-  node listener{"listener"};
+struct three_nodes {
+  node sender{"sender"};
+  node relay{"relay"};
+  node receiver{"receiver"};
 };
 
 /// One packet of each kind that can carry a member's record.
-std::vector<swim::packet> packets_about(const std::string& subject, const node& teller,
+std::vector<swim::packet> packets_about(const std::string& member_name, const node& relay,
                                         member_state state) {
-  const swim::view_row row{record_of(subject), 1, state};
-  swim::packet gossip = teller.says(swim::ping{1, "listener", 1});
-  gossip.updates.push_back(alive(subject));
-  return {gossip, teller.says(swim::view_rows{{row}, true}),
-          teller.says(swim::view_delta{{row}, {}})};
+  const swim::view_entry entry{record_of(member_name), 1, state};
+  swim::packet gossip = relay.make_packet(swim::ping{1, "receiver", 1});
+  gossip.updates.push_back(alive(member_name));
+  return {gossip, relay.make_packet(swim::view_entries{{entry}, true}),
+          relay.make_packet(swim::view_delta{{entry}, {}})};
 }
 
 }  // namespace
 
 TEST_CASE(
-    "A member that gossips about a sender vouches for it, up to the last packet that it knows "
-    "of",
+    "a member that gossips about a verified sender vouches for it, from the last packet that it "
+    "saw",
     "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
-    scene all;
-    auto& [instance, teller, listener] = all;
+    three_nodes all;
+    auto& [sender, relay, receiver] = all;
     std::vector<bytes> sent;
     for (int i = 0; i < 10; ++i)
-      sent.push_back(instance.speaks());
-    teller.believes(sent[4]);
-    const auto gossip = packets_about("sender", teller, member_state::suspect)[kind];
-    listener.believes(teller.sends(gossip));
-    CHECK(listener.has_verified("sender"));
+      sent.push_back(sender.encode_ack());
+    relay.receive_and_verify(sent[4]);
+    const auto gossip = packets_about("sender", relay, member_state::suspect)[kind];
+    receiver.receive_and_verify(relay.encode(gossip));
+    CHECK(receiver.has_verified("sender"));
     for (const std::size_t old : {0U, 3U, 4U})
-      CHECK(listener.takes(sent[old]) == decode_error::repeated);
+      CHECK(receiver.receive(sent[old]) == decode_error::repeated);
     for (const std::size_t later : {5U, 9U, 8U}) {
-      CHECK(listener.takes(sent[later]) == decode_error::none);
-      CHECK(listener.with.last_receipt().verified);
+      CHECK(receiver.receive(sent[later]) == decode_error::none);
+      CHECK(receiver.packet_codec.last_receipt().verified);
     }
 
     // The receiver vouches in turn, with the latest number that it has seen.
     node further("further");
-    further.believes(listener.sends(packets_about("sender", listener, member_state::alive)[kind]));
+    further.receive_and_verify(
+        receiver.encode(packets_about("sender", receiver, member_state::alive)[kind]));
     CHECK(further.has_verified("sender"));
-    CHECK(further.takes(sent[9]) == decode_error::repeated);
-    CHECK(further.takes(instance.speaks()) == decode_error::none);
+    CHECK(further.receive(sent[9]) == decode_error::repeated);
+    CHECK(further.receive(sender.encode_ack()) == decode_error::none);
   }
 }
 
-TEST_CASE("Nobody vouches for a sender that isn't verified to it, nor for one that is gone",
+TEST_CASE("a member does not vouch for a sender that is unverified, failed or has left",
           "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
-    scene all;
-    auto& [instance, teller, listener] = all;
-    REQUIRE(teller.takes(instance.speaks()) == decode_error::none);  // Heard, and no more.
-    listener.believes(teller.sends(packets_about("sender", teller, member_state::alive)[kind]));
-    CHECK_FALSE(listener.has_verified("sender"));
-    // Nor is a voucher of an earlier packet taken for one of this sender.
+    three_nodes all;
+    auto& [sender, relay, receiver] = all;
+    REQUIRE(relay.receive(sender.encode_ack()) ==
+            decode_error::none);  // Received, but not verified.
+    receiver.receive_and_verify(
+        relay.encode(packets_about("sender", relay, member_state::alive)[kind]));
+    CHECK_FALSE(receiver.has_verified("sender"));
+    // A voucher from an earlier packet does not apply to this sender.
     node other("other");
-    teller.believes(other.speaks());
-    listener.believes(teller.sends(packets_about("other", teller, member_state::alive)[kind]));
-    REQUIRE(listener.has_verified("other"));
-    listener.believes(teller.sends(packets_about("sender", teller, member_state::alive)[kind]));
-    CHECK_FALSE(listener.has_verified("sender"));
-    teller.believes(instance.speaks());
+    relay.receive_and_verify(other.encode_ack());
+    receiver.receive_and_verify(
+        relay.encode(packets_about("other", relay, member_state::alive)[kind]));
+    REQUIRE(receiver.has_verified("other"));
+    receiver.receive_and_verify(
+        relay.encode(packets_about("sender", relay, member_state::alive)[kind]));
+    CHECK_FALSE(receiver.has_verified("sender"));
+    relay.receive_and_verify(sender.encode_ack());
     if (kind == 0) continue;  // Failed and left updates have no record.
-    node ignorant("teller");
+    node without_vouchers("relay");
     for (const auto state : {member_state::failed, member_state::left}) {
-      const auto gossip = packets_about("sender", teller, state)[kind];
-      CHECK(teller.sends(gossip).size() == ignorant.sends(gossip).size());
-      wire::replay_guard guard(1);  // Nor would it be believed.
+      const auto gossip = packets_about("sender", relay, state)[kind];
+      CHECK(relay.encode(gossip).size() == without_vouchers.encode(gossip).size());
+      wire::replay_guard guard(1);  // A receiver would also ignore such a voucher.
       wire::accept_vouchers(gossip, std::vector<std::uint64_t>{1}, guard);
       CHECK_FALSE(guard.is_verified("sender", 1));
     }
   }
 }
 
-TEST_CASE("Vouchers from unverified senders and in unencrypted packets are ignored",
+TEST_CASE("vouchers from unverified senders and in unencrypted packets are ignored",
           "[wire][encryption]") {
-  scene all;
-  auto& [instance, teller, listener] = all;
-  teller.believes(instance.speaks());
-  const auto gossip = packets_about("sender", teller, member_state::alive).front();
-  REQUIRE(listener.takes(teller.sends(gossip)) == decode_error::none);
-  CHECK_FALSE(listener.has_verified("sender"));
+  three_nodes all;
+  auto& [sender, relay, receiver] = all;
+  relay.receive_and_verify(sender.encode_ack());
+  const auto gossip = packets_about("sender", relay, member_state::alive).front();
+  REQUIRE(receiver.receive(relay.encode(gossip)) == decode_error::none);
+  CHECK_FALSE(receiver.has_verified("sender"));
 
   node plain("plain", encryption_mode::off);
-  plain.believes(instance.speaks());
-  const auto in_clear = plain.sends(packets_about("sender", plain, member_state::alive).front());
+  plain.receive_and_verify(sender.encode_ack());
+  const auto in_clear = plain.encode(packets_about("sender", plain, member_state::alive).front());
   node open("open", encryption_mode::accept);
-  CHECK(open.takes(in_clear) == decode_error::none);
-  node ignorant("plain", encryption_mode::off);
-  CHECK(in_clear == ignorant.sends(packets_about("sender", ignorant, member_state::alive).front()));
+  CHECK(open.receive(in_clear) == decode_error::none);
+  node without_vouchers("plain", encryption_mode::off);
+  CHECK(in_clear == without_vouchers.encode(
+                        packets_about("sender", without_vouchers, member_state::alive).front()));
   CHECK_FALSE(open.has_verified("sender"));
 }
 
-TEST_CASE("A voucher for another epoch of the name is worth nothing to this one",
+TEST_CASE("a voucher for one epoch does not verify another epoch of the same name",
           "[wire][encryption]") {
-  scene all;
-  auto& [instance, teller, listener] = all;
-  teller.believes(instance.speaks());
-  listener.believes(teller.sends(packets_about("sender", teller, member_state::alive).front()));
-  swim::packet next = instance.says(swim::ack{1});
+  three_nodes all;
+  auto& [sender, relay, receiver] = all;
+  relay.receive_and_verify(sender.encode_ack());
+  receiver.receive_and_verify(
+      relay.encode(packets_about("sender", relay, member_state::alive).front()));
+  swim::packet next = sender.make_packet(swim::ack{1});
   next.from.epoch = 2;
-  CHECK(listener.takes(instance.sends(next)) == decode_error::none);
-  CHECK_FALSE(listener.with.last_receipt().verified);
+  CHECK(receiver.receive(sender.encode(next)) == decode_error::none);
+  CHECK_FALSE(receiver.packet_codec.last_receipt().verified);
 }
 
-TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
+TEST_CASE("a datagram carries as many vouchers as fit, and a frame carries all of them",
           "[wire][encryption]") {
-  const std::size_t spoken = GENERATE(std::size_t{1}, std::size_t{300});  // One or two bytes each.
+  const std::size_t packets_sent =
+      GENERATE(std::size_t{1}, std::size_t{300});  // One or two bytes each.
   constexpr std::size_t count = 200;
-  node teller("teller");
-  swim::packet view = teller.says();
-  swim::view_rows rows;
+  node relay("relay");
+  swim::packet view = relay.make_packet();
+  swim::view_entries body;
   for (std::size_t i = 0; i < count; ++i) {
     const auto name = "sender-" + std::to_string(i);
-    node instance(name);
+    node sender(name);
     bytes last;
-    for (std::size_t k = 0; k < spoken; ++k)
-      last = instance.speaks();
-    // Every tenth is unknown to the teller.
-    if (i % 10 != 3) teller.believes(last);
-    rows.rows.push_back({record_of(name), 1, member_state::alive});
+    for (std::size_t k = 0; k < packets_sent; ++k)
+      last = sender.encode_ack();
+    // Every tenth is unknown to the relay.
+    if (i % 10 != 3) relay.receive_and_verify(last);
+    body.entries.push_back({record_of(name), 1, member_state::alive});
   }
-  view.body = std::move(rows);
+  view.body = std::move(body);
 
-  const auto datagram = teller.sends(view);
-  CHECK(datagram.size() <= teller.with.overhead() + swim::size_bound(view));
-  node ignorant("teller");
-  CHECK(datagram.size() <= ignorant.sends(view).size() + wire::max_vouchers_size);
+  const auto datagram = relay.encode(view);
+  CHECK(datagram.size() <= relay.packet_codec.overhead() + swim::size_bound(view));
+  node without_vouchers("relay");
+  CHECK(datagram.size() <= without_vouchers.encode(view).size() + wire::max_vouchers_size);
   node few("few");
-  few.believes(datagram);
+  few.receive_and_verify(datagram);
   bytes frame;
-  teller.with.encode_frame(view, frame);
+  relay.packet_codec.encode_frame(view, frame);
   node all("all");
-  all.believes_frame(frame);
+  all.receive_frame_and_verify(frame);
   std::size_t by_datagram = 0;
   for (std::size_t i = 0; i < count; ++i) {
     const auto name = "sender-" + std::to_string(i);
     CHECK(all.has_verified(name) == (i % 10 != 3));
     by_datagram += few.has_verified(name) ? 1U : 0U;
   }
-  const std::size_t numbers = (wire::max_vouchers_size - 5) / (spoken == 1 ? 1 : 2);
+  const std::size_t numbers = (wire::max_vouchers_size - 5) / (packets_sent == 1 ? 1 : 2);
   CHECK(by_datagram <= numbers);
   CHECK(by_datagram >= numbers * 8 / 10);
 }
 
-TEST_CASE("Vouchers verify the senders of present records, whatever else they may be",
+TEST_CASE("arbitrary voucher numbers verify only the senders of present records",
           "[wire][encryption]") {
-  swim::update doubted = alive("doubted");
-  doubted.kind = swim::update_kind::suspect;
-  swim::packet told;
-  told.updates = {doubted, alive("first")};
-  told.body = swim::view_rows{{{record_of("gone"), 1, member_state::failed},
-                               {record_of("unheard"), 1, member_state::alive},
-                               {record_of("last"), 1, member_state::alive}},
-                              true};
+  swim::update suspected = alive("doubted");
+  suspected.kind = swim::update_kind::suspect;
+  swim::packet gossip;
+  gossip.updates = {suspected, alive("first")};
+  gossip.body = swim::view_entries{{{record_of("gone"), 1, member_state::failed},
+                                    {record_of("unheard"), 1, member_state::alive},
+                                    {record_of("last"), 1, member_state::alive}},
+                                   true};
   const auto largest = ~std::uint64_t{0};
   const std::vector<std::uint64_t> numbers{5, 6, 0, largest, 7, largest};
   wire::replay_guard guard(8);
-  wire::accept_vouchers(told, numbers, guard);
+  wire::accept_vouchers(gossip, numbers, guard);
   CHECK(guard.size() == 2);
   CHECK(guard.last_verified("first", 1) == 5);
   CHECK(guard.last_verified("last", 1) == largest);

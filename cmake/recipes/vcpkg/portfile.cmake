@@ -1,7 +1,7 @@
 # lifering for vcpkg, as an overlay port. It builds the tree that this file is in.
 get_filename_component(SOURCE_PATH "${CMAKE_CURRENT_LIST_DIR}/../../.." ABSOLUTE)
 
-vcpkg_check_features(OUT_FEATURE_OPTIONS parts FEATURES
+vcpkg_check_features(OUT_FEATURE_OPTIONS feature_options FEATURES
   cache LIFERING_CACHE
   compat LIFERING_COMPAT
   control LIFERING_CONTROL
@@ -13,7 +13,7 @@ vcpkg_check_features(OUT_FEATURE_OPTIONS parts FEATURES
   tenants LIFERING_TENANTS)
 
 vcpkg_cmake_configure(SOURCE_PATH "${SOURCE_PATH}"
-  OPTIONS ${parts} -DLIFERING_BUILD_PROGRAMS=OFF -DLIFERING_BUILD_EXAMPLES=OFF)
+  OPTIONS ${feature_options} -DLIFERING_BUILD_PROGRAMS=OFF -DLIFERING_BUILD_EXAMPLES=OFF)
 vcpkg_cmake_install()
 vcpkg_cmake_config_fixup(CONFIG_PATH lib/cmake/lifering)
 vcpkg_fixup_pkgconfig()

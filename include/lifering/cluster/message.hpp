@@ -17,7 +17,7 @@ namespace lifering {
 /// Which function of `messenger` sent a message.
 enum class message_kind : std::uint8_t {
   direct,     ///< send(): one datagram to one member. It may be lost, or arrive twice.
-  reliable,   ///< send_reliably(): the sender is told whether it arrived.
+  reliable,   ///< send_reliably(): the sender learns whether it arrived.
   broadcast,  ///< broadcast(): gossiped to all members. It arrives once.
 };
 
@@ -70,8 +70,8 @@ struct query_result {
 
 LIFERING_API std::string_view to_string(message_kind kind) noexcept;
 LIFERING_API std::string to_string(const message& received);
-LIFERING_API std::string to_string(const question& asked);
-LIFERING_API std::string to_string(const incoming_query& asked);
+LIFERING_API std::string to_string(const question& req);
+LIFERING_API std::string to_string(const incoming_query& query);
 LIFERING_API std::string to_string(const query_result& replies);
 
 }  // namespace lifering

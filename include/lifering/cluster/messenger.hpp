@@ -67,10 +67,10 @@ class LIFERING_API messenger {
   /// whole cluster.
   ///
   /// Errors: busy if 128 queries are in progress.
-  result<query_result> query(question asked,
+  result<query_result> query(question req,
                              std::chrono::milliseconds timeout = default_timeout) const;
-  pending_call query(question asked, callback<result<query_result>> done) const;
-  pending_call query(question asked, std::chrono::milliseconds timeout,
+  pending_call query(question req, callback<result<query_result>> done) const;
+  pending_call query(question req, std::chrono::milliseconds timeout,
                      callback<result<query_result>> done) const;
 
  private:

@@ -83,7 +83,7 @@ struct ring_agreement {
   bool all_agree() const noexcept { return !peers.empty() && agreeing == peers.size(); }
 };
 
-LIFERING_API std::string to_string(const metric& row);
+LIFERING_API std::string to_string(const metric& sample);
 LIFERING_API std::string to_string(const peer_status& peer);
 LIFERING_API std::string to_string(const ring_agreement& agreement);
 

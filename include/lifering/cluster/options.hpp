@@ -253,7 +253,7 @@ struct LIFERING_API options {
 
   /// Whether the member owns keys before it has joined a peer. If true, a member that can't reach
   /// its seeds at startup owns all keys. If false, the member stays `joining` until it has joined a
-  /// cluster or has founded (*bootstrapped*) a new one. Setting this to false does not protect
+  /// cluster or has created (*bootstrapped*) a new one. Setting this to false does not protect
   /// against a partition that occurs after the member has joined.
   ///
   /// A member bootstraps a new cluster if it is its own only seed: the seeds must resolve only to
@@ -262,10 +262,10 @@ struct LIFERING_API options {
   /// A misconfigured seed that has never served counts as no seed.
   bool serve_alone = true;
 
-  /// How many members must gather before a new cluster starts to serve, as in Consul. The member
-  /// stays `joining` until this many members are present, or until it joins a cluster that is
-  /// already serving. The count includes this member, and excludes members with a weight of 0. If
-  /// this option is set, it replaces the bootstrap rule of `serve_alone`. A cluster that later
+  /// How many members must be present before a new cluster starts to serve, as in Consul. The
+  /// member stays `joining` until this many members are present, or until it joins a cluster that
+  /// is already serving. The count includes this member, and excludes members with a weight of 0.
+  /// If this option is set, it replaces the bootstrap rule of `serve_alone`. A cluster that later
   /// shrinks below this size keeps serving, but `lifering status` reports it as unhealthy.
   ///
   /// Set the same value on all members. To prevent two separate clusters from bootstrapping, choose

@@ -5,7 +5,7 @@
 
 namespace lifering::detail {
 
-/// What member::version says of this build.
+/// The value of member::version for this build.
 LIFERING_API const char* build_version() noexcept;
 
 }  // namespace lifering::detail

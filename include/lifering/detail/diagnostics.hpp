@@ -63,7 +63,7 @@ struct inspection {
   // What the process reports about itself, if it has responded.
   std::string name{};           ///< Its member's name.
   std::uint64_t epoch = 0;      ///< See member::epoch.
-  endpoint advertised{};        ///< The address at which it tells peers to reach it.
+  endpoint advertised{};        ///< The address that it advertises to its peers.
   std::uint64_t members = 0;    ///< How many alive or suspected members it knows.
   bool same_placement = false;  ///< Whether its `options::placement` equals this member's.
   /// The last seed that it failed to join, and why. Only a response over TCP carries this text.
@@ -75,7 +75,7 @@ struct inspection {
 /// forge.
 struct rejection {
   /// `wrong_version`, `wrong_cluster`, `wrong_key` or `wrong_transport` for unreadable packets;
-  /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
+  /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a rejected join.
   std::error_code reason;
   endpoint address;  ///< Its advertised or source address. The port is 0 if it is unknown.
   std::chrono::steady_clock::time_point time;  ///< When it last tried.

@@ -26,11 +26,11 @@ class callback_thread;
 
 /// The condition of a component that keeps data on this member, such as a cache_node.
 struct component_report {
-  /// Whether the component can answer requests.
+  /// Whether the component can serve requests.
   bool available = true;
 
   /// The member's phase for which the component has finished moving its data. For example,
-  /// `draining` means that all data has been handed over. Empty while data is still moving.
+  /// `draining` means that all data has been handed off. Empty while data is still moving.
   std::optional<member_phase> settled_in{};
 
   /// The members for which a move of data is waiting.
@@ -39,9 +39,9 @@ struct component_report {
   /// A few words for `lifering status`, such as "12 active keys, 3 shards moving".
   std::string summary{};
 
-  /// Set to an error if the component has given up handing over some of its data. cluster::leave()
-  /// returns that error.
-  result<> handed_over{};
+  /// Set to an error if the component has given up the handoff of some of its data.
+  /// cluster::leave() returns that error.
+  result<> handoff_result{};
 
   /// The component works in a reduced way, as `summary` explains. That makes the member unhealthy,
   /// but delays neither readiness nor a drain.
@@ -69,7 +69,7 @@ struct held_key {
   bool is_stuck = false;            ///< One of its handlers is running past its deadline.
 };
 
-/// The keys that one component holds on this member; see part::list_keys().
+/// The keys that one component holds on this member; see component::list_keys().
 struct held_keys {
   std::string service;           ///< The component's name.
   std::size_t total = 0;         ///< How many keys it holds.
@@ -85,12 +85,12 @@ LIFERING_API std::string to_string(const component_report& report);
 
 /// The base class of a component; see extension::attach(). Its functions are called under no lock,
 /// on any thread, also concurrently.
-class LIFERING_API part {
+class LIFERING_API component {
  public:
-  virtual ~part() = default;
+  virtual ~component() = default;
 
   /// Called when the member begins to leave. The member waits up to `timeout` for the component to
-  /// hand its data over, and still accepts an extension::report() made at that deadline. Called
+  /// hand off its data, and still accepts an extension::report() made at that deadline. Called
   /// again only if a later leave() shortens the wait. Must not block or throw.
   virtual void on_leave(std::chrono::milliseconds /*timeout*/) {}
 
@@ -119,7 +119,8 @@ class LIFERING_API extension {
 
   /// Whether a component, such as the cache, may start up alone if it finds no peer that runs the
   /// same component. That is so when `options::serve_alone` and `options::bootstrap_expect` allow
-  /// this member to own keys, the join has ended, and each seed has answered, refused or timed out.
+  /// this member to own keys, the join has ended, and each seed has responded, has a closed port,
+  /// or has timed out.
   ///
   /// Call it before you read members(). It is false before start(), after stop() and during a later
   /// join. No event reports a change, so poll it.
@@ -128,14 +129,14 @@ class LIFERING_API extension {
   /// Why nobody should follow this member's ring, such as "isolated". Empty if it can be trusted.
   std::string reason_to_distrust_ring() const;
 
-  /// What this member says about its own health.
+  /// This member's report on its own health.
   member_condition condition() const;
 
   /// Whether `options::warm_up` is still raising this member's weight.
   bool warming_up() const noexcept;
 
   /// The name of the ring that the balancer and the control server use. It is the service ring that
-  /// at least half of the key-taking members ask for (see `default_ring_service`), or else "" for
+  /// at least half of the key-taking members vote for (see `default_ring_service`), or else "" for
   /// the cluster ring. Linear in the number of members.
   std::string default_ring() const;
 
@@ -143,9 +144,9 @@ class LIFERING_API extension {
   /// lib/base/threads/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
-  /// After a new ring is published, further membership changes are collected for this time, so that
+  /// After a new ring is published, further membership changes are coalesced for this time, so that
   /// they cause only one rebuild.
-  static constexpr std::chrono::milliseconds ring_gather() noexcept {
+  static constexpr std::chrono::milliseconds ring_coalescing_time() noexcept {
     return std::chrono::milliseconds(300);
   }
 
@@ -160,9 +161,9 @@ class LIFERING_API extension {
   /// than `protocol.missing_time`.
   std::vector<member> missing() const;
 
-  /// Asks the process at an address who it is, over UDP and TCP, to reveal a firewall or a
-  /// differing setting. Takes at most 14 probe timeouts. Throws invalid_address.
-  /// The future doesn't depend on the thread of the callbacks, which the application may block.
+  /// Queries the process at an address for its identity, over UDP and TCP, to reveal a firewall or
+  /// a differing setting. Takes at most 14 probe timeouts. Throws invalid_address. The future
+  /// doesn't depend on the thread of the callbacks, which the application may block.
   std::future<result<inspection>> inspect(const endpoint& address) const;
   pending_call inspect(const endpoint& address, callback<result<inspection>> done) const;
 
@@ -176,7 +177,7 @@ class LIFERING_API extension {
   std::vector<endpoint> failing_seeds() const;
 
   /// Like messenger::query(), but doesn't wait, and ignores the replies.
-  void notify(question asked, std::chrono::milliseconds timeout) const;
+  void notify(question req, std::chrono::milliseconds timeout) const;
 
   /// Waits until all peers have confirmed this member's own changes. Unlike
   /// cluster::await_agreement(), it doesn't need equal rings, so it succeeds even while other
@@ -186,23 +187,23 @@ class LIFERING_API extension {
   // Components.
 
   /// Registers a component. If it calls report(), component_reports() lists it under `name`.
-  void attach(part& added, std::string name = {}) const;
+  void attach(component& added, std::string name = {}) const;
 
-  /// Makes an attached component answer the queries of a topic, in place of the application's
+  /// Makes an attached component handle the queries of a topic, in place of the application's
   /// listeners. It is for the operator's commands, which are needed most when the application
-  /// hangs. So each call of `answer` has a thread to itself, and may block for a bounded time.
-  void on_operator_query(const part& component, std::string topic,
-                         std::function<void(const incoming_query&)> answer) const;
+  /// hangs. So each call of `handler` has a dedicated thread, and may block for a bounded time.
+  void on_operator_query(const component& target, std::string topic,
+                         std::function<void(const incoming_query&)> handler) const;
 
   /// Withdraws a component and its report, if it is attached, and waits until its functions have
   /// returned on other threads.
-  void detach(const part& removed) const;
+  void detach(const component& removed) const;
 
   /// Sets a component's current condition, or withdraws it if `condition` is empty. Doesn't wait.
   /// The member is ready only while all components are available. cluster::leave(), and
   /// cluster::await_agreement() during a drain, wait until the available ones have finished
   /// rebalancing.
-  void report(const part& component, std::optional<component_report> condition) const;
+  void report(const component& target, std::optional<component_report> condition) const;
 
   /// The current reports, by the component's name.
   std::map<std::string, component_report> component_reports() const;
@@ -228,7 +229,7 @@ class LIFERING_API extension {
   result<> claim(std::string_view ring, std::vector<std::uint32_t> segments,
                  bool claims_only = false) const;
 
-  /// Asks that a service ring be cut into 2^`bits` segments; see ring_claims::segment_bits.
+  /// Requests that a service ring be divided into 2^`bits` segments; see ring_claims::segment_bits.
   result<> set_segment_bits(std::string_view ring, unsigned bits) const;
 
  private:

@@ -20,7 +20,7 @@ class completion {
   virtual ~completion() = default;
 
   /// Called once, from any thread, possibly before the function that starts the operation has
-  /// returned. It only hands the result over and never calls the application, so the caller may
+  /// returned. It only passes the result on, and never calls the application, so the caller may
   /// hold a lock.
   virtual void complete(Result ended) = 0;
 
@@ -44,13 +44,13 @@ class cancelable {
   virtual void cancel() = 0;
 };
 
-/// The application's function, kept until the answer comes. Unlike std::function, this can hold a
-/// function that is not copyable.
+/// The application's function, kept until the result is available. Unlike std::function, this can
+/// hold a function that is not copyable.
 template <class Result>
 class kept_function {
  public:
   virtual ~kept_function() = default;
-  virtual void operator()(Result&& answer) = 0;
+  virtual void operator()(Result&& outcome) = 0;
 };
 
 // The next three functions erase the type of the function that a `callback` refers to. `Function`
@@ -67,8 +67,8 @@ void* address_of(Function& function) noexcept {
 
 /// Calls the type-erased `function` where it is, without copying it.
 template <class Function, class Result>
-void call_borrowed(void* function, Result&& answer) {
-  (*reinterpret_cast<std::remove_reference_t<Function>*>(function))(std::move(answer));
+void call_borrowed(void* function, Result&& outcome) {
+  (*reinterpret_cast<std::remove_reference_t<Function>*>(function))(std::move(outcome));
 }
 
 /// Moves or copies the type-erased `function` to the heap, so that it can be called later.
@@ -76,7 +76,7 @@ template <class Function, class Result>
 std::unique_ptr<kept_function<Result>> keep_borrowed(void* function) {
   struct kept final : kept_function<Result> {
     explicit kept(Function&& source) : stored(std::forward<Function>(source)) {}
-    void operator()(Result&& answer) override { stored(std::move(answer)); }
+    void operator()(Result&& outcome) override { stored(std::move(outcome)); }
     std::decay_t<Function> stored;
   };
   return std::make_unique<kept>(

@@ -29,7 +29,7 @@ class LIFERING_API ownership_extension {
              std::shared_ptr<async_detail::completion<result<entry>>> done) const;
 
  private:
-  std::shared_ptr<ownership_detail::shell> shell_;
+  std::shared_ptr<ownership_detail::ownership_driver> driver_;
 };
 
 }  // namespace lifering

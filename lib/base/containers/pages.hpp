@@ -12,7 +12,7 @@ namespace lifering::base {
 
 /// When the system allocates physical memory for the array.
 enum class page_allocation {
-  /// All pages are allocated at once. Use this for an array that will be filled completely: it
+  /// All pages are allocated up front. Use this for an array that will be filled completely: it
   /// avoids page faults, which can interrupt every core that runs a thread of the process.
   eager,
   /// Each page is allocated when it is first touched. Use this if most of the array stays unused.

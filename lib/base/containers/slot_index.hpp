@@ -14,7 +14,8 @@ namespace lifering::base {
 /// A hash table with open addressing and linear probing, at most seven eighths full. A bucket holds
 /// only a slot and 8 bits of the element's hash, so the index takes 5 to 9 bytes per element, where
 /// std::unordered_map takes 40. Because it doesn't store keys, the caller passes functions:
-/// `matches(slot)` says whether that element is the one sought, and `hash_of(slot)` gives its hash.
+/// `matches(slot)` returns whether that element is the one sought, and `hash_of(slot)` gives its
+/// hash.
 ///
 /// Not thread-safe.
 class slot_index {

@@ -21,8 +21,8 @@ class fork_detector {
   pid_t creator_pid_ = ::getpid();
 };
 
-/// Keeps an object alive for ever, because its destructor would hang in a forked child. The object
-/// stays reachable from a global, so that leak checkers do not report it.
+/// Keeps an object alive permanently, because its destructor would hang in a forked child. The
+/// object stays reachable from a global, so that leak checkers do not report it.
 inline void leak_on_purpose(std::shared_ptr<void> object) {
   /// A node of the linked list of all objects that were leaked on purpose.
   struct leaked {

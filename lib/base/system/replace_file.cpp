@@ -27,9 +27,9 @@ bool is_mount_point([[maybe_unused]] const char* path) {
 }
 
 /// Makes a rename survive a power cut. Errors are ignored: the file has been replaced by now.
-void sync_folder_of(const std::string& path) try {
-  const auto folder = path.substr(0, path.rfind('/') + 1) + '.';
-  ::fsync(descriptor(::open(folder.c_str(), O_RDONLY | O_CLOEXEC)).get());
+void sync_directory_of(const std::string& path) try {
+  const auto directory = path.substr(0, path.rfind('/') + 1) + '.';
+  ::fsync(descriptor(::open(directory.c_str(), O_RDONLY | O_CLOEXEC)).get());
 } catch (const std::system_error&) {
 }
 
@@ -61,7 +61,7 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
     checked(::fsync(file.get()));
     if (mode == replacement::real) {
       checked(std::rename(temporary.c_str(), path.c_str()));
-      sync_folder_of(path);
+      sync_directory_of(path);
       return {};
     }
   } catch (const std::system_error& failed) {
@@ -102,7 +102,7 @@ std::error_code rewrite_file(const std::string& path, std::string_view content, 
   struct stat original = {};
   if (::lstat(path.c_str(), &original) != 0) return {errno, std::generic_category()};
   if (S_ISLNK(original.st_mode)) return make_error_code(std::errc::too_many_symbolic_link_levels);
-  // Refuse a file that belongs to another user than us or root. The new file gets the same owner,
+  // Reject a file that belongs to another user than us or root. The new file gets the same owner,
   // so a user who had planted the file could read what we write.
   if (original.st_uid != ::geteuid() && original.st_uid != 0)
     return make_error_code(std::errc::operation_not_permitted);

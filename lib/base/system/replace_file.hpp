@@ -2,7 +2,8 @@
 // closed on exec.
 //
 // A file is replaced so that a crash leaves either its old content or the new one. The content goes
-// into a new file with a random name in the same folder, which is synced to disk and then renamed.
+// into a new file with a random name in the same directory, which is synced to disk and then
+// renamed.
 #pragma once
 
 #include <cstddef>

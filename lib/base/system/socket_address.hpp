@@ -95,7 +95,7 @@ struct resolved_host {
 /// AF_UNSPEC. It may block for minutes, and can't be canceled.
 inline resolved_host resolve_host(const std::string& host, std::uint16_t port, int family) {
   addrinfo hints{};
-  // Ask only for the address family that we can use. Some networks drop DNS queries for the other
+  // Query only the address family that we can use. Some networks drop DNS queries for the other
   // family, and we would wait for their timeout.
   hints.ai_family = family;
   hints.ai_flags = AI_CANONNAME | (family == AF_UNSPEC ? AI_ADDRCONFIG : 0);

@@ -53,7 +53,7 @@ class callback_thread {
   void post(std::function<void()> task) {
     const unique_lock lock(queue_->mutex_);
     queue_->tasks_.push_back(
-        {is_this_thread() ? queue_->running_ticket_ : ++queue_->last_ticket_, std::move(task)});
+        {is_this_thread() ? queue_->running_sequence_ : ++queue_->last_sequence_, std::move(task)});
     queue_->has_task_.notify_one();
   }
 
@@ -65,17 +65,17 @@ class callback_thread {
   /// For how long the current task has been running. Zero if there is none.
   std::chrono::steady_clock::duration time_in_call() const {
     const unique_lock lock(queue_->mutex_);
-    if (queue_->running_ticket_ == 0) return {};
+    if (queue_->running_sequence_ == 0) return {};
     return std::chrono::steady_clock::now() - queue_->running_since_;
   }
 
   /// Waits until the tasks that were posted so far have ended, and those that they have posted.
-  /// In a task, or in a forked child, it returns at once.
+  /// In a task, or in a forked child, it returns immediately.
   void flush() {
     if (fork_detector_.is_forked_child() || is_this_thread()) return;
     unique_lock lock(queue_->mutex_);
-    const std::uint64_t last = queue_->last_ticket_;
-    while (queue_->has_ticket_up_to(last))
+    const std::uint64_t last = queue_->last_sequence_;
+    while (queue_->has_task_up_to(last))
       queue_->task_ended_.wait(lock);
   }
 
@@ -86,9 +86,9 @@ class callback_thread {
     explicit queue(std::function<void(std::exception_ptr)> on_throw)
         : on_throw_(std::move(on_throw)) {}
 
-    /// Whether a task whose sequence number (ticket) is at most `last` is still queued or running.
-    bool has_ticket_up_to(std::uint64_t last) const LIFERING_REQUIRES(mutex_) {
-      return (running_ticket_ != 0 && running_ticket_ <= last) ||
+    /// Whether a task whose sequence number is at most `last` is still queued or running.
+    bool has_task_up_to(std::uint64_t last) const LIFERING_REQUIRES(mutex_) {
+      return (running_sequence_ != 0 && running_sequence_ <= last) ||
              std::ranges::any_of(tasks_, [last](const auto& each) { return each.first <= last; });
     }
 
@@ -99,7 +99,7 @@ class callback_thread {
         while (tasks_.empty() && !is_closed_)
           has_task_.wait(lock);
         if (tasks_.empty()) return;
-        running_ticket_ = tasks_.front().first;
+        running_sequence_ = tasks_.front().first;
         running_since_ = std::chrono::steady_clock::now();
         std::function<void()> task = std::move(tasks_.front().second);
         tasks_.pop_front();
@@ -110,7 +110,7 @@ class callback_thread {
           on_throw_(std::current_exception());
         }
         lock.lock();
-        running_ticket_ = 0;
+        running_sequence_ = 0;
         task_ended_.notify_all();
       }
     }
@@ -121,14 +121,14 @@ class callback_thread {
     /// Notified whenever a task has ended; flush() waits for it.
     std::condition_variable task_ended_;
     std::atomic<std::thread::id> thread_id_{};
-    /// The queued tasks, each with a sequence number (its "ticket"). flush() waits for all tasks up
-    /// to the latest ticket. A task that is posted by another task gets that task's ticket, so
-    /// flush() waits for it too.
+    /// The queued tasks, each with a sequence number. flush() waits for all tasks up to the latest
+    /// number. A task that is posted by another task gets that task's number, so flush() waits for
+    /// it too.
     std::deque<std::pair<std::uint64_t, std::function<void()>>> tasks_ LIFERING_GUARDED_BY(mutex_);
-    /// The sequence number (ticket) of the latest task that another thread has posted.
-    std::uint64_t last_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
-    /// The sequence number (ticket) of the running task, or 0 if none is running.
-    std::uint64_t running_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
+    /// The sequence number of the latest task that another thread has posted.
+    std::uint64_t last_sequence_ LIFERING_GUARDED_BY(mutex_) = 0;
+    /// The sequence number of the running task, or 0 if none is running.
+    std::uint64_t running_sequence_ LIFERING_GUARDED_BY(mutex_) = 0;
     std::chrono::steady_clock::time_point running_since_ LIFERING_GUARDED_BY(mutex_);
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };

@@ -19,7 +19,7 @@
 
 namespace lifering::base {
 
-/// Runs each task at once, on an idle thread or on a new one, so a task that hangs never delays
+/// Runs each task immediately, on an idle thread or on a new one, so a task that hangs never delays
 /// another. By default the pool has no size limit, and the caller must limit its tasks. Idle
 /// threads end after a while, but one always remains. The threads have the signal mask of the
 /// thread that constructed the pool. Thread-safe.

@@ -11,7 +11,7 @@ namespace lifering {
 namespace cache_detail {
 namespace {
 
-/// Converts a loader's answer into the value, errc::not_found, or std::errc::value_too_large.
+/// Converts a loader's result into the value, errc::not_found, or std::errc::value_too_large.
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
   if (value->size() <= max_cached_size) return {{}, *std::move(value)};
@@ -22,94 +22,95 @@ result<std::string> outcome_of(std::optional<std::string> value) {
 
 /// Lets get() run as a get_many() of one key, by passing the only result on to get()'s completion.
 struct single_result final : async_detail::completion<cache::results> {
-  explicit single_result(cache_shell::completion_ptr<result<std::string>> given)
+  explicit single_result(cache_driver::completion_ptr<result<std::string>> given)
       : next(std::move(given)) {}
   void complete(cache::results ended) override { next->complete(std::move(ended.front())); }
   void on_cancel(std::function<void()> cancel) override { next->on_cancel(std::move(cancel)); }
 
-  const cache_shell::completion_ptr<result<std::string>> next;
+  const cache_driver::completion_ptr<result<std::string>> next;
 };
 
 // The next two functions return a function that starts the fetch. It holds a reference to `keys`,
 // so it must be called while `keys` still exists.
 
-async_detail::request<result<std::string>> get_request(cache_shell& shell, local_lookup& keys,
+async_detail::request<result<std::string>> get_request(cache_driver& driver, local_lookup& keys,
                                                        std::optional<milliseconds> timeout) {
-  return [&shell, &keys, timeout](auto done) {
-    shell.fetch_missing(std::move(keys), timeout, std::make_shared<single_result>(std::move(done)));
+  return [&driver, &keys, timeout](auto done) {
+    driver.fetch_missing(std::move(keys), timeout,
+                         std::make_shared<single_result>(std::move(done)));
   };
 }
 
-async_detail::request<cache::results> get_many_request(cache_shell& shell, local_lookup& keys,
+async_detail::request<cache::results> get_many_request(cache_driver& driver, local_lookup& keys,
                                                        std::optional<milliseconds> timeout) {
-  return [&shell, &keys, timeout](const auto& done) {
-    shell.fetch_missing(std::move(keys), timeout, done);
+  return [&driver, &keys, timeout](const auto& done) {
+    driver.fetch_missing(std::move(keys), timeout, done);
   };
 }
 
-local_lookup look_up_all(cache_shell& shell, const std::vector<std::string>& keys) {
+local_lookup look_up_all(cache_driver& driver, const std::vector<std::string>& keys) {
   local_lookup found;
   found.values.reserve(keys.size());
   for (const std::string& key : keys) {
     result<std::string> value;
-    shell.try_hit(key, value) ? found.values.push_back(std::move(value))
-                              : shell.look_up_key(key, found);
+    driver.try_hit(key, value) ? found.values.push_back(std::move(value))
+                               : driver.look_up_key(key, found);
   }
   return found;
 }
 
-/// Makes an asynchronous request that fails at once with `reason`.
-async_detail::request<result<>> refusal(result<> reason) {
+/// Makes an asynchronous request that fails immediately with `reason`.
+async_detail::request<result<>> failed_request(result<> reason) {
   return [reason = std::move(reason)](const auto& done) { done->complete(reason); };
 }
 
 /// Makes an asynchronous request that writes or erases entries at their owners.
-async_detail::request<result<>> change_request(cache_shell& shell, shard_request request) {
-  return [&shell, request = std::move(request)](auto done) mutable {
-    shell.submit_change(std::move(request), std::move(done));
+async_detail::request<result<>> change_request(cache_driver& driver, shard_request request) {
+  return [&driver, request = std::move(request)](auto done) mutable {
+    driver.submit_change(std::move(request), std::move(done));
   };
 }
 
-async_detail::request<result<>> set_request(cache_shell& shell, std::string_view key,
+async_detail::request<result<>> set_request(cache_driver& driver, std::string_view key,
                                             const loaded& value) {
-  if (result<> valid = shell.check_key(key); !valid) return refusal(std::move(valid));
+  if (result<> valid = driver.check_key(key); !valid) return failed_request(std::move(valid));
   const result<std::string> outcome = outcome_of(value.value);
-  if (is_failure(outcome)) return refusal({errc::message_too_large, outcome.message});
-  const record next = record::of(outcome, random_number() | 1, value.expiry, shell.settings());
+  if (is_failure(outcome)) return failed_request({errc::message_too_large, outcome.message});
+  const record next = record::of(outcome, random_number() | 1, value.expiry, driver.settings());
   return change_request(
-      shell,
-      {.kind = operation::write, .key = shell.stored_key(key), .body = cache_store::set(next)});
+      driver,
+      {.kind = operation::write, .key = driver.stored_key(key), .body = cache_store::set(next)});
 }
 
-async_detail::request<result<>> remove_request(cache_shell& shell, std::string_view key) {
-  if (result<> valid = shell.check_key(key); !valid) return refusal(std::move(valid));
-  return change_request(shell, {.kind = operation::clear, .key = shell.stored_key(key)});
+async_detail::request<result<>> remove_request(cache_driver& driver, std::string_view key) {
+  if (result<> valid = driver.check_key(key); !valid) return failed_request(std::move(valid));
+  return change_request(driver, {.kind = operation::clear, .key = driver.stored_key(key)});
 }
 
 /// Implements the overloads of cache::get() that take a callback.
-pending_call get_with_callback(cache_shell& shell, std::string_view key,
+pending_call get_with_callback(cache_driver& driver, std::string_view key,
                                std::optional<milliseconds> timeout,
                                callback<result<std::string>>& done) {
-  const base::callback_thread_ptr& thread = shell.node().callbacks();
-  if (result<std::string> found; shell.try_hit(key, found))
-    return base::answer_now(thread, done, std::move(found));
+  const base::callback_thread_ptr& thread = driver.node().callbacks();
+  if (result<std::string> found; driver.try_hit(key, found))
+    return base::complete_inline(thread, done, std::move(found));
   local_lookup keys;
-  shell.look_up_key(key, keys);
-  if (shell.try_finish_at_once(keys, timeout))
-    return base::answer_now(thread, done, std::move(keys.values.front()));
-  return base::answer_later(thread, done, get_request(shell, keys, timeout));
+  driver.look_up_key(key, keys);
+  if (driver.try_finish_immediately(keys, timeout))
+    return base::complete_inline(thread, done, std::move(keys.values.front()));
+  return base::complete_async(thread, done, get_request(driver, keys, timeout));
 }
 
 /// Implements the overloads of cache::get_many() that take a callback.
-pending_call get_many_with_callback(cache_shell& shell, const std::vector<std::string>& keys,
+pending_call get_many_with_callback(cache_driver& driver, const std::vector<std::string>& keys,
                                     std::optional<milliseconds> timeout,
                                     callback<cache::results>& done) {
-  const base::callback_thread_ptr& thread = shell.node().callbacks();
-  local_lookup found = look_up_all(shell, keys);
-  if (shell.try_finish_at_once(found, timeout))
-    return base::answer_now(thread, done, std::move(found.values));
-  return base::answer_later(thread, done, get_many_request(shell, found, timeout),
-                            cache::results(keys.size(), base::canceled<result<std::string>>()));
+  const base::callback_thread_ptr& thread = driver.node().callbacks();
+  local_lookup found = look_up_all(driver, keys);
+  if (driver.try_finish_immediately(found, timeout))
+    return base::complete_inline(thread, done, std::move(found.values));
+  return base::complete_async(thread, done, get_many_request(driver, found, timeout),
+                              cache::results(keys.size(), base::canceled<result<std::string>>()));
 }
 
 }  // namespace
@@ -121,8 +122,8 @@ const std::string& pending_load::key() const noexcept {
   return state_->key;
 }
 
-void pending_load::finish(loaded answer) const {
-  state_->end(outcome_of(std::move(answer.value)), answer.expiry);
+void pending_load::finish(loaded outcome) const {
+  state_->end(outcome_of(std::move(outcome.value)), outcome.expiry);
 }
 
 void pending_load::fail(std::string message, std::error_code error) const {
@@ -141,22 +142,22 @@ cache_node::~cache_node() {
     return;
   }
   // Stop the node and wait for its pending callbacks first, since they may still use this object.
-  host_->shell.stop();
-  host_->shell.callbacks()->flush();
+  host_->driver.stop();
+  host_->driver.callbacks()->flush();
 }
 
 result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
-  return host_->shell.wait_balanced(timeout);
+  return host_->driver.wait_balanced(timeout);
 }
 
 pending_call cache_node::wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done) {
-  return base::answer_later(host_->shell.callbacks(), done, [&](const auto& call) {
-    host_->shell.when_balanced(timeout, [call](const result<>& ended) { call->complete(ended); });
+  return base::complete_async(host_->driver.callbacks(), done, [&](const auto& call) {
+    host_->driver.when_balanced(timeout, [call](const result<>& ended) { call->complete(ended); });
   });
 }
 
 cache_node_stats cache_node::stats() const {
-  return host_->shell.stats();
+  return host_->driver.stats();
 }
 
 cache::cache(cache_node& shared, const std::string& name, loader load, cache_options settings)
@@ -185,82 +186,82 @@ cache::cache(cache_node& shared, const std::string& name,
   throw_if(settings.validate());
   if (!load)
     throw_if(problem{errc::invalid_option, "invalid loader: expected a non-empty function"});
-  shell_ = std::make_shared<cache_shell>(*shared.host_, name, std::move(load), batches, settings);
+  driver_ = std::make_shared<cache_driver>(*shared.host_, name, std::move(load), batches, settings);
 }
 
 cache::~cache() {
-  shell_->stop();
-  shell_->node().callbacks()->flush();
+  driver_->stop();
+  driver_->node().callbacks()->flush();
 }
 
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
   result<std::string> outcome;
-  if (!shell_->try_hit(key, outcome)) {
+  if (!driver_->try_hit(key, outcome)) {
     local_lookup keys;
-    shell_->look_up_key(key, keys);
-    outcome = shell_->try_finish_at_once(keys, timeout)
+    driver_->look_up_key(key, keys);
+    outcome = driver_->try_finish_immediately(keys, timeout)
                   ? std::move(keys.values.front())
-                  : base::wait_for_result(get_request(*shell_, keys, timeout));
+                  : base::wait_for_result(get_request(*driver_, keys, timeout));
   }
   return outcome;
 }
 
 pending_call cache::get(std::string_view key, callback<result<std::string>> done) {
-  return get_with_callback(*shell_, key, std::nullopt, done);
+  return get_with_callback(*driver_, key, std::nullopt, done);
 }
 
 pending_call cache::get(std::string_view key, std::optional<milliseconds> timeout,
                         callback<result<std::string>> done) {
-  return get_with_callback(*shell_, key, timeout, done);
+  return get_with_callback(*driver_, key, timeout, done);
 }
 
 cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
-  local_lookup found = look_up_all(*shell_, keys);
-  if (shell_->try_finish_at_once(found, timeout)) return std::move(found.values);
-  return base::wait_for_result(get_many_request(*shell_, found, timeout));
+  local_lookup found = look_up_all(*driver_, keys);
+  if (driver_->try_finish_immediately(found, timeout)) return std::move(found.values);
+  return base::wait_for_result(get_many_request(*driver_, found, timeout));
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, callback<results> done) {
-  return get_many_with_callback(*shell_, keys, std::nullopt, done);
+  return get_many_with_callback(*driver_, keys, std::nullopt, done);
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
                              callback<results> done) {
-  return get_many_with_callback(*shell_, keys, timeout, done);
+  return get_many_with_callback(*driver_, keys, timeout, done);
 }
 
 result<> cache::set(std::string_view key, const loaded& value) {
-  return base::wait_for_result(set_request(*shell_, key, value));
+  return base::wait_for_result(set_request(*driver_, key, value));
 }
 
 pending_call cache::set(std::string_view key, const loaded& value, callback<result<>> done) {
-  return base::answer_later(shell_->node().callbacks(), done, set_request(*shell_, key, value));
+  return base::complete_async(driver_->node().callbacks(), done, set_request(*driver_, key, value));
 }
 
 result<> cache::remove(std::string_view key) {
-  return base::wait_for_result(remove_request(*shell_, key));
+  return base::wait_for_result(remove_request(*driver_, key));
 }
 
 pending_call cache::remove(std::string_view key, callback<result<>> done) {
-  return base::answer_later(shell_->node().callbacks(), done, remove_request(*shell_, key));
+  return base::complete_async(driver_->node().callbacks(), done, remove_request(*driver_, key));
 }
 
 result<> cache::clear() {
-  return base::wait_for_result(change_request(*shell_, {.kind = operation::clear}));
+  return base::wait_for_result(change_request(*driver_, {.kind = operation::clear}));
 }
 
 pending_call cache::clear(callback<result<>> done) {
-  return base::answer_later(shell_->node().callbacks(), done,
-                            change_request(*shell_, {.kind = operation::clear}));
+  return base::complete_async(driver_->node().callbacks(), done,
+                              change_request(*driver_, {.kind = operation::clear}));
 }
 
 std::optional<std::string> cache::owner(std::string_view key) const {
-  if (!shell_->check_key(key)) return std::nullopt;
-  return shell_->node().owner(shell_->stored_key(key));
+  if (!driver_->check_key(key)) return std::nullopt;
+  return driver_->node().owner(driver_->stored_key(key));
 }
 
 cache_stats cache::stats() const {
-  return shell_->stats();
+  return driver_->stats();
 }
 
 }  // namespace lifering

@@ -26,19 +26,19 @@ constexpr duration revalidation_time = std::chrono::minutes{10};
 
 /// A get() or get_many() with missing keys. Each missing key counts towards `max_requests` until
 /// the call ends or is canceled.
-struct cache_shell::waiting_call {
+struct cache_driver::waiting_call {
   local_lookup keys;
   completion_ptr<cache::results> done;
   /// How many keys of this call still count towards `max_requests`.
   std::atomic<std::size_t> counted_keys = keys.missing.size();
-  std::size_t unanswered = keys.missing.size();
+  std::size_t outstanding = keys.missing.size();
   single_flight::caller_id first_caller = 0;
 };
 
 cache_host::cache_host(cluster& members, const cache_node_options& given)
     : entries(given.memory, given.shard_bits),
       near_cache(given.memory / 8, given.shard_bits),
-      shell(members, entries, given, entry_source::loader) {}
+      driver(members, entries, given, entry_source::loader) {}
 
 load_state::~load_state() {
   if (!ended)
@@ -50,8 +50,8 @@ void load_state::end(result<std::string> outcome, std::optional<milliseconds> ex
   if (!ended.exchange(true)) cache->on_loaded(queued, std::move(outcome), expiry);
 }
 
-cache_shell::cache_shell(cache_host& host, const std::string& name, load_function loader,
-                         bool batches, const cache_options& given)
+cache_driver::cache_driver(cache_host& host, const std::string& name, load_function loader,
+                           bool batches, const cache_options& given)
     : host_(host),
       prefix_(static_cast<char>(name.size()) + name),
       settings_(given),
@@ -68,7 +68,7 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
   extension(node().member()).attach(*this);
 }
 
-void cache_shell::stop() {
+void cache_driver::stop() {
   if (host_.process.is_forked_child()) return base::leak_on_purpose(shared_from_this());
   extension(node().member()).detach(*this);
   post_and_wait([this] { single_flight_.stop(); });
@@ -87,7 +87,7 @@ void cache_shell::stop() {
   host_.prefixes.erase(prefix_);
 }
 
-bool cache_shell::post(std::function<void()> input) {
+bool cache_driver::post(std::function<void()> input) {
   const base::unique_lock lock(mutex_);
   if (!takes_input_) return false;
   asio::post(node().io(),
@@ -95,7 +95,7 @@ bool cache_shell::post(std::function<void()> input) {
   return true;
 }
 
-void cache_shell::post_and_wait(const std::function<void()>& input) {
+void cache_driver::post_and_wait(const std::function<void()>& input) {
   const auto done = std::make_shared<std::promise<void>>();
   post([&input, done] {
     input();
@@ -104,7 +104,7 @@ void cache_shell::post_and_wait(const std::function<void()>& input) {
   done->get_future().wait();
 }
 
-void cache_shell::feed(const std::function<void()>& input) {
+void cache_driver::feed(const std::function<void()>& input) {
   is_feeding_ = true;
   single_flight_.set_time(host_.entries.time());
   input();
@@ -120,7 +120,7 @@ void cache_shell::feed(const std::function<void()>& input) {
   });
 }
 
-result<> cache_shell::check_key(std::string_view key) const {
+result<> cache_driver::check_key(std::string_view key) const {
   const std::size_t max_size = max_key_size - prefix_.size();
   if (key.empty()) return {errc::empty_key, "key must not be empty"};
   if (key.size() <= max_size) return {};
@@ -131,8 +131,8 @@ result<> cache_shell::check_key(std::string_view key) const {
 // Looks for the key among the entries that this member owns, or else in the near cache. It also
 // enables lock-free reading of the key's shard where that is safe, so that try_hit() works next
 // time.
-std::optional<result<std::string>> cache_shell::find_under_lock(const std::string& key,
-                                                                local_lookup& into) {
+std::optional<result<std::string>> cache_driver::find_under_lock(const std::string& key,
+                                                                 local_lookup& into) {
   if (const auto response = node().try_read(key, cache_store::lookup(0))) {
     const record own = record::decode(*response, {});
     if (own.wants_refresh({})) into.to_refresh.push_back(key);
@@ -145,7 +145,7 @@ std::optional<result<std::string>> cache_shell::find_under_lock(const std::strin
   return copy.to_result();
 }
 
-void cache_shell::look_up_key(std::string_view key, local_lookup& into) {
+void cache_driver::look_up_key(std::string_view key, local_lookup& into) {
   result<std::string>& value = into.values.emplace_back(result<std::string>{check_key(key), {}});
   if (!value) return;
   std::string stored = stored_key(key);
@@ -157,7 +157,7 @@ void cache_shell::look_up_key(std::string_view key, local_lookup& into) {
   }
 }
 
-bool cache_shell::try_finish_at_once(local_lookup& keys, std::optional<milliseconds> timeout) {
+bool cache_driver::try_finish_immediately(local_lookup& keys, std::optional<milliseconds> timeout) {
   if (!keys.missing.empty() && (!timeout || *timeout > milliseconds{0})) return false;
   if (keys.missing.empty() && keys.to_refresh.empty()) return true;
   for (const auto& each : keys.missing)
@@ -169,8 +169,8 @@ bool cache_shell::try_finish_at_once(local_lookup& keys, std::optional<milliseco
   return true;
 }
 
-void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
-                                const completion_ptr<cache::results>& done) {
+void cache_driver::fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
+                                 const completion_ptr<cache::results>& done) {
   const std::size_t limit = node().settings().max_requests;
   const std::size_t room = limit - std::min(limit, host_.callers.fetch_add(keys.missing.size()));
   for (; keys.missing.size() > room; keys.missing.pop_back()) {
@@ -200,10 +200,10 @@ void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> t
   if (done) done->complete(std::move(call->keys.values));
 }
 
-void cache_shell::begin_fetches(const std::shared_ptr<waiting_call>& call, instant began,
-                                instant deadline) {
+void cache_driver::begin_fetches(const std::shared_ptr<waiting_call>& call, instant began,
+                                 instant deadline) {
   if (call->done) {
-    call->first_caller = std::exchange(next_caller_, next_caller_ + call->unanswered);
+    call->first_caller = std::exchange(next_caller_, next_caller_ + call->outstanding);
     waiting_.emplace(call->first_caller, call);
   } else {
     host_.callers -= call->counted_keys;
@@ -216,9 +216,9 @@ void cache_shell::begin_fetches(const std::shared_ptr<waiting_call>& call, insta
     single_flight_.refresh(key, batch);
 }
 
-// Cancels a waiting get() or get_many(). Its keys stop counting towards the limit `max_requests` at
-// once, so that the caller's next call is not refused as one too many.
-void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
+// Cancels a waiting get() or get_many(). Its keys stop counting towards the limit `max_requests`
+// immediately, so that the caller's next call is not rejected as one too many.
+void cache_driver::cancel(const std::shared_ptr<waiting_call>& call) {
   {
     const base::unique_lock lock(mutex_);
     if (takes_input_) host_.callers -= call->counted_keys.exchange(0);
@@ -233,7 +233,7 @@ void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
 // Executes a set(), remove() or clear(). Other members may have short-lived copies of the old
 // value, which expire within `near_time`. We don't invalidate those copies. Instead we wait a
 // little longer than `near_time` before we complete `done`.
-void cache_shell::submit_change(shard_request request, completion_ptr<result<>> done) {
+void cache_driver::submit_change(shard_request request, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
     if (!takes_input_) return done->complete({errc::stopped, "the cache was destroyed"});
@@ -250,37 +250,37 @@ void cache_shell::submit_change(shard_request request, completion_ptr<result<>> 
   request.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(request), then);
 }
 
-void cache_shell::end_change(const completion_ptr<result<>>& done, const result<>& outcome) {
+void cache_driver::end_change(const completion_ptr<result<>>& done, const result<>& outcome) {
   const base::unique_lock lock(mutex_);
   if (changes_.erase(done) != 0) done->complete(outcome);
 }
 
-void cache_shell::on_loaded(const load& ended, result<std::string> outcome,
-                            std::optional<milliseconds> expiry) {
+void cache_driver::on_loaded(const load& ended, result<std::string> outcome,
+                             std::optional<milliseconds> expiry) {
   post([this, ended, outcome = std::move(outcome), expiry]() mutable {
     single_flight_.on_loaded(ended, std::move(outcome), expiry);
   });
 }
 
 template <class Response>
-std::function<void(Response)> cache_shell::as_input(std::function<void(Response)> then) {
+std::function<void(Response)> cache_driver::as_input(std::function<void(Response)> then) {
   return [self = shared_from_this(), then = std::move(then)](Response response) {
     if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
-    // We are still inside a call of single_flight, because the node has refused the request
+    // We are still inside a call of single_flight, because the node has rejected the request
     // immediately. single_flight must not be re-entered, so we post the response.
     asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
   };
 }
 
-void cache_shell::submit(shard_request request, reply then) {
+void cache_driver::submit(shard_request request, reply then) {
   node().submit(std::move(request), as_input(std::move(then)));
 }
 
-void cache_shell::submit_many(read_list reads, multi_reply then) {
+void cache_driver::submit_many(read_list reads, multi_reply then) {
   node().submit_many(std::move(reads), as_input(std::move(then)));
 }
 
-void cache_shell::call_loader(loader_call next) {
+void cache_driver::call_loader(loader_call next) {
   loads_ += next.loads.size();
   std::vector<pending_load> loads;
   for (load& each : next.loads) {
@@ -294,7 +294,7 @@ void cache_shell::call_loader(loader_call next) {
   });
 }
 
-void cache_shell::run_loader(const std::vector<pending_load>& loads) {
+void cache_driver::run_loader(const std::vector<pending_load>& loads) {
   const auto fail_all = [&](const std::string& message, std::error_code error) {
     for (const pending_load& each : loads)
       each.fail(message, error);
@@ -310,14 +310,15 @@ void cache_shell::run_loader(const std::vector<pending_load>& loads) {
   }
 }
 
-void cache_shell::answer(single_flight::caller_id to, result<std::string> outcome, bool is_hit) {
+void cache_driver::complete_get(single_flight::caller_id to, result<std::string> outcome,
+                                bool is_hit) {
   ++(is_hit ? hits_.local() : misses_);
   trim_after_large_values(outcome.value.size());
   const auto found = std::prev(waiting_.upper_bound(to));
   waiting_call& call = *found->second;
   call.keys.values[call.keys.missing[static_cast<std::size_t>(to - call.first_caller)].position] =
       std::move(outcome);
-  if (--call.unanswered != 0) return;
+  if (--call.outstanding != 0) return;
   host_.callers -= call.counted_keys.exchange(0);
   call.done->complete(std::move(call.keys.values));
   waiting_.erase(found);
@@ -326,7 +327,7 @@ void cache_shell::answer(single_flight::caller_id to, result<std::string> outcom
 // Schedules a malloc_trim() after a burst of large values. glibc keeps freed memory in a separate
 // arena for each thread. After such a burst, the arenas together can hold several times the cache's
 // memory limit, until malloc_trim() returns it to the system.
-void cache_shell::trim_after_large_values([[maybe_unused]] std::size_t size) {
+void cache_driver::trim_after_large_values([[maybe_unused]] std::size_t size) {
 #if defined(__GLIBC__)
   if (size < large_value_size || (untrimmed_bytes_ += size) < trim_after_bytes || !trim_timer_)
     return;
@@ -339,21 +340,21 @@ void cache_shell::trim_after_large_values([[maybe_unused]] std::size_t size) {
 #endif
 }
 
-load_id cache_shell::near_version(const std::string& key) {
+load_id cache_driver::near_version(const std::string& key) {
   if (!has_large_near_entry_) return 0;
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near_cache.find_record(shard_of(key), key);
   return copy.value.size() >= min_revalidated_size ? copy.version : 0;
 }
 
-std::optional<result<std::string>> cache_shell::near_value(const std::string& key,
-                                                           load_id version) {
+std::optional<result<std::string>> cache_driver::near_value(const std::string& key,
+                                                            load_id version) {
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near_cache.find_record(shard_of(key), key);
   return copy.version == version ? std::optional(copy.to_result()) : std::nullopt;
 }
 
-void cache_shell::store_near_entry(const std::string& key, const record& copy) {
+void cache_driver::store_near_entry(const std::string& key, const record& copy) {
   const bool is_large = copy.value.size() >= min_revalidated_size;
   has_large_near_entry_ = has_large_near_entry_ || is_large;
   const base::unique_lock lock(host_.mutex);
@@ -361,14 +362,14 @@ void cache_shell::store_near_entry(const std::string& key, const record& copy) {
                               copy.served_until + (is_large ? revalidation_time : duration{}));
 }
 
-cache_stats cache_shell::stats() const {
+cache_stats cache_driver::stats() const {
   cache_stats counted{0, misses_, loads_, load_failures_};
   for (const auto& line : hits_.lines())
     counted.hits += line.value;
   return counted;
 }
 
-void cache_shell::add_metrics(std::vector<metric>& all) {
+void cache_driver::add_metrics(std::vector<metric>& all) {
   const auto add = [&](const char* name, std::uint64_t value, const char* help) {
     all.push_back({name,
                    help,

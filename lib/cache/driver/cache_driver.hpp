@@ -1,5 +1,5 @@
 // The I/O driver of one cache's single_flight. It runs that state machine on the cache node's
-// thread, between the application's threads and the loader's threads. It answers hits itself, and
+// thread, between the application's threads and the loader's threads. It serves hits itself, and
 // decides nothing else.
 //
 // All caches of a cache_node share one store. A stored key is the size of the cache's name in one
@@ -23,9 +23,9 @@
 #include "base/system/fork.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
+#include "cache/driver/node_driver.hpp"
 #include "cache/loading/cache_store.hpp"
 #include "cache/loading/single_flight.hpp"
-#include "cache/driver/node_driver.hpp"
 
 namespace lifering::cache_detail {
 
@@ -49,7 +49,7 @@ struct cache_host {
   std::set<std::string> prefixes LIFERING_GUARDED_BY(mutex);
 
   /// Declared last so that it stops first, since its last responses use the fields above.
-  node_shell shell;
+  node_driver driver;
 };
 
 /// The state that all copies of one pending_load share.
@@ -58,7 +58,7 @@ struct load_state {
   /// Passes the load's outcome to the cache. Only the first call has an effect.
   void end(result<std::string> outcome, std::optional<milliseconds> expiry = {});
 
-  const std::shared_ptr<cache_shell> cache;
+  const std::shared_ptr<cache_driver> cache;
   const load queued;      ///< The load as single_flight has queued it.
   const std::string key;  ///< The user's key, without the cache's name.
   std::atomic<bool> ended = false;
@@ -81,18 +81,18 @@ struct local_lookup {
 /// The implementation of one `cache`. Pending requests and loads hold a shared_ptr to this object,
 /// so it may outlive its cache_host. A load that ends after stop() therefore doesn't touch the
 /// host.
-class cache_shell final : single_flight::effects,
-                          part,
-                          public std::enable_shared_from_this<cache_shell> {
+class cache_driver final : single_flight::effects,
+                           component,
+                           public std::enable_shared_from_this<cache_driver> {
  public:
   using load_function = std::function<void(std::vector<pending_load>)>;
   template <class Result>
   using completion_ptr = std::shared_ptr<async_detail::completion<Result>>;
 
-  cache_shell(cache_host& host, const std::string& name, load_function loader, bool batches,
-              const cache_options& given);
+  cache_driver(cache_host& host, const std::string& name, load_function loader, bool batches,
+               const cache_options& given);
   /// The implementation behind a public `cache` object.
-  static cache_shell& of(const cache& any) { return *any.shell_; }
+  static cache_driver& of(const cache& any) { return *any.driver_; }
 
   /// Fails all waiting calls, and waits for the node's thread and for the loader.
   void stop();
@@ -104,8 +104,8 @@ class cache_shell final : single_flight::effects,
   /// The key under which the shared store holds this cache's `key`.
   std::string stored_key(std::string_view key) const { return std::string(prefix_).append(key); }
 
-  /// Answers from this member's memory without a lock, or returns false. It also returns false for
-  /// an invalid key.
+  /// Serves the key from this member's memory without a lock, or returns false. It also returns
+  /// false for an invalid key.
   bool try_hit(std::string_view key, result<std::string>& outcome) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);
@@ -126,7 +126,7 @@ class cache_shell final : single_flight::effects,
   /// Tries to finish a get() or get_many() without waiting, which works if no key is missing or the
   /// timeout is 0. If so, it starts the background loads and refreshes that the keys need, and
   /// returns true.
-  bool try_finish_at_once(local_lookup& keys, std::optional<milliseconds> timeout);
+  bool try_finish_immediately(local_lookup& keys, std::optional<milliseconds> timeout);
   /// Fetches the missing values, and completes `done` with all values. Without `done`, they are
   /// only loaded.
   void fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
@@ -139,7 +139,7 @@ class cache_shell final : single_flight::effects,
 
   cache_stats stats() const;
   const cache_options& settings() const { return settings_; }
-  node_shell& node() const { return host_.shell; }
+  node_driver& node() const { return host_.driver; }
 
  private:
   struct waiting_call;
@@ -147,7 +147,7 @@ class cache_shell final : single_flight::effects,
   void submit(shard_request request, reply then) override;
   void submit_many(read_list reads, multi_reply then) override;
   void call_loader(loader_call next) override;
-  void answer(single_flight::caller_id to, result<std::string> outcome, bool is_hit) override;
+  void complete_get(single_flight::caller_id to, result<std::string> outcome, bool is_hit) override;
   void count_failed_load() override { ++load_failures_; }
   load_id near_version(const std::string& key) override;
   std::optional<result<std::string>> near_value(const std::string& key, load_id version) override;
@@ -169,7 +169,8 @@ class cache_shell final : single_flight::effects,
   /// runs the handler through feed(), as every call into `single_flight_` must.
   template <class Response>
   std::function<void(Response)> as_input(std::function<void(Response)> then);
-  /// Asks `single_flight_` for each missing key of the call, and for each key that needs a refresh.
+  /// Calls `single_flight_` for each missing key of the call, and for each key that needs a
+  /// refresh.
   void begin_fetches(const std::shared_ptr<waiting_call>& call, instant began, instant deadline);
   void cancel(const std::shared_ptr<waiting_call>& call);
   /// Completes a set(), remove() or clear(), unless stop() has already done so.

@@ -33,17 +33,18 @@ std::span<std::uint8_t> as_bytes(std::span<char> text) {
 }  // namespace
 
 /// One connection with its buffers.
-struct network::link final : net::connection_user, std::enable_shared_from_this<link> {
-  link(network& parent, std::unique_ptr<net::connection> made, std::string peer_address, bool dials)
+struct network::connection final : net::connection_user, std::enable_shared_from_this<connection> {
+  connection(network& parent, std::unique_ptr<net::connection> made, std::string peer_address,
+             bool dials)
       : owner(parent), stream(std::move(made)), address(std::move(peer_address)), dialed(dials) {}
 
   void connected(std::error_code error) override {
     if (closed) return;
     if (net::io::to_standard(error) == std::errc::connection_refused)
-      owner.events_.on_refused(address, began);
+      owner.events_.on_port_closed(address, began);
     if (net::io::to_standard(error) == std::errc::connection_reset) return fail();
     if (error) return owner.close(shared_from_this());
-    deadline = clock_now() + owner.max_silence_;
+    deadline = clock_now() + owner.response_timeout_;
     read();
     write();
   }
@@ -65,12 +66,12 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   }
 
   void fail() {
-    if (!closed && dialed && frames.peer() == 0) owner.events_.on_unanswered(address, began);
+    if (!closed && dialed && frames.peer() == 0) owner.events_.on_handshake_aborted(address, began);
     owner.close(shared_from_this());
   }
 
   void send(const message& outgoing) {
-    answers.on_sent(outgoing);
+    peer_liveness.on_sent(outgoing);
     frames.send(outgoing);
   }
 
@@ -104,7 +105,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   const std::string address;
   const bool dialed;  ///< True if we have dialed, and false if we have accepted.
   framing frames{owner.identity_, dialed};
-  liveness answers;  ///< Tracks whether the peer still confirms our messages.
+  liveness peer_liveness;  ///< Tracks whether the peer still confirms our messages.
   const instant began = clock_now();
   /// The connection is closed unless it is authenticated by then.
   instant deadline = began + (dialed ? net::stream_port::connect_timeout
@@ -124,11 +125,12 @@ network::network(asio::io_context& io, const lifering::options& member, const en
                  const credentials& identity, listener& events)
     : identity_(identity),
       events_(events),
-      max_silence_(std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
+      response_timeout_(
+          std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
       port_(io, member, bind, "cache_node_options::bind or --peers (default: gossip port + 1000)",
             {std::bind_front(&network::on_accepted, this),
              [this](const std::string& warning) {
-               if (!has_left_) events_.on_turned_away(warning);
+               if (!has_left_) events_.on_source_rejected(warning);
              },
              [this](std::error_code error) {
                events_.on_error("failed to accept a connection from another cache node: " +
@@ -138,36 +140,38 @@ network::network(asio::io_context& io, const lifering::options& member, const en
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
   if (has_left_) return;
   const auto is_unproven = [](auto& at) { return !at->dialed && !at->frames.is_authenticated(); };
-  if (std::ranges::count_if(links_, is_unproven) == net::stream_port::max_unauthenticated)
-    close(*std::ranges::find_if(links_, is_unproven));
-  if (links_.size() >= max_connections) return;
-  links_.push_back(std::make_shared<link>(*this, std::move(accepted), from.to_string(), false));
-  links_.back()->read();
+  if (std::ranges::count_if(connections_, is_unproven) == net::stream_port::max_unauthenticated)
+    close(*std::ranges::find_if(connections_, is_unproven));
+  if (connections_.size() >= max_connections) return;
+  connections_.push_back(
+      std::make_shared<connection>(*this, std::move(accepted), from.to_string(), false));
+  connections_.back()->read();
 }
 
 void network::maintain(std::set<std::string> addresses,
                        std::map<node_id, std::uint64_t> commitments) {
   wanted_ = std::move(addresses);
   commitments_ = std::move(commitments);
-  authenticate_waiting_links();
+  authenticate_waiting_connections();
   const instant previous_check = std::exchange(maintained_at_, clock_now());
-  for (const link_ptr& each : all_links())
-    check_link(each, previous_check);
+  for (const connection_ptr& each : all_connections())
+    check_connection(each, previous_check);
   dial_missing_peers();
   flush();
 }
 
-// Closes the connection if it is unwanted or silent, and otherwise does its periodic work. A
+// Closes the connection if it is unwanted or unresponsive, and otherwise does its periodic work. A
 // handshake times out only if its deadline had already passed at the previous check. That gives us
-// time to read an answer that arrived while our own thread was delayed.
-void network::check_link(const link_ptr& each, instant previous_check) {
+// time to read a response that arrived while our own thread was delayed.
+void network::check_connection(const connection_ptr& each, instant previous_check) {
   const auto has_begun = [&](duration interval) {
     return previous_check / interval != maintained_at_ / interval;
   };
   if ((each->dialed && !wanted_.contains(each->address)) || !each->frames.encryption_is_current())
     return close(each);
-  if (each->frames.is_authenticated() ? each->answers.is_silent(maintained_at_, max_silence_)
-                                      : previous_check > each->deadline) {
+  if (each->frames.is_authenticated()
+          ? each->peer_liveness.is_unresponsive(maintained_at_, response_timeout_)
+          : previous_check > each->deadline) {
     if (each->dialed) {
       events_.on_error(
           "the cache node at " + each->address +
@@ -175,7 +179,7 @@ void network::check_link(const link_ptr& each, instant previous_check) {
     }
     return close(each);
   }
-  if (each->answers.is_idle()) each->send(keepalive_message());
+  if (each->peer_liveness.is_idle()) each->send(keepalive_message());
   if (has_begun(liveness::receipt_interval)) each->send_receipt();
   if (has_begun(shrink_interval) && !std::exchange(each->has_sent_large, false)) {
     each->should_shrink = true;
@@ -186,7 +190,7 @@ void network::check_link(const link_ptr& each, instant previous_check) {
 
 void network::dial_missing_peers() {
   std::set<std::string> missing = wanted_;
-  for (const link_ptr& each : links_) {
+  for (const connection_ptr& each : connections_) {
     if (each->dialed) missing.erase(each->address);
   }
   for (const std::string& address : missing) {
@@ -194,12 +198,12 @@ void network::dial_missing_peers() {
     std::error_code ignored;
     auto stream = port_.make_connection(address, ignored);
     if (!stream) continue;
-    links_.push_back(std::make_shared<link>(*this, std::move(stream), address, true));
-    links_.back()->stream->connect(links_.back());
+    connections_.push_back(std::make_shared<connection>(*this, std::move(stream), address, true));
+    connections_.back()->stream->connect(connections_.back());
   }
 }
 
-void network::on_read(const link_ptr& from, std::size_t size) {
+void network::on_read(const connection_ptr& from, std::size_t size) {
   const bool in_handshake = from->frames.peer() == 0;
   if (size >= from->read_size && from->frames.is_authenticated())
     from->read_size = std::min(4 * from->read_size, max_read_size);
@@ -223,11 +227,11 @@ void network::on_read(const link_ptr& from, std::size_t size) {
   if (peer != 0) exchange_receipts(*from);
   if (!received_.empty()) events_.on_messages(peer, received_);
   from->read();
-  if (has_shaken_hands) authenticate_waiting_links();
+  if (has_shaken_hands) authenticate_waiting_connections();
 }
 
 // Decodes the connection's input into `received_`. Closes the connection after an error.
-void network::decode_input(const link_ptr& from) {
+void network::decode_input(const connection_ptr& from) {
   const bool in_handshake = from->frames.peer() == 0;
   received_.clear();
   const std::size_t used = from->frames.consume({from->input.data(), from->filled}, received_);
@@ -244,14 +248,14 @@ void network::decode_input(const link_ptr& from) {
   close(from);
 }
 
-void network::exchange_receipts(link& from) {
+void network::exchange_receipts(connection& from) {
   // Note whether the peer has shown that this connection works. Normally only a receipt (the peer's
   // confirmation of our messages) shows that. But on a connection that the peer has dialed, the
   // receipt may be queued behind much data, so there any received byte counts.
-  if (from.frames.take_receipt() || !from.dialed) from.answers.on_answer();
+  if (from.frames.take_receipt() || !from.dialed) from.peer_liveness.on_response();
   from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
 
-  // maintain() normally sends our receipts, at intervals. In two cases we send one at once:
+  // maintain() normally sends our receipts, at intervals. In two cases we send one immediately:
   // - After a leave, because maintain() is no longer called.
   // - For a heartbeat, because the receipt can then share a packet with TCP's acknowledgement.
   const bool has_heartbeat = std::ranges::any_of(received_, &message::is_heartbeat);
@@ -266,45 +270,46 @@ void network::exchange_receipts(link& from) {
 // Authenticates the peer of an accepted connection, and then resumes reading from it. That needs
 // the hash of the peer's secret (its commitment), which we know from our own connection to the peer
 // or from the group's member list. Until we know it, the connection stays paused.
-void network::authenticate(const link_ptr& waiting) {
+void network::authenticate(const connection_ptr& waiting) {
   const node_id peer = waiting->frames.peer();
-  if (const link_ptr* dialed = find_or_null(outgoing_, peer))
+  if (const connection_ptr* dialed = find_or_null(outgoing_, peer))
     waiting->frames.authenticate((*dialed)->frames.commitment());
   if (const auto* known = find_or_null(commitments_, peer)) waiting->frames.authenticate(*known);
   if (!waiting->frames.is_authenticated()) return;
   // If this peer had dialed us before, that connection is probably dead. A test message makes it
   // fail, so that we close it.
-  if (const link_ptr earlier = std::exchange(incoming_[peer], waiting))
+  if (const connection_ptr earlier = std::exchange(incoming_[peer], waiting))
     earlier->send(keepalive_message());
   on_read(waiting, 0);
 }
 
-void network::authenticate_waiting_links() {
-  for (const link_ptr& each : all_links()) {
+void network::authenticate_waiting_connections() {
+  for (const connection_ptr& each : all_connections()) {
     if (!each->closed && each->frames.peer() != 0 && !each->frames.is_authenticated())
       authenticate(each);
   }
 }
 
 void network::send(node_id to, const message& outgoing) {
-  const auto& links = outgoing.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
-  if (const link_ptr* found = find_or_null(links, to)) (*found)->send(outgoing);
+  const auto& connections =
+      outgoing.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
+  if (const connection_ptr* found = find_or_null(connections, to)) (*found)->send(outgoing);
 }
 
 void network::send_back(node_id to, const message& outgoing) {
-  if (const link_ptr* found = find_or_null(incoming_, to)) (*found)->send(outgoing);
+  if (const connection_ptr* found = find_or_null(incoming_, to)) (*found)->send(outgoing);
 }
 
 void network::flush() {
-  for (const link_ptr& each : links_) {
+  for (const connection_ptr& each : connections_) {
     if (each->frames.peer() != 0) each->write();
   }
 }
 
-void network::close(link_ptr ending) {
+void network::close(connection_ptr ending) {
   if (std::exchange(ending->closed, true)) return;
   ending->stream->close();
-  links_.remove(ending);
+  connections_.remove(ending);
   const auto is_this = [&](const auto& each) { return each.second == ending; };
   std::erase_if(incoming_, is_this);
   if (std::erase_if(outgoing_, is_this) != 0) events_.on_disconnected(ending->frames.peer());
@@ -315,14 +320,14 @@ void network::close_connections() {
     // Shut down the sending direction first, so that our last message still arrives.
     if (each->in_flight.empty()) each->stream->end_sending();
   }
-  while (!links_.empty())
-    close(links_.front());
+  while (!connections_.empty())
+    close(connections_.front());
 }
 
 void network::keep_only_dialed() {
   port_.pending().post([this] {
     has_left_ = true;
-    for (const link_ptr& each : all_links())
+    for (const connection_ptr& each : all_connections())
       each->dialed && each->frames.peer() != 0 ? each->send_receipt() : close(each);
     flush();
   });
@@ -333,8 +338,8 @@ void network::keep_only_dialed() {
 // last writes are pending.
 void network::stop(int iterations_left) {
   port_.pending().post([this, iterations_left] {
-    const auto is_writing = [](const link_ptr& each) { return !each->in_flight.empty(); };
-    if (iterations_left > 0 && std::ranges::any_of(links_, is_writing))
+    const auto is_writing = [](const connection_ptr& each) { return !each->in_flight.empty(); };
+    if (iterations_left > 0 && std::ranges::any_of(connections_, is_writing))
       return stop(iterations_left - 1);
     close_connections();
     port_.close();

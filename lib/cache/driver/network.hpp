@@ -1,9 +1,9 @@
 // The connections between cache nodes, on the streams of lib/net. It runs on one thread.
 //
 // Two nodes have two connections, and each node sends its messages on the one that it has dialed.
-// So nothing has to be resolved when both dial at once. Pings and pongs go the opposite way, on the
-// accepted connection, where they never queue behind entries. liveness.hpp says when a connection
-// counts as broken.
+// So nothing has to be resolved when both dial concurrently. Pings and pongs go the opposite way,
+// on the accepted connection, where they never queue behind entries. liveness.hpp says when a
+// connection counts as broken.
 //
 // Until an accepted connection is authenticated (see framing.hpp), it is not read beyond the
 // handshake. It keeps the handshake's small buffer and its deadline, and the number of such
@@ -35,16 +35,16 @@ class network {
     virtual void on_connected(node_id to) = 0;
     virtual void on_disconnected(node_id to) = 0;
     /// Nobody listens at `address`. `dialed` is the time at which we began to connect.
-    virtual void on_refused(const std::string& address, instant dialed) = 0;
+    virtual void on_port_closed(const std::string& address, instant dialed) = 0;
     /// A connection that we dialed was accepted, but closed before the handshake was complete. A
     /// proxy does that if the peer is dead, but also if the peer is only unreachable.
-    virtual void on_unanswered(const std::string& address, instant dialed) = 0;
+    virtual void on_handshake_aborted(const std::string& address, instant dialed) = 0;
     /// We have dialed a node that is incompatible with us, as `difference` explains. `is_certain`
     /// is true if that node is known to belong to a group of cache nodes already.
     virtual void on_incompatible_group(const std::string& difference, bool is_certain) = 0;
     virtual void on_messages(node_id from, std::vector<message>& messages) = 0;
     /// We have closed a connection whose source is outside of `options::allow`.
-    virtual void on_turned_away(const std::string& warning) = 0;
+    virtual void on_source_rejected(const std::string& warning) = 0;
     virtual void on_error(const std::string& explanation) = 0;
 
    protected:
@@ -59,8 +59,8 @@ class network {
   /// Begins to accept. From then on, the io_context must run until stop() has had its effect.
   void start() { port_.start(); }
 
-  /// Keeps connections to exactly these addresses. It also closes connections that are silent, or
-  /// whose encryption key is no longer in use. To be called regularly.
+  /// Keeps connections to exactly these addresses. It also closes connections that are
+  /// unresponsive, or whose encryption key is no longer in use. To be called regularly.
   ///
   /// A node that dials us proves its identity with a secret. `commitments` has the hash of that
   /// secret for each node of the group, so that we can check the proof.
@@ -86,28 +86,30 @@ class network {
 
  private:
   /// One connection with its buffers.
-  struct link;
-  using link_ptr = std::shared_ptr<link>;
+  struct connection;
+  using connection_ptr = std::shared_ptr<connection>;
 
   void on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from);
-  /// Closes the connection if it is unwanted or silent, and otherwise does its periodic work.
-  void check_link(const link_ptr& each, instant previous_check);
+  /// Closes the connection if it is unwanted or unresponsive, and otherwise does its periodic work.
+  void check_connection(const connection_ptr& each, instant previous_check);
   void dial_missing_peers();
-  void on_read(const link_ptr& from, std::size_t size);
-  void decode_input(const link_ptr& from);
+  void on_read(const connection_ptr& from, std::size_t size);
+  void decode_input(const connection_ptr& from);
   /// After a read, notes whether the peer has confirmed our messages, and confirms the peer's.
-  void exchange_receipts(link& from);
+  void exchange_receipts(connection& from);
   /// Verifies the node id of a peer that has dialed us, and then resumes reading from that peer.
-  void authenticate(const link_ptr& waiting);
+  void authenticate(const connection_ptr& waiting);
   /// Retries authenticate() for the accepted connections whose peer isn't verified yet.
-  void authenticate_waiting_links();
-  void close(link_ptr ending);
-  std::vector<link_ptr> all_links() const { return {links_.begin(), links_.end()}; }
+  void authenticate_waiting_connections();
+  void close(connection_ptr ending);
+  std::vector<connection_ptr> all_connections() const {
+    return {connections_.begin(), connections_.end()};
+  }
 
   const credentials& identity_;
   listener& events_;  ///< Is told of connections, received messages and errors.
-  /// How long a peer may take to answer a handshake or a message.
-  const duration max_silence_;
+  /// How long a peer may take to respond to a handshake or a message.
+  const duration response_timeout_;
   net::stream_port port_;         ///< Listens on our port, and makes outgoing connections.
   std::set<std::string> wanted_;  ///< The addresses to which we keep a connection.
   /// The hash of each group member's secret, by which we authenticate that member.
@@ -116,11 +118,11 @@ class network {
   instant maintained_at_{};
   /// This node has left its group, and accepts no more connections.
   bool has_left_ = false;
-  std::list<link_ptr> links_;  ///< All connections, the oldest first.
+  std::list<connection_ptr> connections_;  ///< All connections, the oldest first.
   /// The connections that we have dialed, once their handshake is complete.
-  std::map<node_id, link_ptr> outgoing_;
+  std::map<node_id, connection_ptr> outgoing_;
   /// The latest connection that each peer has dialed.
-  std::map<node_id, link_ptr> incoming_;
+  std::map<node_id, connection_ptr> incoming_;
   /// The messages that were decoded from the latest read.
   std::vector<message> received_;
 };

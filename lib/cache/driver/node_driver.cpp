@@ -21,7 +21,7 @@ constexpr duration maintenance_interval_per_node = 10ms;
 /// At most one network error is logged in this interval.
 constexpr duration error_log_interval = 10s;
 /// When a peer drops our connections, we test whether its gossip port is closed; see
-/// on_unanswered(). This is the least time between two such tests of one peer.
+/// on_handshake_aborted(). This is the least time between two such tests of one peer.
 constexpr duration port_check_pause = 5s;
 /// By default, the cache node listens at the gossip port plus this number.
 constexpr int default_port_offset = 1000;
@@ -79,34 +79,34 @@ void deliver(auto& completions) {
   completions.clear();
 }
 
-/// Erases a key prefix from all shards, with one request for each shard. Only a few requests run at
-/// once, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this object,
-/// whose destructor reports the result.
+/// Erases a key prefix from all shards, with one request for each shard. Only a few requests run
+/// concurrently, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this
+/// object, whose destructor reports the result.
 class clear_job {
  public:
-  /// The limit for the requests that run at once.
+  /// The limit for the requests that run concurrently.
   static constexpr std::size_t max_parallel = 32;
 
-  clear_job(node_shell& shell, std::string prefix, std::function<void(result<>)> done)
-      : shell_(shell), prefix_(std::move(prefix)), done_(std::move(done)) {}
+  clear_job(node_driver& driver, std::string prefix, std::function<void(result<>)> done)
+      : driver_(driver), prefix_(std::move(prefix)), done_(std::move(done)) {}
   ~clear_job() { done_(outcome_); }
 
   /// Records the result of the previous request, and sends the request for the next shard.
   static void proceed(const std::shared_ptr<clear_job>& self, const result<>& last) {
     base::unique_lock lock(self->mutex_);
     if (!last) self->outcome_ = last;
-    if (!self->outcome_ || self->next_ >> self->shell_.settings().shard_bits != 0) return;
+    if (!self->outcome_ || self->next_ >> self->driver_.settings().shard_bits != 0) return;
     const shard_id shard = self->next_++;
     lock.unlock();
-    self->shell_.submit({.kind = operation::clear,
-                         .shard = shard,
-                         .body = self->prefix_,
-                         .waits_for_deadline = true},
-                        [self](const result<>& ended) { proceed(self, ended); });
+    self->driver_.submit({.kind = operation::clear,
+                          .shard = shard,
+                          .body = self->prefix_,
+                          .waits_for_deadline = true},
+                         [self](const result<>& ended) { proceed(self, ended); });
   }
 
  private:
-  node_shell& shell_;
+  node_driver& driver_;
   const std::string prefix_;
   const std::function<void(result<>)> done_;
   base::mutex mutex_;
@@ -116,8 +116,8 @@ class clear_job {
 
 }  // namespace
 
-node_shell::node_shell(cluster& members, memory_store& entries, cache_node_options given,
-                       entry_source source)
+node_driver::node_driver(cluster& members, memory_store& entries, cache_node_options given,
+                         entry_source source)
     : cluster_(members),
       store_(entries),
       source_(source),
@@ -150,42 +150,42 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
 }
 
 // When the member leaves the cluster, its cache node also leaves the group of cache nodes. If it
-// only gave its shards away, the group would treat the end of the process as a crash.
-void node_shell::on_leave(std::chrono::milliseconds /*timeout*/) {
+// only handed off its shards, the group would treat the end of the process as a crash.
+void node_driver::on_leave(std::chrono::milliseconds /*timeout*/) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
-  asked_to_leave_ = cluster_changed_ = true;
-  // Withdraw our last status report at once. cluster::leave() waits until we report that all shards
-  // are handed over, and must not take an old report for that.
+  leave_requested_ = cluster_changed_ = true;
+  // Withdraw our last status report immediately. cluster::leave() waits until we report that all
+  // shards are handed off, and must not take an old report for that.
   extension(cluster_).report(*this, component_report{});
   schedule_iteration();
 }
 
-node_shell::~node_shell() {
+node_driver::~node_driver() {
   extension(cluster_).detach(*this);
   listener_.remove();
   stop();
 }
 
-void node_shell::when_balanced(std::chrono::milliseconds timeout, reply done) {
+void node_driver::when_balanced(std::chrono::milliseconds timeout, reply done) {
   call_when_reached(goal::balanced, timeout, std::move(done));
 }
 
-result<> node_shell::wait_balanced(std::chrono::milliseconds timeout) {
+result<> node_driver::wait_balanced(std::chrono::milliseconds timeout) {
   return wait_until(goal::balanced, timeout);
 }
 
-result<> node_shell::leave(std::chrono::milliseconds timeout) {
-  result<> handed_over = wait_until(goal::left, timeout);
+result<> node_driver::leave(std::chrono::milliseconds timeout) {
+  result<> handed_off = wait_until(goal::left, timeout);
   stop();
-  return handed_over;
+  return handed_off;
 }
 
-void node_shell::stop() {
+void node_driver::stop() {
   std::call_once(stopped_, [this] {
     {
       const base::unique_lock lock(mutex_);
-      asked_to_stop_ = stopping_ = true;
+      stop_requested_ = stopping_ = true;
       schedule_iteration();
     }
     until_stop_.reset();
@@ -196,17 +196,17 @@ void node_shell::stop() {
 
 /// Announces the cache node's address by gossip, as a named service of this member. If that fails,
 /// for example for lack of room, it only logs a warning.
-void node_shell::publish_address(const std::string& address) const try {
+void node_driver::publish_address(const std::string& address) const try {
   cluster_.update({.services = {{settings().name, address}}});
 } catch (const std::system_error& error) {
   warn(error.what());
 }
 
-std::string node_shell::own_address() const {
+std::string node_driver::own_address() const {
   return network_.port().advertised(settings().advertise, cluster_.self().address);
 }
 
-void node_shell::start_machine(rejoin_state carried_over) {
+void node_driver::start_machine(rejoin_state carried_over) {
   identity_.id = std::max<node_id>(random_number(), 1);  // 0 stands for no node.
   identity_.secret = random_number();
   identity_.has_group = false;
@@ -222,65 +222,66 @@ void node_shell::start_machine(rejoin_state carried_over) {
   next_maintenance_ = {};
 }
 
-void node_shell::note_use() {
+void node_driver::note_use() {
   // From its first use on, the node may start a new group of cache nodes if it knows of none. So
   // read the cluster's members again first: a join() may just have found an existing group.
   if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
-void node_shell::submit(shard_request request, reply done) {
+void node_driver::submit(shard_request request, reply done) {
   if (!request.key.empty()) request.shard = shard_of(request.key, settings());
   if (request.timeout_ms == 0) request.timeout_ms = timeout_ms_of(settings().request_timeout);
 
   base::unique_lock lock(mutex_);
-  if (auto refused = refusal_for(request.kind)) {
+  if (auto rejection = rejection_for(request.kind)) {
     ++counters_.failed;
     lock.unlock();
-    return done(*std::move(refused));
+    return done(*std::move(rejection));
   }
   note_use();
   inbox_.emplace_back(std::move(request), std::move(done));
   schedule_iteration();
 }
 
-void node_shell::submit_many(read_list reads, multi_reply done) {
+void node_driver::submit_many(read_list reads, multi_reply done) {
   if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
-  if (const auto refused = forwarder_ ? stopped_error() : refusal_for(operation::read)) {
+  if (const auto rejection = forwarder_ ? stopped_error() : rejection_for(operation::read)) {
     counters_.failed += reads.size();
     lock.unlock();
-    return done(read_results(reads.size(), *refused));
+    return done(read_results(reads.size(), *rejection));
   }
   note_use();
   multi_inbox_.emplace_back(std::move(reads), std::move(done));
   schedule_iteration();
 }
 
-void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
+void node_driver::clear(std::string prefix, std::function<void(result<>)> done) {
   const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
   for (std::size_t i = 0; i < std::min(clear_job::max_parallel, settings().max_requests); ++i)
     clear_job::proceed(job, {});
 }
 
-/// Returns the error with which a new request must be refused, or nothing if we can accept it.
-std::optional<result<std::string>> node_shell::refusal_for(operation kind) const {
-  // After a leave we still forward requests, but we refuse to take load locks (operation::fill).
-  // This process may exit at any moment, and other members would then wait for its load in vain.
+/// Returns the error with which a new request must be rejected, or nothing if we can accept it.
+std::optional<result<std::string>> node_driver::rejection_for(operation kind) const {
+  // After a leave we still forward requests, but we reject requests for load locks
+  // (operation::fill). This process may exit at any moment, and other members would then wait for
+  // its load in vain.
   const bool forwards = forwarder_ && kind != operation::fill;
   if (!forwards && (!machine_ || machine_->is_closed())) return stopped_error();
   if (inbox_.size() + multi_inbox_.size() < settings().max_requests) return std::nullopt;
   return result_of(outcome::busy, {});
 }
 
-std::optional<std::string> node_shell::try_read(std::string_view key, std::string_view body) {
+std::optional<std::string> node_driver::try_read(std::string_view key, std::string_view body) {
   if (key.empty() || key.size() > max_key_size || body.size() > max_value_size) return std::nullopt;
   const shard_id shard = shard_of(key, settings());
   const base::unique_lock lock(mutex_);
   if (!machine_ || !machine_->owns(shard)) return std::nullopt;
   const instant now = clock_now();
   machine_->set_time(now);
-  auto answer = machine_->try_read(shard, key, body);
-  if (!answer || answer->result != outcome::done) return std::nullopt;
+  auto resp = machine_->try_read(shard, key, body);
+  if (!resp || resp->result != outcome::done) return std::nullopt;
   if (store_.gate().covers(shard) && machine_->replicated(shard)) {
     // Allow lock-free reads of this shard, but only for an eighth of our lease (the time for which
     // we may serve). The state machine doesn't see lock-free reads. The short limit sends a reader
@@ -288,31 +289,31 @@ std::optional<std::string> node_shell::try_read(std::string_view key, std::strin
     const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
     store_.gate().open(shard, std::min(until, machine_->readable_until()));
   }
-  return std::move(answer->body);
+  return std::move(resp->body);
 }
 
 // Makes lock-free reads stop when our lease, the permission to serve, ends. It is called after each
 // input to the state machine, since a change of the group's members can shorten the lease.
-void node_shell::limit_reads_to_lease() {
+void node_driver::limit_reads_to_lease() {
   store_.gate().limit(machine_ ? machine_->readable_until() : instant{});
 }
 
-node_id node_shell::owner_of(std::string_view key) {
+node_id node_driver::owner_of(std::string_view key) {
   const base::unique_lock lock(mutex_);
   return machine_ ? machine_->owner_of(shard_of(key, settings())) : 0;
 }
 
-node_id node_shell::own_id() {
+node_id node_driver::own_id() {
   const base::unique_lock lock(mutex_);
   return machine_ && !machine_->is_closed() ? machine_->group().self() : 0;
 }
 
-bool node_shell::was_removed(node_id id) {
+bool node_driver::was_removed(node_id id) {
   const base::unique_lock lock(mutex_);
   return machine_ && machine_->group().was_removed(id);
 }
 
-void node_shell::call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done) {
+void node_driver::call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
   base::unique_lock lock(mutex_);
   if (!machine_) {
@@ -322,19 +323,19 @@ void node_shell::call_when_reached(goal wanted, std::chrono::milliseconds timeou
   waiters_.push_back(
       {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
   note_use();
-  asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
+  leave_requested_ = leave_requested_ || wanted == goal::left;
   // Read the cluster's state again, since the caller may have just changed this member's weight.
   cluster_changed_ = true;
   schedule_iteration();
 }
 
-result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+result<> node_driver::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   const auto ended = std::make_shared<std::promise<result<>>>();
   call_when_reached(wanted, timeout, [ended](const result<>& got) { ended->set_value(got); });
   return ended->get_future().get();
 }
 
-std::optional<std::string> node_shell::owner(std::string_view key) {
+std::optional<std::string> node_driver::owner(std::string_view key) {
   const base::unique_lock lock(mutex_);
   if (!machine_ || key.empty()) return std::nullopt;
   const node_id id = machine_->owner_of(shard_of(key, settings()));
@@ -342,7 +343,7 @@ std::optional<std::string> node_shell::owner(std::string_view key) {
   return found != nullptr ? std::optional(found->name) : std::nullopt;
 }
 
-cache_node_stats node_shell::stats() {
+cache_node_stats node_driver::stats() {
   const base::unique_lock lock(mutex_);
   cache_node_stats state = machine_ ? machine_->stats() : counters_;
   const memory_store::usage used = store_.used();
@@ -352,13 +353,13 @@ cache_node_stats node_shell::stats() {
   return state;
 }
 
-void node_shell::complete(call_id id, outcome ended, std::string body) {
+void node_driver::complete(call_id id, outcome ended, std::string body) {
   if (ended != outcome::done) ++counters_.failed;
   completions_.emplace_back(std::move(replies_.extract(id).mapped()),
                             result_of(ended, std::move(body)));
 }
 
-void node_shell::complete_many(call_id id, std::vector<response> responses) {
+void node_driver::complete_many(call_id id, std::vector<response> responses) {
   read_results ended;
   ended.reserve(responses.size());
   for (response& each : responses) {
@@ -368,7 +369,7 @@ void node_shell::complete_many(call_id id, std::vector<response> responses) {
   multi_completions_.emplace_back(std::move(multi_replies_.extract(id).mapped()), std::move(ended));
 }
 
-void node_shell::feed_machine(auto input) {
+void node_driver::feed_machine(auto input) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   machine_->set_time(clock_now());
@@ -377,14 +378,14 @@ void node_shell::feed_machine(auto input) {
   schedule_iteration();
 }
 
-void node_shell::on_connected(node_id to) {
-  // on_unanswered() pauses between its tests of whether a peer's process is gone. Clear those
-  // pauses, so that a later crash of this peer is tested for at once.
+void node_driver::on_connected(node_id to) {
+  // on_handshake_aborted() pauses between its tests of whether a peer's process is gone. Clear
+  // those pauses, so that a later crash of this peer is detected without delay.
   port_checks_.clear();
   feed_machine([&](machine& node) { node.group().connected(to); });
 }
 
-void node_shell::on_disconnected(node_id to) {
+void node_driver::on_disconnected(node_id to) {
   feed_machine([&](machine& node) { node.group().disconnected(to); });
   const base::unique_lock lock(mutex_);
   if (!forwarder_) return;
@@ -393,19 +394,20 @@ void node_shell::on_disconnected(node_id to) {
   schedule_iteration();
 }
 
-void node_shell::on_refused(const std::string& address, instant dialed) {
-  feed_machine([&](machine& node) { node.group().refused(address, dialed); });
+void node_driver::on_port_closed(const std::string& address, instant dialed) {
+  feed_machine([&](machine& node) { node.group().port_closed(address, dialed); });
 }
 
 // Finds out whether a peer that drops our connections is dead. Behind a proxy, a dead peer and an
 // unreachable one look the same: the proxy accepts our connection and then drops it. So we test the
 // peer's UDP gossip port, since datagrams bypass the proxy. The test is asynchronous, and the next
-// call for this address reads its result. If the port is closed, we report a refused connection.
-void node_shell::on_unanswered(const std::string& address, instant dialed) {
+// call for this address reads its result. If the port is closed, we report that the node's port is
+// closed too.
+void node_driver::on_handshake_aborted(const std::string& address, instant dialed) {
   if (const port_check* last = find_or_null(port_checks_, address)) {
     if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
     if (last->is_closed.get()) {
-      on_refused(address, last->dialed);
+      on_port_closed(address, last->dialed);
       return static_cast<void>(port_checks_.erase(address));
     }
     if (dialed < last->dialed + port_check_pause) return;
@@ -416,32 +418,32 @@ void node_shell::on_unanswered(const std::string& address, instant dialed) {
     return each.services.contains(settings().name) && each.services.at(settings().name) == address;
   });
   if (owner == known.rend() || !net::is_unicast(owner->address) || owner->address.port == 0) return;
-  const auto answer = std::make_shared<std::promise<bool>>();
-  port_checks_[address] = {dialed, answer->get_future()};
-  extension(cluster_).inspect(owner->address, [answer](const result<inspection>& found) {
-    answer->set_value(found && found.value.udp == errc::unreachable);
+  const auto is_closed = std::make_shared<std::promise<bool>>();
+  port_checks_[address] = {dialed, is_closed->get_future()};
+  extension(cluster_).inspect(owner->address, [is_closed](const result<inspection>& found) {
+    is_closed->set_value(found && found.value.udp == errc::unreachable);
   });
 }
 
-void node_shell::on_turned_away(const std::string& warning) {
+void node_driver::on_source_rejected(const std::string& warning) {
   allow_warning_ = warning;
   allow_warning_until_ = clock_now() + error_log_interval;
   on_error(allow_warning_);
 }
 
-void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
+void node_driver::on_incompatible_group(const std::string& difference, bool is_certain) {
   feed_machine([&](machine& node) { node.group().met_incompatible_group(difference, is_certain); });
 }
 
-void node_shell::on_messages(node_id from, std::vector<message>& messages) {
+void node_driver::on_messages(node_id from, std::vector<message>& messages) {
   const base::unique_lock lock(mutex_);
   const instant now = clock_now();
   if (machine_) machine_->set_time(now);
   if (forwarder_) forwarder_->set_time(now);
   for (message& each : messages) {
-    auto* answer = each.sequence == 0 ? std::get_if<response>(&each.body) : nullptr;
-    if (answer != nullptr && forwarder_) {
-      forwarder_->on_response(from, std::move(*answer));
+    auto* resp = each.sequence == 0 ? std::get_if<response>(&each.body) : nullptr;
+    if (resp != nullptr && forwarder_) {
+      forwarder_->on_response(from, std::move(*resp));
     } else if (machine_) {
       machine_->receive(from, std::move(each));
     }
@@ -450,13 +452,13 @@ void node_shell::on_messages(node_id from, std::vector<message>& messages) {
   schedule_iteration();
 }
 
-void node_shell::on_error(const std::string& explanation) {
+void node_driver::on_error(const std::string& explanation) {
   if (clock_now() < next_error_log_) return;
   next_error_log_ = clock_now() + error_log_interval;
   warn(explanation);
 }
 
-void node_shell::warn(const std::string& explanation) const {
+void node_driver::warn(const std::string& explanation) const {
   // The next comment lists parts of these warnings for tests/control/runbook.sh.
   // Runbook: closed the connection to peer, blocked by a firewall, not getting a response,
   // continued serving without this node, rejected by the allow list
@@ -466,7 +468,7 @@ void node_shell::warn(const std::string& explanation) const {
 // An iteration runs the state machine once, and writes the messages that it sends. Inputs that
 // arrive before a scheduled iteration has run are handled together, so their messages share
 // packets.
-void node_shell::schedule_iteration() {
+void node_driver::schedule_iteration() {
   if (std::exchange(is_scheduled_, true)) return;
   const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
   const bool polls_first = has_requests && io_.get_executor().running_in_this_thread();
@@ -477,7 +479,7 @@ void node_shell::schedule_iteration() {
   asio::post(io_, [this] { asio::post(io_, [this] { run_iteration(); }); });
 }
 
-void node_shell::run_iteration() {
+void node_driver::run_iteration() {
   const instant now = clock_now();
   if (consume_cluster_change(now)) observe_cluster();
   const instant deadline = advance_node();
@@ -488,7 +490,7 @@ void node_shell::run_iteration() {
   deliver(multi_completions_);
 }
 
-bool node_shell::consume_cluster_change(instant now) {
+bool node_driver::consume_cluster_change(instant now) {
   const base::unique_lock lock(mutex_);
   return machine_ && (std::exchange(cluster_changed_, false) || now >= next_maintenance_ ||
                       (used_ && machine_->wants_gossip()));
@@ -496,7 +498,7 @@ bool node_shell::consume_cluster_change(instant now) {
 
 // Runs the state machine, and returns its next deadline. After a leave it also runs the forwarder,
 // which passes our requests to the remaining nodes.
-instant node_shell::advance_node() {
+instant node_driver::advance_node() {
   const base::unique_lock lock(mutex_);
   is_scheduled_ = false;
   // If the cluster has changed since we read it, start over. With an outdated member list, the
@@ -507,7 +509,7 @@ instant node_shell::advance_node() {
   }
   const instant now = clock_now();
   machine_ ? advance_machine(now) : submit_queued_requests(now);
-  if (!machine_ && forwarder_ && asked_to_stop_) {
+  if (!machine_ && forwarder_ && stop_requested_) {
     forwarder_->abort();
     forwarder_.reset();
     network_.stop();
@@ -520,7 +522,7 @@ instant node_shell::advance_node() {
 }
 
 // Tells the network which connections we need, and reports the node's condition to the cluster.
-void node_shell::maintain() {
+void node_driver::maintain() {
   std::set<std::string> addresses;
   std::map<node_id, std::uint64_t> commitments;
   {
@@ -540,7 +542,7 @@ void node_shell::maintain() {
   network_.maintain(std::move(addresses), std::move(commitments));
 }
 
-void node_shell::observe_cluster() {
+void node_driver::observe_cluster() {
   // may_bootstrap() must be called before members() below. It allows a new group once our join has
   // ended, and the member list must then include all members that this join has found.
   gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
@@ -579,7 +581,7 @@ void node_shell::observe_cluster() {
   stopping_ = stopping_ || !running;
 }
 
-void node_shell::report_to_cluster() {
+void node_driver::report_to_cluster() {
   std::optional<node_condition> condition = machine_->report_condition();
   if (!condition) return;
   if (!condition->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
@@ -598,7 +600,7 @@ void node_shell::report_to_cluster() {
                        .degraded = condition->degraded});
 }
 
-void node_shell::rejoin() {
+void node_driver::rejoin() {
   warn(
       "the cache continued serving without this node, so local entries may be stale; discarding "
       "them and rejoining");
@@ -608,11 +610,11 @@ void node_shell::rejoin() {
   forwarder_.reset();
 }
 
-void node_shell::advance_machine(instant now) {
+void node_driver::advance_machine(instant now) {
   if (machine_->group().must_rejoin()) rejoin();
   machine_->set_time(now);
   if (used_) machine_->note_use();
-  if (asked_to_leave_) machine_->leave();
+  if (leave_requested_) machine_->leave();
   submit_queued_requests(now);
   for (auto& [reads, done] : multi_inbox_) {
     multi_replies_.emplace(++last_call_id_, std::move(done));
@@ -626,12 +628,12 @@ void node_shell::advance_machine(instant now) {
   check_waiters(now);
   // The application may still make requests after a leave, even one that has timed out. The
   // forwarder passes them to the remaining nodes.
-  if (machine_->is_closed() || (stopping_ && asked_to_leave_)) start_forwarder();
+  if (machine_->is_closed() || (stopping_ && leave_requested_)) start_forwarder();
   if (stopping_) end_machine();
   limit_reads_to_lease();
 }
 
-void node_shell::start_forwarder() {
+void node_driver::start_forwarder() {
   if (forwarder_ || source_ != entry_source::loader) return;
   const cache_group& known = machine_->group();
   node_list members;
@@ -643,7 +645,7 @@ void node_shell::start_forwarder() {
 }
 
 // Passes the queued requests to the state machine, or to the forwarder if we have left the group.
-void node_shell::submit_queued_requests(instant now) {
+void node_driver::submit_queued_requests(instant now) {
   if (forwarder_) forwarder_->set_time(now);
   for (auto& [request, done] : inbox_) {
     request.id = ++last_call_id_;
@@ -654,7 +656,7 @@ void node_shell::submit_queued_requests(instant now) {
   if (forwarder_) forwarder_->advance();
 }
 
-void node_shell::check_waiters(instant now) {
+void node_driver::check_waiters(instant now) {
   for (waiter& each : std::exchange(waiters_, {})) {
     const bool reached = each.wanted == goal::left ? machine_->has_left() : machine_->is_balanced();
     if (!reached && !stopping_ && now < each.deadline) {
@@ -684,7 +686,7 @@ void node_shell::check_waiters(instant now) {
   }
 }
 
-void node_shell::end_machine() {
+void node_driver::end_machine() {
   machine_->end();
   machine_.reset();
   next_maintenance_ = instant::max();
@@ -692,7 +694,7 @@ void node_shell::end_machine() {
   extension(cluster_).report(*this, std::nullopt);
 }
 
-void node_shell::add_metrics(std::vector<metric>& all) {
+void node_driver::add_metrics(std::vector<metric>& all) {
   const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
     all.push_back(
         {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
@@ -719,7 +721,7 @@ void node_shell::add_metrics(std::vector<metric>& all) {
       "Total number of unexpired entries evicted to free memory.");
 }
 
-void node_shell::set_timer(instant at) {
+void node_driver::set_timer(instant at) {
   if (at != instant::max() && timer_at_ <= at) return;
   timer_at_ = at;
   if (at == instant::max()) return static_cast<void>(timer_.cancel());

@@ -23,9 +23,9 @@
 #include <vector>
 
 #include "base/threads/mutex.hpp"
+#include "cache/driver/network.hpp"
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/machine.hpp"
-#include "cache/driver/network.hpp"
 #include "cache/store/read_gate.hpp"
 
 namespace lifering::cache_detail {
@@ -36,12 +36,12 @@ namespace lifering::cache_detail {
 ///   - Not executed: errc::unreachable, errc::busy and errc::stopped.
 ///   - Perhaps executed, possibly even later: errc::timed_out.
 ///   - Executed: std::errc::io_error (the store threw) and std::errc::value_too_large.
-class node_shell final : effects, part, network::listener {
+class node_driver final : effects, component, network::listener {
  public:
   /// The cluster must have been started and the store must be empty. Both must outlive the node.
-  node_shell(cluster& members, memory_store& entries, cache_node_options given = {},
-             entry_source source = entry_source::clients);
-  ~node_shell();
+  node_driver(cluster& members, memory_store& entries, cache_node_options given = {},
+              entry_source source = entry_source::clients);
+  ~node_driver();
 
   // These functions may be called from any thread. Their callbacks run without `mutex_` held,
   // either on the node's thread or before the function returns.
@@ -65,7 +65,7 @@ class node_shell final : effects, part, network::listener {
   node_id owner_of(std::string_view key);
   /// The name of the member that owns the key, if any does.
   std::optional<std::string> owner(std::string_view key);
-  /// This node's id, or 0 once it has handed its shards over for a leave or has stopped.
+  /// This node's id, or 0 once it has handed off its shards for a leave or has stopped.
   node_id own_id();
   /// Whether that node has been removed from the group of cache nodes.
   bool was_removed(node_id id);
@@ -75,7 +75,7 @@ class node_shell final : effects, part, network::listener {
 
   /// Waits until this node serves requests and no shard has to move to it or from it.
   result<> wait_balanced(std::chrono::milliseconds timeout);
-  /// Hands all shards over, and then stops. The result is errc::timed_out if that took too long,
+  /// Hands off all shards, and then stops. The result is errc::timed_out if that took too long,
   /// and errc::unreachable if the node was removed meanwhile.
   result<> leave(std::chrono::milliseconds timeout);
   /// Stops the state machine, and waits until nothing is left to do on io().
@@ -97,7 +97,7 @@ class node_shell final : effects, part, network::listener {
     instant deadline;
     reply done;
     /// How often this node had been removed from its group when the wait began. If it is removed
-    /// again during the wait, it drops its entries, so a leave has failed to hand them over.
+    /// again during the wait, it drops its entries, so a leave has failed to hand them off.
     std::uint64_t resets;
   };
 
@@ -108,9 +108,7 @@ class node_shell final : effects, part, network::listener {
   };
 
   void send(node_id to, const message& outgoing) override { network_.send(to, outgoing); }
-  void send_back(node_id to, const response& answer) override {
-    network_.send_back(to, {0, answer});
-  }
+  void send_back(node_id to, const response& resp) override { network_.send_back(to, {0, resp}); }
   void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
   void complete_many(call_id id, std::vector<response> responses) override
       LIFERING_REQUIRES(mutex_);
@@ -118,14 +116,15 @@ class node_shell final : effects, part, network::listener {
   void reassigned(shard_id shard) override { store_.gate().close(shard); }
   void on_connected(node_id to) override;
   void on_disconnected(node_id to) override;
-  /// The connection that we dialed at the time `dialed` was refused: nobody listens at `address`.
-  void on_refused(const std::string& address, instant dialed) override;
+  /// The connection that we dialed at the time `dialed` failed, because the port is closed: nobody
+  /// listens at `address`.
+  void on_port_closed(const std::string& address, instant dialed) override;
   /// The connection that we dialed at the time `dialed` was closed before the end of its handshake.
-  void on_unanswered(const std::string& address, instant dialed) override;
+  void on_handshake_aborted(const std::string& address, instant dialed) override;
   void on_incompatible_group(const std::string& difference, bool is_certain) override;
   void on_messages(node_id from, std::vector<message>& messages) override;
-  /// The allow list has refused a connection from `source`.
-  void on_turned_away(const std::string& warning) override;
+  /// The allow list has rejected a connection.
+  void on_source_rejected(const std::string& warning) override;
   void on_error(const std::string& explanation) override;
 
   /// Calls `done` when the node reaches the state `wanted`, or with an error after the timeout.
@@ -137,7 +136,7 @@ class node_shell final : effects, part, network::listener {
   /// Runs the state machine once, sends its messages, and calls the callbacks of ended requests.
   void run_iteration();
   /// Clears `cluster_changed_`, and returns whether observe_cluster() should run now: because that
-  /// flag was set, because the periodic work is due, or because the state machine asks for it.
+  /// flag was set, because the periodic work is due, or because the state machine requests it.
   bool consume_cluster_change(instant now);
   /// Reads the cluster's members and this member's weight, and passes them to the state machine.
   void observe_cluster();
@@ -155,8 +154,8 @@ class node_shell final : effects, part, network::listener {
 
   /// Posts a call of run_iteration() to the node's thread, unless one is already pending.
   void schedule_iteration() LIFERING_REQUIRES(mutex_);
-  /// The error with which a new request must be refused, or nothing if we can accept it.
-  std::optional<result<std::string>> refusal_for(operation kind) const LIFERING_REQUIRES(mutex_);
+  /// The error with which a new request must be rejected, or nothing if we can accept it.
+  std::optional<result<std::string>> rejection_for(operation kind) const LIFERING_REQUIRES(mutex_);
   /// Notes that the application has begun to use the node. Only from then on may the node start a
   /// new group of cache nodes, if it finds none to join.
   void note_use() LIFERING_REQUIRES(mutex_);
@@ -201,12 +200,12 @@ class node_shell final : effects, part, network::listener {
   member_phase phase_ = member_phase::joining;
   instant next_maintenance_{};  ///< When maintain() is next due.
   /// The version of the group's member list that we last saw. When it changes, we update our
-  /// connections at once.
+  /// connections immediately.
   std::uint32_t seen_group_version_ = 0;
   instant next_error_log_{};  ///< The earliest time at which another network error is logged.
   /// The earliest time for the next warning about unresponsive nodes.
   instant next_unresponsive_log_{};
-  /// The latest warning about connections that the allow list has refused. Our status report
+  /// The latest warning about connections that the allow list has rejected. Our status report
   /// includes it until `allow_warning_until_`.
   std::string allow_warning_;
   instant allow_warning_until_{};
@@ -225,7 +224,7 @@ class node_shell final : effects, part, network::listener {
   /// The node's state machine, which is empty once the node has stopped. Any thread may query it,
   /// but only the node's thread calls the functions that send messages or complete requests.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
-  /// Once this node has handed its shards over for a leave, this passes the embedded cache's
+  /// Once this node has handed off its shards for a leave, this passes the embedded cache's
   /// further requests to the remaining nodes.
   std::optional<forwarder> forwarder_ LIFERING_GUARDED_BY(mutex_);
   /// The requests from submit() and submit_many() that the node's thread has yet to pick up.
@@ -239,10 +238,10 @@ class node_shell final : effects, part, network::listener {
   bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
   /// The application has made a request, or has waited for the node.
   bool used_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool asked_to_leave_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool leave_requested_ LIFERING_GUARDED_BY(mutex_) = false;
   bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;  ///< The state machine must end.
   /// stop() has been called, so the forwarder must end as well as the state machine.
-  bool asked_to_stop_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool stop_requested_ LIFERING_GUARDED_BY(mutex_) = false;
 
   /// Makes stop() do its work only once.
   std::once_flag stopped_;

@@ -17,13 +17,13 @@ void admission::on_foreign_view(const view& peer_view) {
   const auto is_in_reach = [&](const node_record& each) { return routes_.reaches(each.id); };
   const bool reaches_most =
       2 * std::ranges::count_if(peer_view.members, is_in_reach) > std::ssize(peer_view.members);
-  if (std::exchange(asks_admission_, reaches_most) || !reaches_most) return;
+  if (std::exchange(requests_admission_, reaches_most) || !reaches_most) return;
   for (const node_record& each : peer_view.members)
     routes_.schedule_report(each.id);
 }
 
 bool admission::consider_join(node_id newcomer, const report& peer_report) {
-  if (!peer_report.asks_admission) return false;
+  if (!peer_report.requests_admission) return false;
   note_crashes();
   const node_record* record = peer_report.current.find(newcomer);
   const bool is_crash_looping = record != nullptr && crashes_.count(record->name) >= 2;
@@ -41,7 +41,7 @@ void admission::advance() {
   if (!view_.settled()) return;
   for (auto& [id, each] : applicants_) {
     if (context_.now >= each.admitted_from && std::exchange(each.was_deferred, false))
-      routes_.ask_for_report(id);
+      routes_.request_report(id);
   }
 }
 

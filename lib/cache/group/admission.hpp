@@ -1,10 +1,10 @@
 // Decides when a new node is admitted to a running cache group.
 //
 // After each change of the group's member list (its view), every member must confirm the new view,
-// which is then *settled*. Until then no shard gets a new owner. So a new node that dies at once,
-// or that most members can't reach, holds up the group until it has been removed. Three rules keep
-// such a node from doing that repeatedly:
-//   - A new node asks for admission only when it has connections to most members; relays can bridge
+// which is then *settled*. Until then no shard gets a new owner. So a new node that dies
+// immediately, or that most members can't reach, holds up the group until it has been removed.
+// Three rules keep such a node from doing that repeatedly:
+//   - A new node requests admission only when it has connections to most members; relays can bridge
 //     the rest. It adopts the group's view only when that view lists it.
 //   - Members admit new nodes only while their view is settled.
 //   - If a member has recently seen two nodes of the same name crash, it admits the next node of
@@ -30,24 +30,25 @@ class admission {
   admission(const machine_context& context, route_table& routes, const group_view& membership)
       : context_(context), routes_(routes), view_(membership) {}
 
-  /// Decides whether we ask for admission. It is called while we have no group, with the view of a
+  /// Decides whether we request admission. It is called while we have no group, with the view of a
   /// group that doesn't list us.
   void on_foreign_view(const view& peer_view);
-  bool asks_admission() const { return asks_admission_ && view_.current().group_id == 0; }
+  bool requests_admission() const { return requests_admission_ && view_.current().group_id == 0; }
 
   /// Handles a report from a new node that is outside our group. Returns true if the node may join
-  /// now. If it has asked too early, remembers the node, so that advance() asks it to apply again.
+  /// now. If its request is too early, remembers the node, so that advance() asks it to apply
+  /// again.
   bool consider_join(node_id newcomer, const report& peer_report);
 
-  /// Records which members have crashed. Once a new node that we turned away may be admitted, asks
-  /// it to apply again. Call it again after all members have agreed on the view.
+  /// Records which members have crashed. Once a new node that we have deferred may be admitted,
+  /// asks it to apply again. Call it again after all members have agreed on the view.
   void advance();
 
  private:
-  /// A new node that has asked for admission.
+  /// A new node that has requested admission.
   struct applicant {
     instant admitted_from;  ///< The earliest time at which the node may be admitted.
-    /// We have turned the node away, and will later ask it to apply again.
+    /// We have deferred the node's admission, and will later ask it to apply again.
     bool was_deferred = false;
   };
 
@@ -58,7 +59,7 @@ class admission {
   route_table& routes_;
   const group_view& view_;
   /// We have connections to most members of a running group, so our reports ask to join it.
-  bool asks_admission_ = false;
+  bool requests_admission_ = false;
   std::map<node_id, applicant> applicants_;  ///< The new nodes that have asked to join the group.
   /// The round (version) of the view that note_crashes() examined last.
   std::uint32_t seen_round_ = 0;

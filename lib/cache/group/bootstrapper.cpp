@@ -17,7 +17,7 @@ void bootstrapper::observe(const gossip_view& gossip) {
   if (view_.current().group_id != 0) return;
   // Wait up to `partition_timeout` to hear from each node that gossip lists. Nodes that appear more
   // than that long after our first use are left out here, so that a stream of short-lived nodes
-  // can't postpone the bootstrap for ever.
+  // can't postpone the bootstrap forever.
   const duration allowed = context_.settings.partition_timeout;
   for (const auto& [address, since] : gossip_.all()) {
     if (!used_since_ || since < *used_since_ + allowed) unheard_[address] = since + allowed;

@@ -3,8 +3,8 @@
 // A second group would acknowledge writes that the first doesn't have. So nodes bootstrap a group
 // only when they have heard from every node that may belong to one, or have waited a stated time:
 //   - Gossip says that no seed is left to wait for.
-//   - Every node that gossip has listed, even if it no longer does, is in our view, has refused a
-//     connection, or has been silent for `partition_timeout`.
+//   - Every node that gossip has listed, even if it no longer does, is in our view, has a closed
+//     port, or has been unresponsive for `partition_timeout`.
 //   - No node that is known to have a group has been in contact recently. That includes a node with
 //     which we can't talk because a setting differs.
 //
@@ -24,7 +24,7 @@
 
 namespace lifering::cache_detail {
 
-/// Decides when cache nodes that belong to no group found a new one.
+/// Decides when cache nodes that belong to no group bootstrap a new one.
 class bootstrapper {
  public:
   bootstrapper(const machine_context& context, const discovery& gossip, const route_table& routes,
@@ -36,8 +36,8 @@ class bootstrapper {
   /// Notes that the application wants the node to serve. Before that, the member may still be about
   /// to join a cluster, so no group is bootstrapped.
   void note_use(instant since) { used_since_ = used_since_.value_or(since); }
-  /// The address has refused a connection, so we stop waiting to hear from a node there.
-  void refused(const std::string& address) { unheard_.erase(address); }
+  /// The port at this address is closed, so we stop waiting to hear from a node there.
+  void port_closed(const std::string& address) { unheard_.erase(address); }
   /// Notes that this other node belongs to a group which we haven't joined yet.
   void saw_group_of(node_id id) { nodes_with_group_.insert(id); }
   /// Notes that a running group differs from us in a setting. The text explains the difference.

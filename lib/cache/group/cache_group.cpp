@@ -18,14 +18,15 @@ cache_group::cache_group(machine_context& context, node_record self)
       view_(context, std::move(self), peers_, routes_) {}
 
 void cache_group::observe(const gossip_view& gossip, bool leaving) {
-  // When this member is cut off from all peers, gossip keeps listing them, so we would wait for
-  // them for ever and serve nothing. That protects entries which exist nowhere else. But if a
+  // When this member is isolated from all peers, gossip keeps listing them, so we would wait for
+  // them forever and serve nothing. That protects entries which exist nowhere else. But if a
   // loader can fetch the entries again, we treat all peers as gone instead, so that the last
-  // surviving node goes on caching.
+  // surviving node keeps caching.
   const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
   const std::set<std::string> nobody;
   if (gossip_.update(drops_all_peers ? nobody : gossip.addresses, context_.now)) {
-    // A peer is removed only after an unanswered ping, so ping those that gossip no longer lists.
+    // A peer is removed only after a ping without a pong, so ping those that gossip no longer
+    // lists.
     for (auto& [id, peer] : peers_) {
       if (!gossip_.lists(peer.address)) peer.vote.pinged_at.reset();
     }
@@ -47,9 +48,9 @@ void cache_group::update_own_record(node_record next) {
   view_changed();
 }
 
-void cache_group::refused(const std::string& address, instant dialed) {
-  failures_.refused(address, dialed);
-  bootstrapper_.refused(address);
+void cache_group::port_closed(const std::string& address, instant dialed) {
+  failures_.port_closed(address, dialed);
+  bootstrapper_.port_closed(address);
 }
 
 // Two groups with incompatible versions or settings can't talk, so they can't agree on which of
@@ -174,29 +175,29 @@ bool cache_group::accept(node_id from, const message& incoming) {
   if (found == peers_.end() || split_brain_.is_other_side(from)) return false;
   peer_state& sender = found->second;
   sender.heard_at = context_.now;
-  sender.evidence.refused_at.reset();
+  sender.evidence.port_closed_at.reset();
   if (const auto* received_ping = std::get_if<ping>(&incoming.body)) {
-    // A ping doesn't prove that our own messages reach its sender. So if we are waiting for an
-    // answer from the sender, that wait goes on.
+    // A ping doesn't prove that our own messages reach its sender. So if we are waiting for a
+    // response from the sender, that wait continues.
     lease_.on_ping(from, sender, *received_ping);
-    sender.link.ack_if_pending();
+    sender.channel.ack_if_pending();
     return false;
   }
   // Any other message also ends our wait for a pong, but only if we know that our own messages
   // reach the peer: we have a direct connection to it, or a pong has come back through the current
   // relay. A firewall may block just one direction.
   const auto* received_pong = std::get_if<pong>(&incoming.body);
-  if (received_pong != nullptr && sender.link.is_open()) sender.route.has_answered = true;
-  if (sender.route.has_answered || (sender.link.is_open() && sender.route.relay == 0))
+  if (received_pong != nullptr && sender.channel.is_open()) sender.route.has_responded = true;
+  if (sender.route.has_responded || (sender.channel.is_open() && sender.route.relay == 0))
     sender.awaited_since.reset();
   if (received_pong != nullptr) {
     sender.note_round_trip(context_.now - instant(received_pong->sent_at));
     lease_.on_pong(sender, *received_pong);
   } else if (const auto* received_ack = std::get_if<ack>(&incoming.body)) {
-    sender.link.on_ack(received_ack->sequence);
-    if (sender.link.acknowledged(sender.awaited_ack)) sender.ack_awaited_since.reset();
+    sender.channel.on_ack(received_ack->sequence);
+    if (sender.channel.acknowledged(sender.awaited_ack)) sender.ack_awaited_since.reset();
   } else {
-    return sender.link.accept(incoming);
+    return sender.channel.accept(incoming);
   }
   return false;
 }
@@ -232,7 +233,7 @@ bool cache_group::advance() {
   const bool is_first_view = !view_.has_quorum_sets();
   if (!view_.settle()) return false;
   admission_.advance();
-  if (is_first_view) lease_.ask_delegate();
+  if (is_first_view) lease_.request_delegation();
   lease_.count_votes();
   return true;
 }
@@ -280,12 +281,12 @@ void cache_group::flush(const assignment_source& source) {
   for (auto& [id, peer] : peers_) {
     // Open the channel only once the peer counts us as a member. Before that, the peer would ignore
     // the channel's messages.
-    if (!peer.link.is_open() && peer.agreement.lists_us && routes_.reaches(id)) {
+    if (!peer.channel.is_open() && peer.agreement.lists_us && routes_.reaches(id)) {
       if (!peer.route.has_assignments) report_to(id);
-      peer.link.open();
+      peer.channel.open();
       lease_.on_route_opened(id, peer);
     }
-    peer.link.ack_if_due();
+    peer.channel.ack_if_due();
   }
   lease_.send_pings();
 }
@@ -298,7 +299,7 @@ void cache_group::send_report(node_id to, const reported_assignments& assignment
   outgoing.has_entries = has_entries_;
   outgoing.wants_reply = std::exchange(routes_.open().at(to).wants_reply, false);
   outgoing.preliminary = member == nullptr || !member->agreement.lists_us;
-  outgoing.asks_admission = admission_.asks_admission();
+  outgoing.requests_admission = admission_.requests_admission();
   if (!outgoing.preliminary) {
     outgoing.assignments = assignments.always;
     // The assignments in `once` go only into the first report on a direct connection. A relay may
@@ -323,26 +324,27 @@ void cache_group::ping_if_quiet(node_id id) {
 
 const channel* cache_group::channel_to(node_id id) const {
   const peer_state* peer = find_or_null(peers_, id);
-  return peer != nullptr ? &peer->link : nullptr;
+  return peer != nullptr ? &peer->channel : nullptr;
 }
 
-bool cache_group::silent(node_id id) const {
-  const auto is_silent = [&](const auto& each) {
-    return each.second.silent_for(context_.settings.peer_timeout, context_.now);
+bool cache_group::ping_timed_out(node_id id) const {
+  const auto has_timed_out = [&](const auto& each) {
+    return each.second.awaits_pong_for(context_.settings.peer_timeout, context_.now);
   };
   if (id == self()) return false;
-  if (const auto found = peers_.find(id); found != peers_.end()) return is_silent(*found);
+  if (const auto found = peers_.find(id); found != peers_.end()) return has_timed_out(*found);
   // The node has been removed, and requests for its shards are waiting for new owners. Return true,
-  // so that those requests fail, if the wait will be long: a removed node's lease must run out
-  // first, or some peer that has to confirm the new view doesn't answer.
-  return view_.removed_may_serve() || lease_.is_cut_off() || std::ranges::any_of(peers_, is_silent);
+  // so that those requests fail, if the wait will be long: a removed node's lease must expire
+  // first, or some peer that has to confirm the new view doesn't respond.
+  return view_.removed_may_serve() || lease_.majority_is_unreachable() ||
+         std::ranges::any_of(peers_, has_timed_out);
 }
 
 bool cache_group::unresponsive(node_id id) const {
   const auto is_stalled = [&](const auto& each) {
     return each.second.stalled_for(context_.stall_time(), context_.now);
   };
-  if (silent(id)) return true;
+  if (ping_timed_out(id)) return true;
   if (const auto found = peers_.find(id); found != peers_.end()) return is_stalled(*found);
   // The shards of a removed node get no new owner until every member has confirmed the new view, so
   // one stalled peer blocks them too.
@@ -352,7 +354,7 @@ bool cache_group::unresponsive(node_id id) const {
 std::vector<std::string> cache_group::unresponsive_names() const {
   std::vector<std::string> names;
   for (const auto& [id, peer] : peers_) {
-    const bool is_unresponsive = peer.silent_for(context_.stall_time(), context_.now) ||
+    const bool is_unresponsive = peer.awaits_pong_for(context_.stall_time(), context_.now) ||
                                  peer.stalled_for(context_.stall_time(), context_.now);
     if (is_unresponsive && gossip_.lists(peer.address)) names.push_back(current().find(id)->name);
   }
@@ -360,12 +362,12 @@ std::vector<std::string> cache_group::unresponsive_names() const {
 }
 
 bool cache_group::congested(node_id id) const {
-  const channel* link = channel_to(id);
-  return link != nullptr && link->backlog() >= channel::max_backlog;
+  const channel* to_peer = channel_to(id);
+  return to_peer != nullptr && to_peer->backlog() >= channel::max_backlog;
 }
 
 bool cache_group::all_acknowledged() const {
-  return std::ranges::all_of(peers_, [](auto& each) { return each.second.link.backlog() == 0; });
+  return std::ranges::all_of(peers_, [](auto& each) { return each.second.channel.backlog() == 0; });
 }
 
 std::set<std::string> cache_group::addresses() const {

@@ -42,16 +42,16 @@ class cache_group {
   /// Takes gossip's current state. If `leaving` is set, this node publishes the weight 0 instead of
   /// its weight from gossip, so that its shards move to other nodes.
   void observe(const gossip_view& gossip, bool leaving);
-  /// The module that decides when to found a group. It matters only while we belong to none.
+  /// The module that decides when to bootstrap a group. It matters only while we belong to none.
   bootstrapper& bootstrap() { return bootstrapper_; }
   const bootstrapper& bootstrap() const { return bootstrapper_; }
   /// Requests a lease at the next flush(), and keeps renewing it for two lease periods.
   void need_lease() { lease_.need(); }
-  /// We have dialed one of addresses(), and the node with this id has answered.
+  /// We have dialed one of addresses(), and the node with this id has responded.
   void connected(node_id to);
   void disconnected(node_id to) { routes_.disconnected(to); }
-  /// The host refused a connection attempt that began at `dialed`.
-  void refused(const std::string& address, instant dialed);
+  /// A connection attempt that began at `dialed` has found the port closed.
+  void port_closed(const std::string& address, instant dialed);
   /// We have dialed a node with an incompatible version or setting. `is_certain` says whether that
   /// node is known to belong to a group.
   void met_incompatible_group(std::string difference, bool is_certain);
@@ -68,16 +68,16 @@ class cache_group {
   bool on_relayed(node_id via, const relayed& envelope) {
     return routes_.on_relayed(via, envelope);
   }
-  /// Notes that the group now stores entries. If it later meets a separately founded group that is
-  /// empty, the empty group is the one that dissolves.
+  /// Notes that the group now stores entries. If it later meets a separately bootstrapped group
+  /// that is empty, the empty group is the one that dissolves.
   void note_write();
 
-  /// Notes that this process was paused for the time `stall`. We couldn't read answers meanwhile,
+  /// Notes that this process was paused for the time `stall`. We couldn't read responses meanwhile,
   /// so that time is not counted towards the peers' timeouts.
   void discount_stall(duration stall);
   /// Does the work that is due: removes failed nodes, notes when the leases of removed nodes have
-  /// run out, and founds a group if there is none. Returns true if all members have just agreed on
-  /// a new view.
+  /// expired, and bootstraps a group if there is none. Returns true if all members have just agreed
+  /// on a new view.
   bool advance();
   /// Sends the reports, pings and acks that are due.
   void flush(const assignment_source& source);
@@ -120,11 +120,11 @@ class cache_group {
   /// Requests a lease on behalf of a waiting request. Returns true if the request should fail
   /// instead, because the lease is taking too long; see lease::poll_timeout().
   bool poll_lease_timeout() { return lease_.poll_timeout(); }
-  /// Whether the node has left a ping unanswered for `peer_timeout`. A node that has been removed
-  /// counts as silent if its shards can't get new owners promptly.
-  bool silent(node_id id) const;
-  /// Whether the node doesn't answer pings, or answers them but acknowledges no other messages.
-  /// Requests give up on such a node instead of waiting for their deadline.
+  /// Whether the node has not responded to a ping for `peer_timeout`. A node that has been removed
+  /// counts as timed out if its shards can't get new owners promptly.
+  bool ping_timed_out(node_id id) const;
+  /// Whether the node doesn't respond to pings, or responds to them but acknowledges no other
+  /// messages. Requests give up on such a node instead of waiting for their deadline.
   bool unresponsive(node_id id) const;
   /// The names of the members that gossip lists, but that have been unresponsive for a while.
   std::vector<std::string> unresponsive_names() const;

@@ -17,9 +17,9 @@ class channel {
 
   explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 
-  /// Starts transmitting on a new connection: repeats all unacknowledged messages, and then sends
-  /// our ack. The ack goes last so that it arrives only if the link also carries the larger
-  /// messages. The peer takes an ack as a sign that we are responsive.
+  /// Starts transmitting on a new connection: retransmits all unacknowledged messages, and then
+  /// sends our ack. The ack goes last so that it arrives only if the connection also carries the
+  /// larger messages. The peer takes an ack as a sign that we are responsive.
   void open() {
     open_ = true;
     for (const message& each : unacknowledged_)
@@ -56,7 +56,7 @@ class channel {
     return true;
   }
 
-  /// Sends an ack if a received message needs one at once, or if many bytes are unacknowledged.
+  /// Sends an ack if a received message needs one immediately, or if many bytes are unacknowledged.
   void ack_if_due() {
     if (unacked_received_ >= ack_threshold) send_ack();
   }
@@ -96,7 +96,7 @@ class channel {
   }
 
   const std::function<void(const message&)> transmit_;
-  bool open_ = false;  ///< We have a route to the peer, so messages are transmitted at once.
+  bool open_ = false;  ///< We have a route to the peer, so messages are transmitted immediately.
   std::uint64_t last_sent_ = 0;  ///< The sequence number of our latest message.
   /// The sequence number of the latest message that we have accepted.
   std::uint64_t last_received_ = 0;

@@ -4,10 +4,10 @@
 
 namespace lifering::cache_detail {
 
-void failure_detector::refused(const std::string& address, instant dialed) {
+void failure_detector::port_closed(const std::string& address, instant dialed) {
   for (auto& [id, peer] : peers_) {
-    if (peer.address == address && peer.added_at < dialed && !peer.evidence.refused_at)
-      peer.evidence.refused_at = context_.now;
+    if (peer.address == address && peer.added_at < dialed && !peer.evidence.port_closed_at)
+      peer.evidence.port_closed_at = context_.now;
   }
 }
 
@@ -21,32 +21,32 @@ void failure_detector::discount_stall(duration stall) {
 
 std::vector<tombstone> failure_detector::failed() {
   const instant now = context_.now;
-  // After a time without a lease, which suggests a network outage, remove no silent peer for a
-  // while. The links come back one by one, and the nodes that regain a majority first would
+  // After a time without a lease, which suggests a network outage, remove no unresponsive peer for
+  // a while. The links come back one by one, and the nodes that regain a majority first would
   // otherwise remove healthy peers that haven't reconnected yet.
   if (leaseless_since_) {
     no_removal_until_ = std::max(no_removal_until_, now + std::min(2 * (now - *leaseless_since_),
                                                                    context_.reconnect_time()));
   }
   const bool may_remove = lease_.is_held() && now >= no_removal_until_;
-  // If gossip still reaches a silent peer, only our link to it may be broken. So we wait long
-  // enough to route around that link through another member. A peer that has never answered gets
-  // even longer, since a new node has to connect to all members first.
+  // If gossip still reaches an unresponsive peer, only our link to it may be broken. So we wait
+  // long enough to route around that link through another member. A peer that has never responded
+  // gets even longer, since a new node has to connect to all members first.
   const duration blocked_time =
       std::min<duration>(2 * context_.reconnect_time(), context_.settings.partition_timeout);
   const std::uint32_t round = view_.current().round;
   std::vector<tombstone> found;
   for (const auto& [id, peer] : peers_) {
-    if (!peer.evidence.refused_at && !peer.awaited_since) continue;
+    if (!peer.evidence.port_closed_at && !peer.awaited_since) continue;
     const bool absent = !gossip_.lists(peer.address);
-    const bool has_answered = peer.vote.until != instant{};
-    duration allowed = has_answered ? blocked_time : context_.settings.partition_timeout;
+    const bool has_responded = peer.vote.until != instant{};
+    duration allowed = has_responded ? blocked_time : context_.settings.partition_timeout;
     if (absent) allowed = context_.settings.lease;
-    if (absent && peer.evidence.refused_at) {
+    if (absent && peer.evidence.port_closed_at) {
       found.push_back({id, round, removal_state::ended});
-    } else if (peer.silent_for(allowed, now) && may_remove && !lease_.is_cut_off() &&
-               probe_majority()) {
-      found.push_back({id, round, removal_state::silent});
+    } else if (peer.awaits_pong_for(allowed, now) && may_remove &&
+               !lease_.majority_is_unreachable() && probe_majority()) {
+      found.push_back({id, round, removal_state::unreachable});
     }
   }
   return found;
@@ -80,13 +80,13 @@ node_list failure_detector::nodes_to_abandon() {
 
   node_list lost;
   for (const auto& [id, peer] : peers_) {
-    if (!peer.silent_for(context_.settings.lease, context_.now)) continue;
+    if (!peer.awaits_pong_for(context_.settings.lease, context_.now)) continue;
     // If gossip has listed the peer recently, the outage may be ending, so keep waiting.
     if (context_.now < peer.evidence.listed_at + context_.reconnect_time()) return {};
     lost.push_back(id);
   }
-  // If we have only just joined and all peers answer our pings, keep waiting. We then lack a lease
-  // because some member is slow to confirm our view, not because of a partition. Serving as a
+  // If we have only just joined and all peers respond to our pings, keep waiting. We then lack a
+  // lease because some member is slow to confirm our view, not because of a partition. Serving as a
   // separate minority would only make the other nodes drop their entries.
   if (lost.empty() && context_.now < newcomer_waited_at_ + context_.reconnect_time()) return {};
   for (const auto& [id, removed] : view_.tombstones()) {
@@ -96,12 +96,12 @@ node_list failure_detector::nodes_to_abandon() {
   return lost;
 }
 
-// Returns the next time at which a peer will have been silent for a lease period, and may be
+// Returns the next time at which a peer will have been unresponsive for a lease period, and may be
 // removed.
 instant failure_detector::next_deadline() const {
   instant next = instant::max();
   for (const auto& [id, peer] : peers_) {
-    if (peer.awaited_since && !peer.silent_for(context_.settings.lease, context_.now))
+    if (peer.awaited_since && !peer.awaits_pong_for(context_.settings.lease, context_.now))
       next = std::min(next, *peer.awaited_since + context_.settings.lease);
   }
   return next;

@@ -1,14 +1,14 @@
-// Decides to remove a member of the view, based on gossip, unanswered pings and refused
-// connections.
+// Decides to remove a member of the view, based on gossip, ping timeouts and closed
+// ports.
 //
 // A wrong removal never lets two owners serve one shard, since no node takes over a removed node's
-// shards until that node's lease has run out. There are two exceptions, which the public headers
-// name as limits: a refused connection is taken as proof that the process is gone, and a minority
+// shards until that node's lease has expired. There are two exceptions, which the public headers
+// name as limits: a closed port is taken as proof that the process is gone, and a minority
 // serves without a quorum after `partition_timeout`.
 //
 // Invariant: during an outage in which no node has a majority, a live node is removed only if
 // gossip reports it as failed for `partition_timeout`. That holds because we remove a peer for mere
-// silence only after we have held a lease for a while.
+// unresponsiveness only after we have held a lease for a while.
 #pragma once
 
 #include <optional>
@@ -26,9 +26,9 @@ class failure_detector {
                    const group_view& membership, lease& own_lease)
       : context_(context), peers_(peers), gossip_(gossip), view_(membership), lease_(own_lease) {}
 
-  /// The host refused a connection attempt that began at `dialed`.
-  void refused(const std::string& address, instant dialed);
-  /// Notes that this process was paused for the time `stall`. We couldn't read answers meanwhile,
+  /// A connection attempt that began at `dialed` has found the port closed.
+  void port_closed(const std::string& address, instant dialed);
+  /// Notes that this process was paused for the time `stall`. We couldn't read responses meanwhile,
   /// so that time is not counted towards the peers' timeouts.
   void discount_stall(duration stall);
 
@@ -56,7 +56,7 @@ class failure_detector {
   lease& lease_;
   /// Since when we have needed a lease without getting one.
   std::optional<instant> leaseless_since_;
-  /// Until then we remove no peer for being silent, because an outage has only just ended.
+  /// Until then we remove no peer for being unresponsive, because an outage has only just ended.
   instant no_removal_until_{};
   /// The last time at which this node, being new in the group, was still waiting for all members to
   /// confirm a view that includes it.

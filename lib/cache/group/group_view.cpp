@@ -18,9 +18,9 @@ bool group_view::admit(const node_record& newcomer) {
     view_.members.insert(position, newcomer);
     // The more nodes there are, the longer a new node needs to open its connections.
     const duration connect_time = context_.settings.lease * (2 + std::ssize(peers_) / 10);
-    const channel link(
+    const channel to_peer(
         [this, id = newcomer.id](const message& outgoing) { routes_.transmit(id, outgoing); });
-    peers_.emplace(newcomer.id, peer_state{.link = link,
+    peers_.emplace(newcomer.id, peer_state{.channel = to_peer,
                                            .address = newcomer.address,
                                            .added_at = context_.now,
                                            .heard_at = context_.now,
@@ -38,7 +38,7 @@ bool group_view::remove(tombstone removed) {
     const auto position = std::ranges::find(view_.members, removed.id, &node_record::id);
     removed.lease_ms = position->lease_ms;
     view_.members.erase(position);
-    ended_at = member.mapped().evidence.refused_at.value_or(ended_at);
+    ended_at = member.mapped().evidence.port_closed_at.value_or(ended_at);
   }
   if (removed.state == removal_state::ended && ended_at < own_lease_until_)
     ended_during_lease_.insert(removed.id);
@@ -152,7 +152,7 @@ void group_view::on_reported(node_id from, const report& peer_report) {
   }
 
   // If the report shows that the peer has missed a removal, or doesn't know yet that a removed
-  // node's lease has run out, mark that tombstone as changed so that our next reports repeat it.
+  // node's lease has expired, mark that tombstone as changed so that our next reports repeat it.
   // Comparing digests wouldn't reveal this, since they don't cover tombstones.
   for (const tombstone& each : peer_report.tombstones) {
     if (!each.fenced() && is_fenced(each.id)) note_change(each.id);
@@ -203,7 +203,7 @@ bool group_view::settle() {
 
 bool group_view::removed_may_serve() const {
   return !all_fenced() && std::ranges::any_of(tombstones_, [](auto& each) {
-    return each.second.state == removal_state::silent;
+    return each.second.state == removal_state::unreachable;
   });
 }
 

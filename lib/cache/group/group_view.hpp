@@ -61,7 +61,7 @@ class group_view {
   bool remove_predecessors(const view& peer_view);
   /// Makes the nodes in our view a new group.
   void bootstrap();
-  /// Marks the view as that of a minority which goes on serving without the majority (a *branch*).
+  /// Marks the view as that of a minority which keeps serving without the majority (a *branch*).
   /// The caller must already have removed the unreachable nodes as `fenced`.
   void branch_off();
   /// Raises the view's version number, the *round*, to at least `min_round`. All peers must then
@@ -109,8 +109,8 @@ class group_view {
   bool agreed() const { return agreeing_ == peers_.size(); }
   /// Whether all members have confirmed the current view, and no removed node can still serve.
   bool settled() const { return settled_round_ == view_.round && view_.group_id != 0; }
-  /// Whether we know which nodes vote on our lease. That is so once we have founded a group, or
-  /// have been in a view that all members confirmed. Until then we can't get a lease.
+  /// Whether we know which nodes vote on our lease. That is so once we have bootstrapped a group,
+  /// or have been in a view that all members confirmed. Until then we can't get a lease.
   bool has_quorum_sets() const { return !quorum_sets_.empty(); }
   /// When the leases of all removed nodes will have ended, if that is known yet.
   std::optional<instant> fence_at() const { return fence_at_; }
@@ -140,7 +140,7 @@ class group_view {
   /// The hash of `view_`, by which peers compare their views with ours.
   std::uint64_t digest_ = 0;
   node_id oldest_ = self_;       ///< The member that has been in the group longest.
-  instant bootstrapped_at_{};    ///< When the group was founded, on our clock.
+  instant bootstrapped_at_{};    ///< When the group was bootstrapped, on our clock.
   std::vector<change> changes_;  ///< The latest change of each node, ordered by round.
   peer_map& peers_;              ///< The other members of `view_`.
   route_table& routes_;

@@ -9,8 +9,8 @@
 // a small group does that. In a large group, a node that needs no lease is *idle*. A node that
 // needs one gets a *delegated lease* from the oldest node, the *lease delegate*, which collects the
 // votes for all. That keeps the invariant: a node with a delegated lease can be fenced only if the
-// delegate agrees and so stops renewing it, or if the delegate is fenced too, which outlasts every
-// lease that it has delegated.
+// delegate agrees and so stops renewing it, or if the delegate is fenced too, which takes longer
+// than every lease that it has delegated.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +21,7 @@
 namespace lifering::cache_detail {
 
 /// This node's time-limited permission to serve, which a majority of the group grants and renews by
-/// answering its pings.
+/// responding to its pings.
 class lease {
  public:
   lease(machine_context& context, peer_map& peers, route_table& routes,
@@ -31,12 +31,12 @@ class lease {
   /// Requests a lease with the next pings, and keeps renewing it for two lease periods.
   void need() { needed_until_ = context_.now + 2 * context_.settings.lease; }
   void on_ping(node_id from, peer_state& sender, const ping& received);
-  void on_pong(peer_state& sender, const pong& answer);
-  /// A peer's channel has been opened. Repeats our last pong and ping, which may have been lost.
+  void on_pong(peer_state& sender, const pong& received);
+  /// A peer's channel has been opened. Resends our last pong and ping, which may have been lost.
   void on_route_opened(node_id id, peer_state& peer);
-  /// Asks the oldest node (the lease delegate) at once to share its lease with us. If it doesn't
-  /// answer within a moment, we ping all peers for their votes instead.
-  void ask_delegate();
+  /// Immediately asks the oldest node (the lease delegate) to share its lease with us. If it
+  /// doesn't respond within a moment, we ping all peers for their votes instead.
+  void request_delegation();
   /// Recomputes the end of our lease from the peers' votes. Call it whenever the set of voters has
   /// changed, or a removed node has been fenced and so has lost its vote.
   void count_votes();
@@ -51,21 +51,21 @@ class lease {
   void send_pings();
   /// Pings a peer that a request is waiting for, unless we have just heard from it.
   void ping_if_quiet(node_id id, peer_state& peer);
-  /// Ends our lease at once, because this node has left the group.
+  /// Ends our lease immediately, because this node has left the group.
   void give_up();
 
   bool is_held() const { return context_.now < until(); }
   /// The end of the lease. It is instant::max() if our own vote is a majority.
   instant until() const { return until_; }
   /// Whether we have a lease or can expect one on demand. The latter is so while we have let the
-  /// lease lapse because no request needed it, and for one lease period after we ask for it again.
+  /// lease lapse because no request needed it, and for one lease period after we request it again.
   bool can_serve() const { return is_held() || is_idle_ || context_.now < expected_by_; }
   /// Whether we have stopped renewing the lease because nothing needs it.
   bool is_idle() const { return is_idle_; }
-  /// Whether so many peers are silent that no lease can be expected.
-  bool is_cut_off() const;
+  /// Whether so many peers are unresponsive that no lease can be expected.
+  bool majority_is_unreachable() const;
   /// Requests a lease on behalf of a waiting request, and starts timing the wait. Returns true if
-  /// the request should fail instead: we have no lease, and either most peers don't answer or the
+  /// the request should fail instead: we have no lease, and either most peers don't respond or the
   /// wait has lasted `peer_timeout`.
   bool poll_timeout();
   /// Whether the group is small enough for every node to ping all others all the time.
@@ -75,7 +75,7 @@ class lease {
   instant next_ping() const { return next_ping_; }
 
  private:
-  /// Decides which peers we ping. A peer that owes us an answer is pinged in every state.
+  /// Decides which peers we ping. A peer that owes us a pong is pinged in every state.
   enum class state : std::uint8_t {
     /// Pings all peers for their votes. The oldest node and the nodes of a small group always do.
     voting,

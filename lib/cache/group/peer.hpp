@@ -18,8 +18,8 @@ namespace lifering::cache_detail {
 inline constexpr duration tick = std::chrono::milliseconds{10};
 
 struct peer_state {
-  /// Whether the peer has left a ping unanswered for that long.
-  bool silent_for(duration time, instant now) const {
+  /// Whether the peer has not responded to a ping for that long.
+  bool awaits_pong_for(duration time, instant now) const {
     return awaited_since && now >= *awaited_since + time;
   }
 
@@ -28,22 +28,22 @@ struct peer_state {
     return ack_awaited_since && now >= *ack_awaited_since + time;
   }
 
-  /// Updates the estimated round-trip time. The estimate follows a lower measurement at once, but a
-  /// higher one can at most about double it, so that one late pong changes little.
+  /// Updates the estimated round-trip time. The estimate follows a lower measurement immediately,
+  /// but a higher one can at most about double it, so that one late pong changes little.
   void note_round_trip(duration measured) {
     round_trip = std::clamp<duration>(measured, {}, 2 * round_trip + std::chrono::milliseconds{1});
   }
 
   /// Numbers our messages to the peer, and retransmits them until they are acknowledged.
-  channel link;
+  cache_detail::channel channel;
   std::string address;
   instant added_at;  ///< When the peer entered our view.
   instant heard_at;  ///< When the peer's last message arrived.
-  /// When we sent the first ping that is still unanswered.
+  /// When we sent the first ping that still has no pong.
   std::optional<instant> awaited_since{};
   /// When we first pinged the peer while it owed us an ack. Pings use a different connection from
-  /// our other messages, so this detects a peer that answers pings while those messages are stuck.
-  /// It is set only in a cache that has a loader.
+  /// our other messages, so this detects a peer that responds to pings while those messages are
+  /// stuck. It is set only in a cache that has a loader.
   std::optional<instant> ack_awaited_since{};
   /// The sequence number that the peer must acknowledge to end the wait of `ack_awaited_since`.
   std::uint64_t awaited_ack = 0;
@@ -55,7 +55,7 @@ struct peer_state {
     node_id relay = 0;   ///< The member that relays our messages to the peer, or 0.
     /// The relay that we tried last. The next attempt picks the member after it.
     node_id last_relay = 0;
-    bool has_answered = false;  ///< A pong has come since the present route was opened.
+    bool has_responded = false;  ///< A pong has come since the present route was opened.
     /// We have sent the peer all our shard assignments since the last reconnect.
     bool has_assignments = false;
     /// The members whose messages we have relayed to the peer. We tell them if our connection to
@@ -77,7 +77,7 @@ struct peer_state {
   struct vote_state {
     instant until{};  ///< The peer's vote for our lease counts until then.
     std::optional<instant> pinged_at{};
-    /// Our last pong to the peer, which is repeated on each new connection.
+    /// Our last pong to the peer, which is resent on each new connection.
     std::optional<pong> last_pong{};
     /// The peer has asked to share our lease, but too little of it was left. So we owe the peer
     /// another pong once the lease is renewed.
@@ -86,8 +86,8 @@ struct peer_state {
 
   /// The signs that the peer has failed. `failure_detector` maintains these fields.
   struct evidence_state {
-    /// When the peer's address refused our connection, unless we have heard from the peer since.
-    std::optional<instant> refused_at{};
+    /// When we found the peer's port closed, unless we have heard from the peer since.
+    std::optional<instant> port_closed_at{};
     /// When gossip last listed the peer. It is updated only while we have no lease.
     instant listed_at{};
   } evidence{};

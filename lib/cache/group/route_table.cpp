@@ -17,8 +17,8 @@ void route_table::disconnected(node_id to) {
   peer_state* const peer = find_or_null(peers_, to);
   if (peer == nullptr) return;
   peer_state::route_state& route = peer->route;
-  peer->link.close();
-  route.has_assignments = route.has_answered = false;
+  peer->channel.close();
+  route.has_assignments = route.has_responded = false;
   route.relay = 0;
   route.relay_at = context_.now + context_.settings.lease / 2;
   stop_relaying_through(to);
@@ -41,14 +41,14 @@ void route_table::transmit(node_id to, const message& outgoing) {
 
 std::uint64_t route_table::send(node_id to, payload body) {
   peer_state* const peer = find_or_null(peers_, to);
-  return peer == nullptr ? UINT64_MAX : peer->link.send(std::move(body));
+  return peer == nullptr ? UINT64_MAX : peer->channel.send(std::move(body));
 }
 
 void route_table::schedule_report(node_id to) {
   if (open_route* route = find_or_null(open_, to)) route->report_due = true;
 }
 
-void route_table::ask_for_report(node_id from) {
+void route_table::request_report(node_id from) {
   if (open_route* route = find_or_null(open_, from)) *route = {};
 }
 
@@ -60,7 +60,7 @@ bool route_table::on_relayed(node_id via, const relayed& envelope) {
     if (target != nullptr && target->route.relay == via) disconnected(envelope.from);
   } else if (envelope.from == via) {
     peer_state* const target = find_or_null(peers_, envelope.to);
-    if (target != nullptr && target->link.is_open() && target->route.relay == 0) {
+    if (target != nullptr && target->channel.is_open() && target->route.relay == 0) {
       target->route.relayed_senders.insert(via);
       context_.output.send(envelope.to, {0, envelope});
     } else {
@@ -77,15 +77,15 @@ void route_table::stop_relaying_through(node_id relay) {
 }
 
 bool route_table::can_relay(const peer_state& peer) const {
-  return peer.route.relay == 0 && peer.link.is_open() &&
-         !peer.silent_for(context_.settings.lease, context_.now);
+  return peer.route.relay == 0 && peer.channel.is_open() &&
+         !peer.awaits_pong_for(context_.settings.lease, context_.now);
 }
 
 void route_table::choose_relays(const discovery& gossip) {
   for (auto& [id, peer] : peers_) {
     peer_state::route_state& route = peer.route;
     if (route.relay != 0 && !can_relay(peers_.at(route.relay))) disconnected(id);
-    if (peer.link.is_open() || context_.now < route.relay_at || reaches(id) ||
+    if (peer.channel.is_open() || context_.now < route.relay_at || reaches(id) ||
         !gossip.lists(peer.address)) {
       continue;
     }

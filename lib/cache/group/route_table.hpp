@@ -47,8 +47,8 @@ class route_table {
   std::uint64_t send(node_id to, payload body);
   /// Makes the next cache_group::flush() send our view to that node, if we can reach it.
   void schedule_report(node_id to);
-  /// Like schedule_report(), and asks the other node to answer with its own report.
-  void ask_for_report(node_id from);
+  /// Like schedule_report(), and asks the other node to respond with its own report.
+  void request_report(node_id from);
 
   /// Whether we have an open route to the node, directly or through a relay.
   bool reaches(node_id id) const { return open_.contains(id); }
@@ -57,7 +57,7 @@ class route_table {
 
  private:
   void stop_relaying_through(node_id relay);
-  /// Whether the peer can pass our messages on to others: we reach it directly, and it answers.
+  /// Whether the peer can pass our messages on to others: we reach it directly, and it responds.
   bool can_relay(const peer_state& peer) const;
 
   machine_context& context_;

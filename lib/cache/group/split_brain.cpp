@@ -32,7 +32,7 @@ node_list split_brain::foreign_members(node_id from, const view& peer_view) cons
   return found;
 }
 
-// Two groups that were founded separately are ranked by these rules, in this order:
+// Two groups that were bootstrapped separately are ranked by these rules, in this order:
 //   - A group that has entries beats an empty one. Entries that a loader has fetched count too.
 //   - A group of several nodes beats a single node.
 //   - The older group beats the younger.
@@ -42,7 +42,7 @@ node_list split_brain::foreign_members(node_id from, const view& peer_view) cons
 // restarted cluster and have old values.
 bool split_brain::yields_to(node_id from, const report& peer_report, bool has_entries) const {
   if (peer_report.current.group_id == view_.current().group_id)
-    return yields_to_other_part(from, peer_report);
+    return yields_to_other_side(from, peer_report);
   // The ages of the two groups are measured by different clocks at different moments. So if the
   // ages are close, both groups compare their group ids instead.
   const duration age = view_.group_age();
@@ -58,11 +58,11 @@ bool split_brain::yields_to(node_id from, const report& peer_report, bool has_en
   return peer_report.serving() ? lower || stuck : lower && stuck;
 }
 
-// Decides between two parts of one group that a partition has separated. The part that has kept the
-// majority wins. A part without a lease loses if the other has taken over its shards. Otherwise the
-// winner is the part that has less often gone on serving as a minority, and then the larger part.
+// Decides between two sides of one group that a partition has separated. The side that has kept the
+// majority wins. A side without a lease loses if the other has taken over its shards. Otherwise the
+// winner is the side that has less often kept serving as a minority, and then the larger side.
 // Ids break ties.
-bool split_brain::yields_to_other_part(node_id from, const report& peer_report) const {
+bool split_brain::yields_to_other_side(node_id from, const report& peer_report) const {
   const view& own_view = view_.current();
   const view& peer_view = peer_report.current;
   if (own_view.branch == peer_view.branch && lease_.is_held() != peer_report.serving())
@@ -71,9 +71,9 @@ bool split_brain::yields_to_other_part(node_id from, const report& peer_report) 
                             std::ranges::any_of(peer_view.members, [&](const node_record& each) {
                               return view_.is_fenced(each.id);
                             });
-  // The other part has taken over our shards if it regards one of our members as removed for good,
-  // and we have had no lease for a whole lease period. A shorter gap in our lease is normal while
-  // nodes are joining.
+  // The other side has taken over our shards if it regards one of our members as permanently
+  // removed, and we have had no lease for a whole lease period. A shorter gap in our lease is
+  // normal while nodes are joining.
   const bool they_took_over =
       failures_.lacks_lease_for(context_.settings.lease) &&
       std::ranges::any_of(peer_report.tombstones, [&](const tombstone& each) {

@@ -49,8 +49,8 @@ class split_brain {
   void advance();
 
  private:
-  /// Like yields_to(), for two parts of one group that a partition has separated.
-  bool yields_to_other_part(node_id from, const report& peer_report) const;
+  /// Like yields_to(), for two sides of one group that a partition has separated.
+  bool yields_to_other_side(node_id from, const report& peer_report) const;
 
   const machine_context& context_;
   const peer_map& peers_;

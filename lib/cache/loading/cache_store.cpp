@@ -9,7 +9,7 @@ namespace {
 /// The owner keeps the outcome of a load for at least this long, even if it has expired, so that
 /// the members that poll for it can still read it.
 constexpr duration linger_time = std::chrono::seconds{2};
-/// While the loader keeps failing and an expired answer is served instead, the load is retried at
+/// While the loader keeps failing and an expired result is served instead, the load is retried at
 /// this interval.
 constexpr duration retry_pause = std::chrono::seconds{1};
 
@@ -31,7 +31,7 @@ std::string response_of(record found, load_id known_version, instant now) {
   return found.encode(now);
 }
 
-/// Lets an expired answer be served until `time`, but no longer than `stale_if_error` allows.
+/// Lets an expired result be served until `time`, but no longer than `stale_if_error` allows.
 void serve_stale_until(record& stale, instant time) {
   stale.served_until = std::max(stale.served_until, std::min(stale.stale_until, time));
 }
@@ -107,27 +107,27 @@ std::string cache_store::write(shard_id shard, std::string_view key, std::string
 void cache_store::store_lock(shard_id shard, std::string_view key, record next,
                              const load_lock& lock, instant now) {
   if (now >= next.stale_until + linger_time) {
-    next.answer = record::kind::nothing;
+    next.content = record::kind::nothing;
     next.value = {};
   }
   if (next.failure && next.is_servable(now)) serve_stale_until(next, lock.deadline);
   next.lock = lock;
   const instant lock_expires = lock.deadline + (lock.deadline - now);
   put_record(shard, key, next,
-             next.has_answer() ? std::max(next.stale_until, lock_expires) : lock_expires);
+             next.has_result() ? std::max(next.stale_until, lock_expires) : lock_expires);
 }
 
 void cache_store::store_outcome(shard_id shard, std::string_view key, record next,
                                 const record& outcome, instant now) {
   next.lock.reset();
-  if (outcome.has_answer()) {
+  if (outcome.has_result()) {
     next = outcome;
   } else if (outcome.failure) {
     next.failure = outcome.failure;
     next.refresh_at = now + retry_pause;
     serve_stale_until(next, now + 2 * retry_pause);
   }
-  const instant expires = std::max(next.has_answer() ? next.stale_until : now, now + linger_time);
+  const instant expires = std::max(next.has_result() ? next.stale_until : now, now + linger_time);
   // If the record is too large for the store, we store only its new version number. The members
   // that poll the record then see that the load has ended without a value, and load the key
   // themselves.

@@ -26,10 +26,10 @@ class cache_store final : public memory_store {
   /// Makes a request that reads the key's record.
   static std::string lookup(load_id known_version);
   /// Makes a request that takes the load lock: the exclusive right to load the key. The owner
-  /// refuses if the key's value is fresh, or if another load has an unexpired lock. To take over
+  /// rejects it if the key's value is fresh, or if another load has an unexpired lock. To take over
   /// such a lock, pass its id as `replaced`.
   static std::string acquire(load_id known_version, load_id replaced, const load_lock& lock);
-  /// Makes a request that releases the load lock `lock_id`, and stores the answer or the failure in
+  /// Makes a request that releases the load lock `lock_id`, and stores the result or the failure in
   /// `outcome`, if it has one.
   ///
   /// If the key no longer has that lock, nothing is stored and the response is empty. If a failure
@@ -52,7 +52,7 @@ class cache_store final : public memory_store {
   /// Returns false if the record is too large.
   bool put_record(shard_id shard, std::string_view key, const record& next, instant expires);
 
-  /// Looks up a key without the mutex, on any thread. Returns true if it finds an answer that needs
+  /// Looks up a key without the mutex, on any thread. Returns true if it finds a result that needs
   /// no refresh. Otherwise the caller must look again under the mutex.
   ///
   /// Reads without the mutex are allowed only until a deadline (see read_gate.hpp). `read_clock`
@@ -66,7 +66,7 @@ class cache_store final : public memory_store {
   /// key.
   void store_lock(shard_id shard, std::string_view key, record next, const load_lock& lock,
                   instant now);
-  /// Stores `next` without its load lock, and with the answer or the failure in `outcome`.
+  /// Stores `next` without its load lock, and with the result or the failure in `outcome`.
   void store_outcome(shard_id shard, std::string_view key, record next, const record& outcome,
                      instant now);
 };

@@ -37,7 +37,7 @@ struct loader_call {
   std::vector<load> loads{};
 };
 
-/// Queues the calls of the loader, and limits how many of them run at once.
+/// Queues the calls of the loader, and limits how many of them run concurrently.
 class load_queue {
  public:
   /// A call of the loader that exceeds `load_timeout` counts as hung. Up to this many hung calls

@@ -53,9 +53,9 @@ std::string record::encode(instant base, std::string bytes) const {
     append_number(bytes, static_cast<std::uint64_t>((time - base).count()));
   };
   const bool is_timed =
-      has_answer() && (refresh_at != base || served_until != base || stale_until != base);
+      has_result() && (refresh_at != base || served_until != base || stale_until != base);
   bytes.reserve(bytes.size() + 8 * plain_header_size + value.size());
-  bytes += static_cast<char>(static_cast<unsigned>(answer) | (is_timed ? has_times : 0) |
+  bytes += static_cast<char>(static_cast<unsigned>(content) | (is_timed ? has_times : 0) |
                              (lock ? has_lock : 0) | (failure ? has_failure : 0) |
                              (omits_value ? has_no_value : 0));
   append_number(bytes, version);
@@ -81,7 +81,7 @@ record record::decode(std::string_view bytes, instant base) {
   };
   const unsigned flags = static_cast<std::uint8_t>(bytes.front());
   bytes.remove_prefix(1);
-  record found{.answer = static_cast<kind>(flags & kind_mask),
+  record found{.content = static_cast<kind>(flags & kind_mask),
                .version = take_number(bytes),
                .omits_value = (flags & has_no_value) != 0};
   for (instant* time : {&found.refresh_at, &found.served_until, &found.stale_until})
@@ -95,7 +95,7 @@ record record::decode(std::string_view bytes, instant base) {
 
 record record::of(const result<std::string>& outcome, load_id version,
                   std::optional<milliseconds> expiry, const cache_options& settings) {
-  record made{.answer = outcome ? kind::value : kind::not_found,
+  record made{.content = outcome ? kind::value : kind::not_found,
               .version = version,
               .value = outcome.value};
   if (!expiry && settings.expiry == milliseconds{0}) {
@@ -110,7 +110,7 @@ record record::of(const result<std::string>& outcome, load_id version,
 }
 
 result<std::string> record::to_result() const {
-  if (answer == kind::value) return {{}, std::string(value)};
+  if (content == kind::value) return {{}, std::string(value)};
   return {{errc::not_found, to_string(errc::not_found)}, {}};
 }
 

@@ -40,7 +40,7 @@ struct load_failure {
   std::string_view message{};
 };
 
-/// What a key's owner knows about the key: the loader's answer (a value or "not found") with its
+/// What a key's owner knows about the key: the loader's result (a value or "not found") with its
 /// expiry times, the load lock, and the latest failed load. The record only refers to the bytes of
 /// the value and of the failure's message, and doesn't own them.
 struct record {
@@ -66,29 +66,29 @@ struct record {
                    std::optional<milliseconds> expiry, const cache_options& settings);
 
   /// Whether the record holds a value or a "not found", even an expired one.
-  bool has_answer() const { return answer != kind::nothing; }
+  bool has_result() const { return content != kind::nothing; }
   /// The value, or errc::not_found.
   result<std::string> to_result() const;
   /// Whether the record has a value or a "not found" that hasn't expired.
-  bool is_servable(instant now) const { return has_answer() && now < served_until; }
+  bool is_servable(instant now) const { return has_result() && now < served_until; }
   /// Whether some member is loading the key, as an unexpired load lock shows.
   bool is_loading(instant now) const { return lock && now < lock->deadline; }
-  /// Whether the answer expires soon, and nobody is reloading it yet.
+  /// Whether the result expires soon, and nobody is reloading it yet.
   bool wants_refresh(instant now) const {
     return is_servable(now) && now >= refresh_at && !is_loading(now);
   }
 
-  kind answer = kind::nothing;  ///< Whether the record holds a value, a "not found", or neither.
-  /// The id of the load or set() that produced the answer. It remains in the record even after the
-  /// answer has expired and been dropped.
+  kind content = kind::nothing;  ///< Whether the record holds a value, a "not found", or neither.
+  /// The id of the load or set() that produced the result. It remains in the record even after the
+  /// result has expired and been dropped.
   load_id version = 0;
   std::string_view value{};
   /// `value` is left out of this response, because the receiver already has this version of it.
   bool omits_value = false;
 
   instant refresh_at{};    ///< From then on, a read also reloads the key in the background.
-  instant served_until{};  ///< When the answer expires.
-  /// Until then, the expired answer may still be returned if reloading it fails.
+  instant served_until{};  ///< When the result expires.
+  /// Until then, the expired result may still be returned if reloading it fails.
   instant stale_until{};
 
   std::optional<load_lock> lock{};  ///< Set when a member has taken the right to load the key.

@@ -26,13 +26,13 @@ constexpr unsigned max_slow_failures = 3;
 /// The deadlines of the callers that wait for one key are checked at most this often, because each
 /// check visits all of those callers.
 constexpr duration deadline_resolution = milliseconds{5};
-/// The pause before a failed release of a load lock is repeated.
+/// The pause before a failed release of a load lock is retried.
 constexpr duration release_retry_pause = milliseconds{100};
-/// The limit for the bytes of loaded values that are being sent to their owners at once. It bounds
-/// our memory, since a value is copied several times on the way.
+/// The limit for the bytes of loaded values that are being sent to their owners concurrently. It
+/// bounds our memory, since a value is copied several times on the way.
 constexpr std::size_t max_in_flight = std::size_t{4} << 20;
 /// Only values of at least this size are queued before they are sent to their owners. Smaller ones
-/// are sent at once, so that they never wait behind large values for a slow owner.
+/// are sent immediately, so that they never wait behind large values for a slow owner.
 constexpr std::size_t min_queued_value_size = 16 << 10;
 /// While this many bytes of loaded values are queued for sending to their owners, we pause the
 /// loader, unless a caller has already waited for half of its timeout.
@@ -52,11 +52,11 @@ result<std::string> error_of(std::error_code code, std::string_view message) {
 void single_flight::get(const std::string& key, instant began, instant deadline, caller_id caller,
                         batch_id batch) {
   if (stopped_ || (fetches_.size() >= max_fetches_ && !fetches_.contains(key))) {
-    const auto refusal = stopped_ ? error_of(errc::stopped, "the cache is shutting down")
-                                  : error_of(errc::busy,
-                                             "too many keys are being loaded concurrently; retry "
-                                             "later or increase max_requests");
-    if (caller != 0) output_.answer(caller, refusal, false);
+    const auto rejection = stopped_ ? error_of(errc::stopped, "the cache is shutting down")
+                                    : error_of(errc::busy,
+                                               "too many keys are being loaded concurrently; retry "
+                                               "later or increase max_requests");
+    if (caller != 0) output_.complete_get(caller, rejection, false);
     return;
   }
   const auto [found, is_new] = fetches_.try_emplace(key);
@@ -68,7 +68,7 @@ void single_flight::get(const std::string& key, instant began, instant deadline,
     fetch.callers.push_back({began, deadline, fallback_at, caller});
     fetch.check_callers_at = std::min(fetch.check_callers_at, fallback_at);
     set_alarm(fetch);
-    revalidate_stale_answer(fetch);
+    revalidate_stale_result(fetch);
   }
   if (!is_new) return;
   fetch.batch = batch;
@@ -79,33 +79,34 @@ void single_flight::cancel(const std::string& key, caller_id caller) {
   key_fetch* fetch = find_or_null(fetches_, key);
   const auto is_canceled = [caller](const waiting_caller& each) { return each.id == caller; };
   if (fetch != nullptr && std::erase_if(fetch->callers, is_canceled) != 0)
-    output_.answer(caller, error_of(errc::canceled, "the call was canceled"), false);
+    output_.complete_get(caller, error_of(errc::canceled, "the call was canceled"), false);
 }
 
-// The fetch keeps the key's expired answer, to return it if the load fails. But a set() or remove()
-// may have replaced that answer since our last lookup. So when a new caller arrives, this asks the
-// key's owner again, and drops the answer if the owner has another version.
-void single_flight::revalidate_stale_answer(key_fetch& fetch) {
+// The fetch keeps the key's expired result, to return it if the load fails. But a set() or remove()
+// may have replaced that result since our last lookup. So when a new caller arrives, this queries
+// the key's owner again, and drops the result if the owner has another version.
+void single_flight::revalidate_stale_result(key_fetch& fetch) {
   if (!fetch.stale || fetch.callers.empty() ||
       is_recent_for(fetch.stale->current_at, fetch.callers.back()) ||
       std::exchange(fetch.stale->is_being_checked, true)) {
     return;
   }
-  const auto then = [this, key = *fetch.key, asked_at = now_](const result<std::string>& response) {
+  const auto then = [this, key = *fetch.key,
+                     requested_at = now_](const result<std::string>& response) {
     key_fetch* waiting = find_or_null(fetches_, key);
     if (waiting == nullptr || !waiting->stale) return;
-    if (record::decode(response.value, asked_at).version != waiting->seen_version)
+    if (record::decode(response.value, requested_at).version != waiting->seen_version)
       return waiting->stale.reset();
-    waiting->stale->current_at = std::max(waiting->stale->current_at, asked_at);
+    waiting->stale->current_at = std::max(waiting->stale->current_at, requested_at);
     waiting->stale->is_being_checked = false;
-    revalidate_stale_answer(*waiting);
+    revalidate_stale_result(*waiting);
   };
   output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.seen_version)}, then);
 }
 
-// Whether a caller may get an answer that was known to be up to date at `current_at`. A set() or
+// Whether a caller may get a result that was known to be up to date at `current_at`. A set() or
 // remove() takes at least `near_time`. So if the call began later than that after `current_at`, a
-// completed set() or remove() may have replaced the answer, and the caller must not get it.
+// completed set() or remove() may have replaced the result, and the caller must not get it.
 bool single_flight::is_recent_for(instant current_at, const waiting_caller& waiting) const {
   return waiting.began <= current_at + settings_.near_time;
 }
@@ -152,8 +153,8 @@ void single_flight::send_lookups() {
   if (unsent_lookups_.size() <= 1 || output_.own_id() == 0) {
     for (const std::string& key : unsent_lookups_) {
       output_.submit({.key = key, .body = request_for(key)},
-                     [this, key, asked_at = now_](const result<std::string>& response) {
-                       on_looked_up(key, response, asked_at);
+                     [this, key, requested_at = now_](const result<std::string>& response) {
+                       on_looked_up(key, response, requested_at);
                      });
     }
     return unsent_lookups_.clear();
@@ -167,45 +168,45 @@ void single_flight::send_lookups() {
     for (const std::string& key : each.second)
       reads.emplace_back(key, request_for(key));
     output_.submit_many(std::move(reads), [this, keys = std::move(each.second),
-                                           asked_at = now_](const auto& responses) {
+                                           requested_at = now_](const auto& responses) {
       for (std::size_t i = 0; i < keys.size(); ++i)
-        on_looked_up(keys[i], responses[i], asked_at);
+        on_looked_up(keys[i], responses[i], requested_at);
     });
   }
 }
 
 void single_flight::on_looked_up(const std::string& key, const result<std::string>& response,
-                                 instant asked_at) {
+                                 instant requested_at) {
   key_fetch& fetch = fetches_.at(key);
   const batch_id held_batch = fetch.has_waited ? 0 : fetch.batch;
-  response ? on_record(fetch, record::decode(response.value, asked_at), asked_at)
+  response ? on_record(fetch, record::decode(response.value, requested_at), requested_at)
            : fall_back(fetch);
   release_batch(held_batch);
 }
 
 // Takes the fetch's next step, given the record that the key's owner had at some time after
-// `asked_at`.
-void single_flight::on_record(key_fetch& fetch, const record& seen, instant asked_at) {
+// `requested_at`.
+void single_flight::on_record(key_fetch& fetch, const record& seen, instant requested_at) {
   const std::string& key = *fetch.key;
   const bool missed = fetch.missed;
   const bool has_new_version = missed && seen.version != 0 && seen.version != fetch.seen_version;
   const bool has_new_failure = missed && seen.failure && seen.failure->id != fetch.seen_failure;
-  if (seen.is_servable(asked_at) || (has_new_version && seen.has_answer())) {
-    std::optional<result<std::string>> outcome = answer_from(seen, fetch);
+  if (seen.is_servable(requested_at) || (has_new_version && seen.has_result())) {
+    std::optional<result<std::string>> outcome = result_from(seen, fetch);
     // We told the owner that we have a copy of this version, so the owner didn't send the value.
-    // But our copy has been evicted meanwhile. Repeat the lookup, and ask for the value this time.
+    // But our copy has been evicted meanwhile. Retry the lookup, and request the value this time.
     if (!outcome) {
       fetch.known_version = 0;
       if (!fetch.has_waited) hold_batch(fetch.batch);
       return unsent_lookups_.push_back(key);
     }
     const node_id self = output_.own_id();
-    if (seen.is_servable(asked_at) && (self == 0 || output_.owner_of(key) != self))
-      store_near_entry(key, *outcome, seen.version, asked_at + settings_.near_time);
-    if (seen.wants_refresh(asked_at)) refresh(key, fetch.batch);
-    return end_attempt(key, asked_at, *std::move(outcome), !missed && fetch.fallback_load == 0);
+    if (seen.is_servable(requested_at) && (self == 0 || output_.owner_of(key) != self))
+      store_near_entry(key, *outcome, seen.version, requested_at + settings_.near_time);
+    if (seen.wants_refresh(requested_at)) refresh(key, fetch.batch);
+    return end_attempt(key, requested_at, *std::move(outcome), !missed && fetch.fallback_load == 0);
   }
-  // A new version without an answer means that the loaded value was too large for the owner's
+  // A new version without a result means that the loaded value was too large for the owner's
   // store, so we load it ourselves.
   if (has_new_version) return fall_back(fetch);
   // If two loads of this key have failed on other members, we stop waiting and load it ourselves.
@@ -214,20 +215,20 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
   if (has_new_failure && ++fetch.seen_failures == 2) return fall_back(fetch);
 
   std::optional<result<std::string>> stale;
-  if (seen.has_answer() && asked_at < seen.stale_until) stale = answer_from(seen, fetch);
+  if (seen.has_result() && requested_at < seen.stale_until) stale = result_from(seen, fetch);
   fetch.stale.reset();
-  if (stale) fetch.stale = {*std::move(stale), asked_at, seen.stale_until};
+  if (stale) fetch.stale = {*std::move(stale), requested_at, seen.stale_until};
   fetch.missed = true;
   fetch.known_version = fetch.seen_version = seen.version;
   fetch.seen_failure = seen.failure ? seen.failure->id : 0;
 
-  const bool waits = must_wait(fetch, seen, asked_at);
+  const bool waits = must_wait(fetch, seen, requested_at);
   if (stopped_ || (fetch.callers.empty() && (waits || !fetch.is_prefetch)))
     return end_attempt(key, now_, {});
   if (waits) {
     // If many callers are waiting, we also load the key ourselves. Otherwise one hung load on
     // another member could pile up callers until `max_requests` is reached and new calls are
-    // refused.
+    // rejected.
     const bool has_many_callers = output_.waiting_callers() > fetches_.size() + max_fetches_ / 2;
     if (has_many_callers && fetch.fallback_load == 0) begin_fallback_load(fetch);
     // The time of the next poll is rounded up to a multiple of the interval, so that the polls of
@@ -238,19 +239,20 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
     return set_alarm(fetch);
   }
   // If our recent loads have failed slowly, we load without the lock, so that other members don't
-  // wait for yet another slow failure. The exception is a key with an expired answer. There we take
+  // wait for yet another slow failure. The exception is a key with an expired result. There we take
   // the lock, because only the lock's holder can report the failure that makes the owner serve the
-  // expired answer again.
+  // expired result again.
   if (slow_failures_ >= max_slow_failures && !fetch.stale) return fall_back(fetch);
   acquire_lock(key, fetch.known_version, seen.lock ? seen.lock->id : 0, false, fetch.batch);
 }
 
-bool single_flight::must_wait(const key_fetch& fetch, const record& seen, instant asked_at) const {
-  if (seen.is_loading(asked_at) && !output_.was_removed(seen.lock->holder)) return true;
+bool single_flight::must_wait(const key_fetch& fetch, const record& seen,
+                              instant requested_at) const {
+  if (seen.is_loading(requested_at) && !output_.was_removed(seen.lock->holder)) return true;
   const auto backoff = backoff_until_.find(seen.lock ? seen.lock->id : fetch.seen_failure);
   if (backoff != backoff_until_.end() && now_ < backoff->second) return true;
   // While we waited for another member, we may have begun a local load without the lock. If that
-  // load will answer all callers, we don't take the lock, which would start a second load.
+  // load will serve all callers, we don't take the lock, which would start a second load.
   return fetch.has_waited && std::ranges::all_of(fetch.callers, [&](const waiting_caller& each) {
            return has_fallback_load(fetch, each);
          });
@@ -266,7 +268,7 @@ void single_flight::back_off_after(const load& failed) {
 
 // Returns the record's value or errc::not_found. If the owner has left the value out because we had
 // that version, this returns our own copy, or nothing if the copy has been evicted since.
-std::optional<result<std::string>> single_flight::answer_from(const record& seen,
+std::optional<result<std::string>> single_flight::result_from(const record& seen,
                                                               key_fetch& fetch) {
   if (!seen.omits_value) return seen.to_result();
   if (fetch.stale && fetch.seen_version == seen.version)
@@ -289,15 +291,15 @@ void single_flight::acquire_lock(const std::string& key, load_id known_version, 
   const load_lock lock{next.id, output_.own_id(), settings_.load_timeout};
   hold_batch(batch);
   output_.submit(lock_request(key, cache_store::acquire(known_version, replaced, lock)),
-                 [this, next, batch, asked_at = now_](const result<std::string>& response) {
-                   on_acquired(next, batch, response, asked_at);
+                 [this, next, batch, requested_at = now_](const result<std::string>& response) {
+                   on_acquired(next, batch, response, requested_at);
                    release_batch(batch);
                  });
 }
 
 void single_flight::on_acquired(load next, batch_id batch, const result<std::string>& response,
-                                instant asked_at) {
-  const record seen = record::decode(response.value, asked_at);
+                                instant requested_at) {
+  const record seen = record::decode(response.value, requested_at);
   next.began = now_;
   if (seen.lock && seen.lock->id == next.id) {
     if (!next.is_refresh) fetches_.at(next.key).awaited = step::locked_load;
@@ -309,16 +311,16 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
   if (response.error == errc::timed_out) release_lock(next);
   if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
   key_fetch& fetch = fetches_.at(next.key);
-  // We didn't get the lock. If the key now has a value, or another member is loading it, we go on
-  // as after a lookup. Otherwise the request has failed or the owner had no room for the lock, and
-  // we load the key without the lock.
-  if (!response || !(seen.is_servable(asked_at) || seen.is_loading(asked_at)))
+  // We didn't get the lock. If the key now has a value, or another member is loading it, we
+  // continue as after a lookup. Otherwise the request has failed or the owner had no room for the
+  // lock, and we load the key without the lock.
+  if (!response || !(seen.is_servable(requested_at) || seen.is_loading(requested_at)))
     return fall_back(fetch);
-  on_record(fetch, seen, asked_at);
+  on_record(fetch, seen, requested_at);
 }
 
-// Stops asking the key's owner, and answers the callers from a fallback load: a local load without
-// the lock.
+// Stops querying the key's owner, and completes the callers from a fallback load: a local load
+// without the lock.
 void single_flight::fall_back(key_fetch& fetch) {
   if (!fetch.is_wanted()) return end_attempt(*fetch.key, now_, {});
   fetch.awaited = step::fallback_load;
@@ -348,7 +350,7 @@ bool single_flight::drop_if_unwanted(const load& queued) {
     release_lock(queued);
     end_attempt(queued.key, now_, {});
   } else {
-    // The fetch may be gone: another member's load may have answered its callers meanwhile.
+    // The fetch may be gone: another member's load may have served its callers meanwhile.
     const key_fetch* fetch = find_or_null(fetches_, queued.key);
     if (fetch != nullptr && fetch->is_wanted()) return false;
     on_fallback_loaded(queued, now_, {});
@@ -383,7 +385,7 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
 }
 
 // Passes the outcome of a local load without the lock to the callers that now wait for its key, if
-// there are any. Another member's load may have answered the original callers meanwhile.
+// there are any. Another member's load may have served the original callers meanwhile.
 void single_flight::on_fallback_loaded(const load& ended, instant current_at,
                                        result<std::string> outcome) {
   key_fetch* fetch = find_or_null(fetches_, ended.key);
@@ -391,7 +393,7 @@ void single_flight::on_fallback_loaded(const load& ended, instant current_at,
   const bool is_latest = fetch->fallback_load == ended.id;
   if (is_latest) fetch->fallback_load = 0;
   if (!is_latest || fetch->awaited != step::fallback_load)
-    return answer_callers(*fetch, current_at, std::move(outcome));
+    return complete_callers(*fetch, current_at, std::move(outcome));
   const bool failed = is_failure(outcome);
   end_attempt(ended.key, failed ? now_ : current_at, std::move(outcome));
 }
@@ -412,7 +414,8 @@ void single_flight::begin_fill(finished_load finished) {
     fetch.filled = next;
     // Callers normally get the outcome once the owner has stored it. This loop shortens that wait
     // for the callers that have already used half of their timeout:
-    // - If the outcome is recent enough for the caller (see is_recent_for()), it is answered now.
+    // - If the outcome is recent enough for the caller (see is_recent_for()), the caller gets it
+    // now.
     // - Otherwise the caller waits for the owner for at most half of its remaining time.
     for (waiting_caller& each : fetch.callers) {
       if (each.fallback_at != forever) continue;
@@ -438,16 +441,16 @@ void single_flight::send_fill(const finished_ptr& finished) {
   const std::size_t size = finished->outcome.value.size();
   in_flight_bytes_ += size;
   output_.submit(lock_request(finished->ended.key, fill_request(*finished)),
-                 [this, finished, size, asked_at = now_](const result<std::string>& response) {
+                 [this, finished, size, requested_at = now_](const result<std::string>& response) {
                    in_flight_bytes_ -= size;
-                   on_filled(*finished, asked_at, response);
+                   on_filled(*finished, requested_at, response);
                  });
 }
 
-// Handles the owner's response to the request that stores a load's outcome, and answers the
+// Handles the owner's response to the request that stores a load's outcome, and completes the
 // callers. An empty response means that our load lock was gone, perhaps because of a set() or
 // remove(). The loaded value then counts as up to date only at the start of the load.
-void single_flight::on_filled(finished_load& finished, instant asked_at,
+void single_flight::on_filled(finished_load& finished, instant requested_at,
                               const result<std::string>& response) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
@@ -455,16 +458,16 @@ void single_flight::on_filled(finished_load& finished, instant asked_at,
   if (is_failure(finished.outcome)) back_off_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
-    return end_attempt(ended.key, response.value.empty() ? ended.began : asked_at,
+    return end_attempt(ended.key, response.value.empty() ? ended.began : requested_at,
                        std::move(finished.outcome));
-  const record stale = record::decode(response.value, asked_at);
-  end_attempt(ended.key, asked_at,
-              stale.is_servable(asked_at) ? stale.to_result() : std::move(finished.outcome));
+  const record stale = record::decode(response.value, requested_at);
+  end_attempt(ended.key, requested_at,
+              stale.is_servable(requested_at) ? stale.to_result() : std::move(finished.outcome));
 }
 
 // Releases a load lock at the key's owner. If `body` is given, it is sent as the request, and also
-// stores the load's outcome. The request waits even for an owner that is silent, and after an error
-// the release is repeated until the lock expires, because other members wait for as long as the
+// stores the load's outcome. The request waits even for an unresponsive owner, and after an error
+// the release is retried until the lock expires, because other members wait for as long as the
 // lock exists.
 void single_flight::release_lock(const load& locked, std::string body) {
   const instant overdue_at = locked.began + settings_.load_timeout;
@@ -486,8 +489,8 @@ void single_flight::release_lock(const load& locked, std::string body) {
 // that still wait get a new attempt.
 //
 // A timed-out load normally leaves its lock at the owner, so that a late value can still be stored.
-// But if the key has an old answer, which includes every refresh, we report a failure to the owner
-// instead. That report lets the owner serve the old answer beyond its expiry.
+// But if the key has an old result, which includes every refresh, we report a failure to the owner
+// instead. That report lets the owner serve the old result beyond its expiry.
 void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
   ++slow_failures_;
@@ -503,23 +506,23 @@ void single_flight::abandon(load overdue) {
   end_attempt(overdue.key, -forever, {});
 }
 
-// Answers the key's callers with an outcome that was up to date at `current_at`. If that outcome is
-// too old for some callers, the key is looked up again for them. Otherwise the fetch is erased.
+// Completes the key's callers with an outcome that was up to date at `current_at`. If that outcome
+// is too old for some callers, the key is looked up again for them. Otherwise the fetch is erased.
 void single_flight::end_attempt(const std::string& key, instant current_at,
                                 result<std::string> outcome, bool is_hit) {
   const auto found = fetches_.find(key);
   key_fetch& fetch = found->second;
-  answer_callers(fetch, current_at, std::move(outcome), is_hit);
+  complete_callers(fetch, current_at, std::move(outcome), is_hit);
   fetch.is_prefetch = false;
   if (!fetch.callers.empty()) return begin_attempt(fetch);
   if (fetch.alarm) alarms_.erase(*fetch.alarm);
   fetches_.erase(found);
 }
 
-// Answers and removes the callers for which the outcome is recent enough, given that it was up to
+// Completes and removes the callers for which the outcome is recent enough, given that it was up to
 // date at `current_at`.
-void single_flight::answer_callers(key_fetch& fetch, instant current_at,
-                                   result<std::string> outcome, bool is_hit) {
+void single_flight::complete_callers(key_fetch& fetch, instant current_at,
+                                     result<std::string> outcome, bool is_hit) {
   const bool failed = is_failure(outcome);
   const auto may_use = [&](const waiting_caller& each) { return is_recent_for(current_at, each); };
   auto left = std::ranges::count_if(fetch.callers, may_use);
@@ -527,9 +530,10 @@ void single_flight::answer_callers(key_fetch& fetch, instant current_at,
     if (!may_use(each)) return false;
     const bool is_last = --left == 0;
     if (failed && may_get_stale(fetch, each)) {
-      output_.answer(each.id, fetch.stale->outcome, false);
+      output_.complete_get(each.id, fetch.stale->outcome, false);
     } else {
-      output_.answer(each.id, is_last ? std::move(outcome) : result<std::string>(outcome), is_hit);
+      output_.complete_get(each.id, is_last ? std::move(outcome) : result<std::string>(outcome),
+                           is_hit);
     }
     return true;
   });
@@ -553,11 +557,12 @@ void single_flight::set_alarm(key_fetch& fetch) {
 void single_flight::on_caller_deadlines(key_fetch& fetch) {
   const auto is_fallback_due = [&](const waiting_caller& each) { return now_ >= each.fallback_at; };
   if (fetch.awaited == step::fill && std::ranges::any_of(fetch.callers, is_fallback_due))
-    answer_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
+    complete_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
     if (now_ < each.deadline) return false;
     const auto timed_out = error_of(errc::timed_out, "timed out waiting for the key to be loaded");
-    output_.answer(each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timed_out, false);
+    output_.complete_get(each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timed_out,
+                         false);
     return true;
   });
 
@@ -592,7 +597,7 @@ void single_flight::stop() {
   stopped_ = true;
   for (auto& [key, each] : fetches_) {
     for (const waiting_caller& waiting : std::exchange(each.callers, {}))
-      output_.answer(waiting.id, error_of(errc::stopped, "the cache was destroyed"), false);
+      output_.complete_get(waiting.id, error_of(errc::stopped, "the cache was destroyed"), false);
   }
 }
 

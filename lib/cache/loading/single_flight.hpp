@@ -9,15 +9,15 @@
 // that member has been removed.
 //
 // Invariant: no caller fails because of another member. When half of a caller's time has passed,
-// this member also starts a *fallback load*, which is local and has no lock. It does so at once if
-// a request to the owner fails. Another member's error is never passed on.
+// this member also starts a *fallback load*, which is local and has no lock. It does so immediately
+// if a request to the owner fails. Another member's error is never passed on.
 //
-// Invariant: a caller gets only an answer that was current less than `near_time` before the call
+// Invariant: a caller gets only a result that was current less than `near_time` before the call
 // began. For later callers the fetch begins again. set() and remove() wait for `near_time`, so no
 // call that begins after them gets the value that they have replaced.
 //
-// Invariant: a load lock outlasts its load only while the owner is unreachable, because a failed
-// fill is repeated until the lock expires.
+// Invariant: a load lock outlives its load only while the owner is unreachable, because a failed
+// fill is retried until the lock expires.
 #pragma once
 
 #include <cstdint>
@@ -55,7 +55,7 @@ class single_flight {
     virtual void submit_many(read_list reads, multi_reply then) = 0;
     virtual void call_loader(loader_call next) = 0;
     /// Completes a get(). `is_hit` means that the value was cached, and needed no load.
-    virtual void answer(caller_id to, result<std::string> outcome, bool is_hit) = 0;
+    virtual void complete_get(caller_id to, result<std::string> outcome, bool is_hit) = 0;
     virtual void count_failed_load() = 0;
 
     /// The version of the key's entry in the near cache, which holds this member's short-lived
@@ -80,9 +80,9 @@ class single_flight {
     ~effects() = default;
   };
 
-  /// At most `max_fetches` keys are fetched at once. The ids of loads count up from `first_id`,
-  /// which must be random so that members use different ids, and below 2^63 so that they don't
-  /// wrap.
+  /// At most `max_fetches` keys are fetched concurrently. The ids of loads count up from
+  /// `first_id`, which must be random so that members use different ids, and below 2^63 so that
+  /// they don't wrap.
   single_flight(const cache_options& settings, std::size_t max_fetches, load_id first_id,
                 effects& output)
       : settings_(settings), max_fetches_(max_fetches), last_id_(first_id), output_(output) {}
@@ -94,7 +94,8 @@ class single_flight {
   /// Gets a key for a caller. If `caller` is 0, the key is loaded although nobody waits for it.
   void get(const std::string& key, instant began, instant deadline, caller_id caller,
            batch_id batch = 0);
-  /// Answers the caller with errc::canceled, if it still waits. A load that has begun goes on.
+  /// Fails the caller's get() with errc::canceled, if it still waits. A load that has begun
+  /// continues.
   void cancel(const std::string& key, caller_id caller);
   /// Reloads a key that is about to expire, unless another member is already doing that.
   void refresh(const std::string& key, batch_id batch = 0);
@@ -125,15 +126,15 @@ class single_flight {
     caller_id id;
   };
 
-  /// A key's expired answer, which callers get instead of an error if the reload fails; see
+  /// A key's expired result, which callers get instead of an error if the reload fails; see
   /// `cache_options::stale_if_error`.
-  struct stale_answer {
+  struct stale_result {
     result<std::string> outcome;
-    /// The latest time at which the key's owner was known to still have this answer.
+    /// The latest time at which the key's owner was known to still have this result.
     instant current_at;
-    /// Callers may get this answer until then.
+    /// Callers may get this result until then.
     instant until;
-    bool is_being_checked = false;  ///< We are asking the owner whether it still has this answer.
+    bool is_being_checked = false;  ///< We are asking the owner whether it still has this result.
   };
 
   /// A load that has ended, with the outcome that is to be stored at the key's owner.
@@ -168,8 +169,8 @@ class single_flight {
     /// last lookup. A different id in a later lookup means that another load has ended since.
     load_id seen_version = 0;
     load_id seen_failure = 0;
-    /// The key's expired answer, if the owner had one.
-    std::optional<stale_answer> stale{};
+    /// The key's expired result, if the owner had one.
+    std::optional<stale_result> stale{};
     /// The load whose outcome is being stored at the owner.
     finished_ptr filled{};
     /// The pause before we next ask the owner whether another member's load has ended.
@@ -189,7 +190,7 @@ class single_flight {
     std::vector<waiting_caller> callers{};
     /// The get_many() whose call of the loader this key shares, or 0.
     batch_id batch = 0;
-    /// A get() with a timeout of 0 has asked for the key, so it is loaded even if no caller waits.
+    /// A get() with a timeout of 0 has requested the key, so it is loaded even if no caller waits.
     bool is_prefetch = false;
     /// The id of the local load that we run without the key's load lock, or 0 if none is running.
     load_id fallback_load = 0;
@@ -204,31 +205,32 @@ class single_flight {
 
   /// Collects the loads of one get_many(), so that they share one call of the loader.
   struct load_batch {
-    /// How many requests to the keys' owners are still unanswered. The loader is called only when
+    /// How many requests to the keys' owners are still outstanding. The loader is called only when
     /// none is left, since each response may show that one more key has to be loaded.
     std::size_t pending_requests = 0;
     std::vector<load_id> loads{};
   };
 
-  // The steps of getting a missing key. `asked_at` is when the request to its owner was sent.
+  // The steps of getting a missing key. `requested_at` is when the request to its owner was sent.
   void begin_attempt(key_fetch& fetch);
   void send_lookups();
-  void on_looked_up(const std::string& key, const result<std::string>& response, instant asked_at);
+  void on_looked_up(const std::string& key, const result<std::string>& response,
+                    instant requested_at);
   /// Takes the fetch's next step, given the record that the key's owner has returned.
-  void on_record(key_fetch& fetch, const record& seen, instant asked_at);
+  void on_record(key_fetch& fetch, const record& seen, instant requested_at);
   /// The record's value or errc::not_found. Returns nothing if the owner has left the value out of
   /// its response, and our own copy of it has been evicted.
-  std::optional<result<std::string>> answer_from(const record& seen, key_fetch& fetch);
+  std::optional<result<std::string>> result_from(const record& seen, key_fetch& fetch);
   /// Whether we must keep polling the owner instead of taking the key's load lock.
-  bool must_wait(const key_fetch& fetch, const record& seen, instant asked_at) const;
-  /// Asks the key's owner for the load lock. `replaced` is the id of an existing lock that we want
-  /// to take over, or 0.
+  bool must_wait(const key_fetch& fetch, const record& seen, instant requested_at) const;
+  /// Requests the load lock from the key's owner. `replaced` is the id of an existing lock that we
+  /// want to take over, or 0.
   void acquire_lock(const std::string& key, load_id known_version, load_id replaced,
                     bool is_refresh, batch_id batch);
   /// Handles the owner's response to acquire_lock(), and begins the load if we have got the lock.
   void on_acquired(load next, batch_id batch, const result<std::string>& response,
-                   instant asked_at);
-  /// Stops asking the key's owner, and loads the key locally without the lock.
+                   instant requested_at);
+  /// Stops querying the key's owner, and loads the key locally without the lock.
   void fall_back(key_fetch& fetch);
   /// Begins a local load without the load lock. Its value isn't stored at the owner.
   void begin_fallback_load(key_fetch& fetch);
@@ -242,27 +244,28 @@ class single_flight {
   void begin_fill(finished_load finished);
   /// Sends the request that stores the load's outcome at the owner, and releases the load lock.
   void send_fill(const finished_ptr& finished);
-  /// Handles the owner's response to send_fill(), and answers the key's callers.
-  void on_filled(finished_load& finished, instant asked_at, const result<std::string>& response);
+  /// Handles the owner's response to send_fill(), and completes the key's callers.
+  void on_filled(finished_load& finished, instant requested_at,
+                 const result<std::string>& response);
   /// Gives up a load that has exceeded `load_timeout`, or any load once the cache is stopping.
   void abandon(load overdue);
-  /// Answers the callers with an outcome that was up to date at `current_at`, and erases the fetch.
-  /// If the outcome is too old for some callers, it starts over for them instead.
+  /// Completes the callers with an outcome that was up to date at `current_at`, and erases the
+  /// fetch. If the outcome is too old for some callers, it starts over for them instead.
   void end_attempt(const std::string& key, instant current_at, result<std::string> outcome,
                    bool is_hit = false);
 
-  // Answering the callers of a fetch.
-  /// Whether an answer that was up to date at `current_at` is recent enough for this caller.
+  // Completing the callers of a fetch.
+  /// Whether a result that was up to date at `current_at` is recent enough for this caller.
   bool is_recent_for(instant current_at, const waiting_caller& waiting) const;
   /// Whether we are running a local load without the lock that began late enough for its outcome to
   /// be recent for this caller.
   bool has_fallback_load(const key_fetch& fetch, const waiting_caller& waiting) const;
-  /// Whether this caller may get the expired answer instead of an error.
+  /// Whether this caller may get the expired result instead of an error.
   bool may_get_stale(const key_fetch& fetch, const waiting_caller& waiting) const;
-  /// Asks the owner whether the key's expired answer has been replaced, and drops it if so.
-  void revalidate_stale_answer(key_fetch& fetch);
-  void answer_callers(key_fetch& fetch, instant current_at, result<std::string> outcome,
-                      bool is_hit = false);
+  /// Asks the owner whether the key's expired result has been replaced, and drops it if so.
+  void revalidate_stale_result(key_fetch& fetch);
+  void complete_callers(key_fetch& fetch, instant current_at, result<std::string> outcome,
+                        bool is_hit = false);
   /// Fails the callers that have timed out, and loads the key locally for those that have waited
   /// for half of their timeout.
   void on_caller_deadlines(key_fetch& fetch);
@@ -289,7 +292,7 @@ class single_flight {
   void set_alarm(key_fetch& fetch);
 
   const cache_options settings_;
-  const std::size_t max_fetches_;  ///< The most missing keys that we work on at once.
+  const std::size_t max_fetches_;  ///< The most missing keys that we work on concurrently.
   load_id last_id_;                ///< The latest id that we have given to a load or a batch.
   effects& output_;
   instant now_{};
@@ -322,7 +325,7 @@ class single_flight {
   std::size_t in_flight_bytes_ = 0;
   /// The size of the requests that release_lock() has sent, and that have no response yet.
   std::size_t retrying_bytes_ = 0;
-  /// Postponed refreshes and repeated releases of load locks, by the time at which they are due.
+  /// Postponed refreshes and retried releases of load locks, by the time at which they are due.
   std::multimap<instant, std::function<void()>> delayed_tasks_;
 };
 

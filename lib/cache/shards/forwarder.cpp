@@ -12,14 +12,14 @@ void forwarder::submit(shard_request request) {
     if (!accepts_reads_) return output_.complete(id, outcome::unavailable, {});
     deadline = std::min<instant>(deadline, now_ + 2 * settings_.peer_timeout);
   }
-  ask_next_member(calls_.emplace(id, call{std::move(request), deadline}).first->second);
+  try_next_member(calls_.emplace(id, call{std::move(request), deadline}).first->second);
 }
 
-void forwarder::ask_next_member(call& pending) {
+void forwarder::try_next_member(call& pending) {
   const bool is_repeatable = pending.request.kind != operation::write;
   const auto next =
       std::ranges::find_if(members_, [&](node_id id) { return !contains(pending.tried, id); });
-  pending.ask_next_at = pending.deadline;
+  pending.try_next_at = pending.deadline;
   if (next == members_.end() || now_ >= pending.deadline ||
       (pending.may_have_run && !is_repeatable)) {
     if (pending.awaited.empty()) fail(pending);
@@ -28,23 +28,23 @@ void forwarder::ask_next_member(call& pending) {
   pending.tried.push_back(*next);
   pending.awaited.push_back(*next);
   if (is_repeatable)
-    pending.ask_next_at = std::min<instant>(pending.deadline, now_ + settings_.peer_timeout);
+    pending.try_next_at = std::min<instant>(pending.deadline, now_ + settings_.peer_timeout);
   pending.request.timeout_ms = timeout_ms_of(pending.deadline - now_);
   output_.send(*next, {0, pending.request});
 }
 
-void forwarder::on_response(node_id from, response answer) {
-  const auto found = calls_.find(answer.id);
+void forwarder::on_response(node_id from, response resp) {
+  const auto found = calls_.find(resp.id);
   if (found == calls_.end() || std::erase(found->second.awaited, from) == 0) return;
   call& pending = found->second;
-  if (answer.result == outcome::done) {
+  if (resp.result == outcome::done) {
     std::stable_partition(members_.begin(), members_.end(),
                           [from](node_id id) { return id == from; });
-    return finish(answer.id, outcome::done, std::move(answer.body));
+    return finish(resp.id, outcome::done, std::move(resp.body));
   }
-  if (answer.result != outcome::unavailable && answer.result != outcome::busy)
+  if (resp.result != outcome::unavailable && resp.result != outcome::busy)
     pending.may_have_run = true;
-  ask_next_member(pending);
+  try_next_member(pending);
 }
 
 void forwarder::disconnected(node_id member) {
@@ -57,12 +57,12 @@ void forwarder::advance() {
   for (auto each = calls_.begin(); each != calls_.end();) {
     call& pending = each++->second;
     if (now_ >= pending.deadline) {
-      const auto has_answered = [&](node_id id) { return !contains(pending.awaited, id); };
-      std::stable_partition(members_.begin(), members_.end(), has_answered);
+      const auto has_responded = [&](node_id id) { return !contains(pending.awaited, id); };
+      std::stable_partition(members_.begin(), members_.end(), has_responded);
       if (pending.request.kind == operation::read) accepts_reads_ = false;
       fail(pending);
-    } else if (now_ >= pending.ask_next_at) {
-      ask_next_member(pending);
+    } else if (now_ >= pending.try_next_at) {
+      try_next_member(pending);
     }
   }
 }
@@ -70,7 +70,7 @@ void forwarder::advance() {
 instant forwarder::next_deadline() const {
   instant next = instant::max();
   for (const auto& [id, each] : calls_)
-    next = std::min(next, each.ask_next_at);
+    next = std::min(next, each.try_next_at);
   return next;
 }
 

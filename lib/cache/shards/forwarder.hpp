@@ -6,7 +6,7 @@
 // others.
 //
 // Invariant: a write is executed at most once, since it goes to a second member only if the first
-// has refused it. A read or an erasure can safely be repeated, so it also goes to the next member
+// has rejected it. A read or an erasure can safely be retried, so it also goes to the next member
 // if the first is slow or has gone.
 #pragma once
 
@@ -26,7 +26,7 @@ class forwarder {
   void set_time(instant now) { now_ = now; }
   /// `request.id` must be unique. The outcome goes to effects::complete().
   void submit(shard_request request);
-  void on_response(node_id from, response answer);
+  void on_response(node_id from, response resp);
   void disconnected(node_id member);
   /// Fails the requests that have timed out, and sends slow ones to the next member.
   void advance();
@@ -39,26 +39,26 @@ class forwarder {
   struct call {
     shard_request request;
     instant deadline;
-    /// When the request is sent to the next member, if it is still unanswered.
-    instant ask_next_at{};
+    /// When the request is sent to the next member, if it still has no response.
+    instant try_next_at{};
     node_list tried{};    ///< The members to which the request has been sent.
-    node_list awaited{};  ///< The members in `tried` that have not answered yet.
+    node_list awaited{};  ///< The members in `tried` that have not responded yet.
     /// A member may have executed the request, although none has reported success.
     bool may_have_run = false;
   };
 
   /// Sends the request to a member that we haven't tried yet.
-  void ask_next_member(call& pending);
+  void try_next_member(call& pending);
   void finish(call_id id, outcome result, std::string body = {});
   /// Ends the request with an error, which tells whether it may have been executed.
   void fail(const call& done);
 
   const cache_node_options& settings_;
   effects& output_;
-  node_list members_;              ///< The members that have answered recently come first.
+  node_list members_;              ///< The members that have responded recently come first.
   std::map<call_id, call> calls_;  ///< The forwarded requests that have not ended yet.
-  /// False once a read has timed out. Later reads then fail at once, so that get() calls its loader
-  /// instead of waiting for members that don't answer.
+  /// False once a read has timed out. Later reads then fail immediately, so that get() calls its
+  /// loader instead of waiting for members that don't respond.
   bool accepts_reads_ = true;
   instant now_{};
 };

@@ -75,8 +75,8 @@ void machine::handle(node_id from, message incoming) {
     return;
   } else if (auto* request = std::get_if<shard_request>(&body)) {
     server_.on_request(from, std::move(*request));
-  } else if (auto* answer = std::get_if<response>(&body)) {
-    router_.on_response(from, std::move(*answer));
+  } else if (auto* resp = std::get_if<response>(&body)) {
+    router_.on_response(from, std::move(*resp));
   } else if (const auto* change = std::get_if<update>(&body)) {
     replicator_.on_update(*change);
   } else if (const auto* begin = std::get_if<begin_copy>(&body)) {
@@ -100,11 +100,11 @@ void machine::advance() {
   clear_on_new_branch();
   replicator_.advance();
   server_.begin_iteration();
-  for (bool answered = true; answered;) {
+  for (bool has_responses = true; has_responses;) {
     router_.advance();
     server_.advance();
     auto responses = server_.take_own_responses();
-    answered = !responses.empty();
+    has_responses = !responses.empty();
     for (response& each : responses)
       router_.on_response(group_.self(), std::move(each));
   }
@@ -122,8 +122,8 @@ void machine::advance() {
   }
 }
 
-// In a cache with a loader, drops all entries when our part of the group starts to serve without
-// the majority (a new *branch*), because we may have missed the majority's writes.
+// In a cache with a loader, drops all entries when our side of the partition starts to serve
+// without the majority (a new *branch*), because we may have missed the majority's writes.
 //
 // Writes then pause until all our members have confirmed the view. The members clear their stores
 // at different moments, so an earlier write could survive on one replica and be erased on another.
@@ -156,11 +156,11 @@ bool machine::others_replicate_all() const {
   });
 }
 
-// Normally a leave is complete when all our shards are handed over and the peers have acknowledged
+// Normally a leave is complete when all our shards are handed off and the peers have acknowledged
 // all our messages. Each peer then knows the new owners, so no further request is on its way here.
 bool machine::has_left() const {
-  // Leave at once if we can't get a lease and all our shards have replicas elsewhere. We have
-  // probably lost our connections and can hand nothing over, so staying would only delay the
+  // Leave immediately if we can't get a lease and all our shards have replicas elsewhere. We have
+  // probably lost our connections and can hand off nothing, so staying would only delay the
   // takeover by those replicas.
   if (leaving_ && group_.lacks_lease_for(context_.settings.lease) && others_replicate_all())
     return true;
@@ -181,8 +181,8 @@ rejoin_state machine::end() {
   key_set erasures = std::move(router_.erasures());
   if (const auto round = group_.last_common_round())
     erasures.merge(server_.changes().after(*round));
-  // Forbid founding a new group for a while. The group that we must rejoin exists, even if gossip
-  // lists none of its nodes at the moment.
+  // Forbid bootstrapping a new group for a while. The group that we must rejoin exists, even if
+  // gossip lists none of its nodes at the moment.
   return {.erasures = std::move(erasures),
           .used_since = group_.bootstrap().used_since(),
           .no_bootstrap_until = context_.now + context_.settings.partition_timeout,

@@ -20,9 +20,9 @@ struct rejoin_state {
   key_set erasures{};  ///< The keys that the node has to erase in the group that it joins.
   /// When the application first wanted the node to serve, if it has yet.
   std::optional<instant> used_since{};
-  /// Until then the node must not found a new group, but wait to join the existing one.
+  /// Until then the node must not bootstrap a new group, but wait to join the existing one.
   instant no_bootstrap_until{};
-  bool leaving = false;  ///< The node had begun to leave, and goes on with that.
+  bool leaving = false;  ///< The node had begun to leave, and continues to do so.
 };
 
 /// The cache node's health, for its member's readiness and status; see component_report.
@@ -35,7 +35,7 @@ struct node_condition {
   std::string summary{};  ///< One line about the node's state, for operators.
   /// Requests succeed, but some or all values are loaded without being cached.
   bool degraded = false;
-  /// The members that don't answer, so that we load their keys locally.
+  /// The members that don't respond, so that we load their keys locally.
   std::vector<std::string> unresponsive{};
 };
 
@@ -48,7 +48,8 @@ class machine {
   machine& operator=(const machine&) = delete;
 
   void set_time(instant now) { context_.now = now; }
-  /// The cache group. The caller tells it directly when connections open, close or are refused.
+  /// The cache group. The caller tells it directly when connections open or close, or a port is
+  /// closed.
   cache_group& group() { return group_; }
   const cache_group& group() const { return group_; }
   /// Takes gossip's current state. Call it after construction, after each change, and often while
@@ -64,10 +65,10 @@ class machine {
   /// Submits one or more reads. They end together with effects::complete_many(), within
   /// `request_timeout`.
   void submit_many(call_id id, read_list reads);
-  /// Executes a read at once, if this node owns the shard and may serve it. No advance() is needed
-  /// afterwards.
+  /// Executes a read immediately, if this node owns the shard and may serve it. No advance() is
+  /// needed afterwards.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
-  /// Begins to hand all shards over to other nodes.
+  /// Begins to hand off all shards to other nodes.
   void leave();
 
   /// Does all the work that the inputs and the time have made due, and sends the resulting
@@ -81,7 +82,7 @@ class machine {
   /// Whether we can serve, hold exactly the shards that the ring gives us, and know of no node that
   /// is about to join.
   bool is_balanced() const;
-  /// Whether this node is leaving and has handed all its shards over. The caller must then submit
+  /// Whether this node is leaving and has handed off all its shards. The caller must then submit
   /// no further requests.
   bool is_closed() const { return closed_; }
   /// Whether leave() has got so far that ending now would lose no request and no entry.
@@ -111,7 +112,7 @@ class machine {
  private:
   /// Passes a peer's message to the module that deals with its type.
   void handle(node_id from, message incoming);
-  /// Drops the loaded entries when our part of the group starts to serve without the majority.
+  /// Drops the loaded entries when our side of the partition starts to serve without the majority.
   void clear_on_new_branch();
   void clear_store();
   /// Whether each of our shards also has a replica on a node that stays.
@@ -129,7 +130,7 @@ class machine {
   /// The last `view::branch` that we saw. It changes when a minority starts to serve on its own.
   std::uint64_t branch_ = 0;
   bool leaving_ = false;
-  bool closed_ = false;  ///< We are leaving, and have handed all shards over.
+  bool closed_ = false;  ///< We are leaving, and have handed off all shards.
 };
 
 }  // namespace lifering::cache_detail

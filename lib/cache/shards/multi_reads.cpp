@@ -50,25 +50,25 @@ void multi_reads::make_request(sub_request sub) {
   requests_.push_back(std::move(created));
 }
 
-void multi_reads::on_response(response answer) {
-  const sub_request ended = std::move(sub_requests_.extract(answer.id).mapped());
+void multi_reads::on_response(response resp) {
+  const sub_request ended = std::move(sub_requests_.extract(resp.id).mapped());
   multi_read& parent = multi_reads_.at(ended.parent);
-  parent.responses[ended.positions.front()] = {0, answer.result, std::move(answer.body)};
-  parent.unanswered -= ended.positions.size();
+  parent.responses[ended.positions.front()] = {0, resp.result, std::move(resp.body)};
+  parent.outstanding -= ended.positions.size();
 
-  const std::vector<entry_batch::entry> answers = answer.batched_responses.unpack();
+  const std::vector<entry_batch::entry> batched = resp.batched_responses.unpack();
   for (std::size_t index = 0; index + 1 < ended.positions.size(); ++index) {
     const std::size_t position = ended.positions[index + 1];
-    if (index < answers.size() && answers[index].value) {
-      parent.responses[position].body = *answers[index].value;
-    } else if (answer.result == outcome::busy) {  // More requests would only add to the overload.
+    if (index < batched.size() && batched[index].value) {
+      parent.responses[position].body = *batched[index].value;
+    } else if (resp.result == outcome::busy) {  // More requests would only add to the overload.
       parent.responses[position].result = outcome::busy;
     } else {
-      ++parent.unanswered;
+      ++parent.outstanding;
       make_request({.parent = ended.parent, .positions = {position}});
     }
   }
-  if (parent.unanswered != 0) return;
+  if (parent.outstanding != 0) return;
   context_.output.complete_many(ended.parent, std::move(parent.responses));
   multi_reads_.erase(ended.parent);
 }

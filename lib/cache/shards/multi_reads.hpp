@@ -1,8 +1,8 @@
 // Reads many keys as one operation. Each owner gets one ordinary request for one of its keys, which
-// also carries its other keys as *batched reads*. The owner answers a batched read only if it can
-// do so at once.
+// also carries its other keys as *batched reads*. The owner serves a batched read only if it can
+// do so immediately.
 //
-// A batched read that comes back unanswered is repeated as a request of its own, unless the owner
+// A batched read that gets no response is retried as a separate request, unless the owner
 // is overloaded. So batched reads need no rules for moves or failures.
 #pragma once
 
@@ -29,7 +29,7 @@ class multi_reads {
   /// Returns the requests to send. The caller must pass the response to each of them to
   /// on_response().
   std::vector<shard_request> take_requests() { return std::exchange(requests_, {}); }
-  void on_response(response answer);
+  void on_response(response resp);
 
  private:
   /// A read of many keys that has not ended yet.
@@ -37,7 +37,7 @@ class multi_reads {
     read_list reads;
     instant deadline;
     std::vector<response> responses;
-    std::size_t unanswered;  ///< How many of `reads` have no response yet.
+    std::size_t outstanding;  ///< How many of `reads` have no response yet.
   };
   /// The part of a multi_read that is sent to one owner in a single request.
   struct sub_request {

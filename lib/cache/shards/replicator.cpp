@@ -117,7 +117,7 @@ void replicator::on_update(const update& change) {
   context_.counters.entries_received += entries.size();
 
   // If we are the first of several backups, remember which writes may not have reached the other
-  // backups yet. We answer reads while the owner is unresponsive, and must not show such a write,
+  // backups yet. We serve reads while the owner is unresponsive, and must not show such a write,
   // since a failure could still undo it. CRAQ (Terrace and Freedman 2009) does the same.
   const assignment& current = assignments_[change.shard];
   if (current.first_backup() != group_.self() || current.replicas.size() == 2) return;
@@ -225,8 +225,8 @@ void replicator::refresh_backups() {
     update change{.shard = id, .term = current.term, .refresh = true};
     change.entries.add({key, context_.entries.save(id, key)});
     for (const node_id replica : current.replicas) {
-      const channel* link = group_.channel_to(replica);
-      if (link != nullptr && link->backlog() < channel::max_backlog / 2)
+      const channel* to_peer = group_.channel_to(replica);
+      if (to_peer != nullptr && to_peer->backlog() < channel::max_backlog / 2)
         group_.send(replica, change);
     }
   }
@@ -261,7 +261,7 @@ bool replicator::advance_shard(shard_id id) {
 }
 
 // Whether to stop copying a shard, because the receiver is gone or should no longer get it. If the
-// receiver merely doesn't answer, we stop only once its backlog is large enough to block writes.
+// receiver merely doesn't respond, we stop only once its backlog is large enough to block writes.
 bool replicator::should_abandon(shard_id id, const shard_copy& copy) const {
   return !contains(shards_[id].targets, copy.to) || !group_.contains(copy.to) ||
          (group_.unresponsive(copy.to) && group_.congested(copy.to));
@@ -374,8 +374,8 @@ const pending_acks* replicator::unreplicated(shard_id id, std::string_view key) 
 // its lease ends. So its ack counts as received only once the view has settled, which implies that
 // this lease has ended.
 progress replicator::progress_of(const pending_ack& sent) {
-  const channel* link = group_.channel_to(sent.peer);
-  if (link != nullptr ? link->acknowledged(sent.sequence) : group_.settled()) {
+  const channel* to_peer = group_.channel_to(sent.peer);
+  if (to_peer != nullptr ? to_peer->acknowledged(sent.sequence) : group_.settled()) {
     return progress::ready;
   }
   group_.ping_if_quiet(sent.peer);
@@ -411,7 +411,8 @@ std::vector<std::string> replicator::waiting_for() const {
   }
   std::set<std::string> names;
   for (const node_record& each : group_.current().members) {
-    if (group_.settled() ? ids.contains(each.id) : group_.silent(each.id)) names.insert(each.name);
+    if (group_.settled() ? ids.contains(each.id) : group_.ping_timed_out(each.id))
+      names.insert(each.name);
   }
   return {names.begin(), names.end()};
 }

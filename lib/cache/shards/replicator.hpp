@@ -1,4 +1,4 @@
-// Which nodes are the replicas of each shard, and how shards are replicated, copied, handed over
+// Which nodes are the replicas of each shard, and how shards are replicated, copied, handed off
 // and recovered.
 //
 // Only a shard's owner changes its assignment, one step at a time: it adds a backup after copying,
@@ -44,7 +44,7 @@ class replicator {
   void on_settled();
   /// Makes writes wait until all members have confirmed the current view.
   void pause_writes_until_settled() { awaits_settling_ = !group_.settled(); }
-  /// Continues the copies and handovers of our shards, and forgets the writes that all backups have
+  /// Continues the copies and handoffs of our shards, and forgets the writes that all backups have
   /// acknowledged.
   void advance();
 
@@ -62,9 +62,9 @@ class replicator {
   /// Whether all these acks have arrived, are still awaited, or are owed by an unresponsive node.
   progress progress_of(const pending_acks& acks);
 
-  /// Whether requests for the shard should fail at once, because it has no owner and all members
-  /// have weight 0. It is always false in a cache without a loader, where requests wait for an
-  /// owner.
+  /// Whether requests for the shard should fail immediately, because it has no owner and all
+  /// members have weight 0. It is always false in a cache without a loader, where requests wait for
+  /// an owner.
   bool is_unplaced(shard_id id) const {
     return context_.source == entry_source::loader && group_.settled() &&
            shards_[id].targets.empty() && !group_.contains(owners_[id]);

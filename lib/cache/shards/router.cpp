@@ -30,18 +30,18 @@ void router::start_erasures() {
   }
 }
 
-void router::complete(const shard_request& request, response answer) {
+void router::complete(const shard_request& request, response resp) {
   if (request.id < multi_reads::first_request_id) {
-    context_.output.complete(request.id, answer.result, std::move(answer.body));
+    context_.output.complete(request.id, resp.result, std::move(resp.body));
   } else if (request.id < first_own_id) {
-    answer.id = request.id;
-    multi_reads_.on_response(std::move(answer));
+    resp.id = request.id;
+    multi_reads_.on_response(std::move(resp));
   } else if (const auto sender = forwarded_.extract(request.id)) {
-    answer.id = sender.mapped().second;
-    context_.output.send_back(sender.mapped().first, answer);
+    resp.id = sender.mapped().second;
+    context_.output.send_back(sender.mapped().first, resp);
   } else {
     --running_erasures_;
-    if (answer.result != outcome::done) erasures_.emplace(request.shard, request.key);
+    if (resp.result != outcome::done) erasures_.emplace(request.shard, request.key);
   }
 }
 
@@ -73,8 +73,9 @@ void router::start(call& next) {
 // can have seen.
 node_id router::destination(const shard_request& request) const {
   const auto reachable = [&](node_id id) {
-    const channel* link = group_.channel_to(id);
-    return id == group_.self() || (link != nullptr && link->is_open() && !group_.unresponsive(id));
+    const channel* to_peer = group_.channel_to(id);
+    return id == group_.self() ||
+           (to_peer != nullptr && to_peer->is_open() && !group_.unresponsive(id));
   };
   const assignment& current = replicator_.assignments()[request.shard];
   if (reachable(current.owner())) return current.owner();
@@ -104,13 +105,13 @@ void router::dispatch(call& next) {
   group_.send(to, next.request);
 }
 
-void router::on_response(node_id from, response answer) {
-  call* pending = find_or_null(calls_, answer.id);
+void router::on_response(node_id from, response resp) {
+  call* pending = find_or_null(calls_, resp.id);
   if (pending == nullptr || pending->sent_to != from) return;
-  if (answer.result != outcome::moved) return finish(*pending, std::move(answer));
+  if (resp.result != outcome::moved) return finish(*pending, std::move(resp));
   ++context_.counters.redirected;
   pending->sent_to = 0;
-  unsent_.push_back(answer.id);
+  unsent_.push_back(resp.id);
 }
 
 void router::advance() {
@@ -123,8 +124,8 @@ void router::advance() {
     }
   }
   start_erasures();
-  // Loop, because a request that fails at once makes `multi_reads_` retry each key that was batched
-  // with it as a new request.
+  // Loop, because a request that fails immediately makes `multi_reads_` retry each key that was
+  // batched with it as a new request.
   do {
     for (shard_request& each : multi_reads_.take_requests())
       submit(std::move(each));
@@ -143,7 +144,7 @@ void router::check_call(call& pending) {
   const bool is_lost =
       !group_.contains(receiver) || (!request.waits_for_deadline && group_.unresponsive(receiver));
   const bool is_read = request.kind == operation::read;
-  // With a loader, an erasure is safe to repeat: at worst it removes a newer value, which is then
+  // With a loader, an erasure is safe to retry: at worst it removes a newer value, which is then
   // loaded again.
   const bool is_repeatable =
       is_read || (request.kind == operation::clear && context_.source == entry_source::loader);
@@ -156,29 +157,29 @@ void router::check_call(call& pending) {
 }
 
 void router::give_up(call& pending) {
-  response answer{.result = withdraw_request(pending)};
+  response resp{.result = withdraw_request(pending)};
   if (replicator_.is_unplaced(pending.request.shard))
-    answer.body = "no member is available to own the key: all members are joining or drained";
-  finish(pending, std::move(answer));
+    resp.body = "no member is available to own the key: all members are joining or drained";
+  finish(pending, std::move(resp));
 }
 
-void router::finish(call& done, response answer) {
+void router::finish(call& done, response resp) {
   const call_id id = done.request.id;
   if (done.is_leader) leaders_.erase(done.request.key);
   std::vector<call_id> restarted = std::move(done.late_followers);
   for (const call_id follower : done.followers) {
-    if (answer.result != outcome::done && context_.now >= done.deadline) {
+    if (resp.result != outcome::done && context_.now >= done.deadline) {
       // The request that this read shared has timed out. This read's own deadline may be later, so
       // it starts again.
       restarted.push_back(follower);
     } else if (const auto served = calls_.extract(follower)) {
       bytes_ -= done.request.size();
       ++context_.counters.shared_reads;
-      complete(served.mapped().request, answer);
+      complete(served.mapped().request, resp);
     }
   }
   bytes_ -= done.request.size();
-  complete(done.request, std::move(answer));
+  complete(done.request, std::move(resp));
   calls_.erase(id);
   for (const call_id each : restarted) {
     if (call* next = find_or_null(calls_, each)) start(*next);

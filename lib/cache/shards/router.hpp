@@ -1,5 +1,5 @@
 // Sends this node's requests to a replica of their shard. A receiver never forwards a request: if
-// it has lost the shard, it answers with the newer assignment. So there are no loops or deadlocks.
+// it has lost the shard, it responds with the newer assignment. So there are no loops or deadlocks.
 #pragma once
 
 #include <map>
@@ -32,7 +32,7 @@ class router {
   void submit_many(call_id id, read_list reads) {
     multi_reads_.add(id, std::move(reads), replicator_.owners());
   }
-  void on_response(node_id from, response answer);
+  void on_response(node_id from, response resp);
   /// Sends the requests that are waiting, and fails or resends those that have timed out or whose
   /// receiver is lost.
   void advance();
@@ -42,7 +42,7 @@ class router {
   bool busy() const { return !calls_.empty() || multi_reads_.has_requests(); }
 
   /// The keys that we changed on the losing side of a split brain. They must be erased in the
-  /// winning group, whose values for them are stale. The router repeats each erasure until it
+  /// winning group, whose values for them are stale. The router retries each erasure until it
   /// succeeds.
   key_set& erasures() { return erasures_; }
   /// Whether some of erasures() are still waiting or in progress.
@@ -76,7 +76,7 @@ class router {
   /// Sends requests for the keys in `erasures_`, up to `max_running_erasures` at a time.
   void start_erasures();
   /// Delivers the response to whoever submitted the request.
-  void complete(const shard_request& request, response answer);
+  void complete(const shard_request& request, response resp);
   /// Queues the request for sending, or lets it share the response of an equal read.
   void start(call& next);
   /// The replica to which the request should be sent, or 0 if none is reachable.
@@ -88,7 +88,7 @@ class router {
   /// Ends the request with an error, without waiting any longer for a response.
   void give_up(call& pending);
   /// Ends the request, and the reads that share its response.
-  void finish(call& done, response answer);
+  void finish(call& done, response resp);
   /// Withdraws a request that we give up from our own server's queue, if it is there. Returns
   /// `unavailable` if the request certainly was not executed, and otherwise `unknown`.
   outcome withdraw_request(const call& pending) const;

@@ -10,8 +10,8 @@ namespace {
 /// Once this many bytes of one node's writes are on their way to the backups, that node's further
 /// writes wait. That leaves room in the channels to the backups for the writes of other nodes.
 constexpr std::size_t replication_window = channel::max_backlog / 4;
-/// A read request can carry reads of further keys. This limits the total size of their answers, so
-/// that the response fits into one frame even if the main key has the largest possible value.
+/// A read request can carry reads of further keys. This limits the total size of their responses,
+/// so that the response fits into one frame even if the main key has the largest possible value.
 constexpr std::size_t max_batched_responses_size = 512 << 10;
 
 }  // namespace
@@ -50,11 +50,11 @@ void server::advance() {
 // Returns false if the request has to wait.
 bool server::serve(const queued_request& next) {
   const shard_request& request = next.request;
-  const auto deny = [&](outcome reason) {
+  const auto reject = [&](outcome reason) {
     respond(next.from, {request.id, reason});
     return true;
   };
-  if (context_.now > next.deadline) return deny(outcome::unavailable);
+  if (context_.now > next.deadline) return reject(outcome::unavailable);
 
   const assignment& current = replicator_.assignments()[request.shard];
   // The sender knows a newer assignment of the shard than we do, so wait until that reaches us.
@@ -63,24 +63,26 @@ bool server::serve(const queued_request& next) {
   const bool owns = current.owner() == group_.self();
   if (!owns && !(reads && current.first_backup() == group_.self())) {
     group_.send(next.from, current);
-    return deny(outcome::moved);
+    return reject(outcome::moved);
   }
   group_.need_lease();
   if (!group_.has_lease())
-    return !request.waits_for_deadline && group_.poll_lease_timeout() && deny(outcome::unavailable);
+    return !request.waits_for_deadline && group_.poll_lease_timeout() &&
+           reject(outcome::unavailable);
   if (!owns && replicator_.unreplicated(request.shard, request.key)) {
     group_.ping_if_quiet(current.owner());
-    return group_.unresponsive(current.owner()) && deny(outcome::unavailable);
+    return group_.unresponsive(current.owner()) && reject(outcome::unavailable);
   }
   const progress state = reads ? progress::ready : replicator_.write_progress(request.shard);
-  if (state == progress::stalled && !request.waits_for_deadline) return deny(outcome::unavailable);
+  if (state == progress::stalled && !request.waits_for_deadline)
+    return reject(outcome::unavailable);
   if (state != progress::ready || group_.congested(next.from)) return false;
   if (!reads && unacked_bytes_[next.from] >= replication_window) return false;
 
   ++executed_count_;
   pending_response pending{next.from, next.deadline, request.waits_for_deadline};
-  pending.answer = execute(request.kind, request.shard, request.key, request.body);
-  pending.answer.id = request.id;
+  pending.resp = execute(request.kind, request.shard, request.key, request.body);
+  pending.resp.id = request.id;
   if (!reads) {
     group_.note_write();
     if (request.kind != operation::fill)
@@ -92,25 +94,26 @@ bool server::serve(const queued_request& next) {
   } else if (const pending_acks* acks = replicator_.unreplicated(request.shard, request.key)) {
     pending.acks = *acks;
   }
-  if (reads) pending.answer.batched_responses = answer_batched_reads(request.batched_reads);
+  if (reads) pending.resp.batched_responses = serve_batched_reads(request.batched_reads);
   if (!owns) ++context_.counters.backup_reads;
   respond_when_replicated(std::move(pending));
   return true;
 }
 
-entry_batch server::answer_batched_reads(const entry_batch& batched_reads) {
-  entry_batch answers;
+entry_batch server::serve_batched_reads(const entry_batch& batched_reads) {
+  entry_batch responses;
   std::size_t count = 0;
   for (const auto& [key, body] : batched_reads.unpack()) {
     if (key.empty() || !body || ++count > shard_request::max_batched_reads) break;
     ++executed_count_;
-    const auto answer = try_read(shard_of(key, context_.settings), key, *body);
+    const auto resp = try_read(shard_of(key, context_.settings), key, *body);
     entry_batch::entry next{};
-    if (answer && answer->result == outcome::done) next.value = answer->body;
-    if (next.value && answers.bytes.size() + next.value->size() > max_batched_responses_size) break;
-    answers.add(next);
+    if (resp && resp->result == outcome::done) next.value = resp->body;
+    if (next.value && responses.bytes.size() + next.value->size() > max_batched_responses_size)
+      break;
+    responses.add(next);
   }
-  return answers;
+  return responses;
 }
 
 void server::respond_when_replicated(pending_response pending) {
@@ -124,9 +127,9 @@ void server::respond_when_replicated(pending_response pending) {
       if (state == progress::waiting) unacked_bytes_[pending.to] += pending.unacked_bytes;
       return held_responses_.push_back(std::move(pending));
     }
-    pending.answer = {pending.answer.id, outcome::unknown};
+    pending.resp = {pending.resp.id, outcome::unknown};
   }
-  respond(pending.to, std::move(pending.answer));
+  respond(pending.to, std::move(pending.resp));
 }
 
 std::optional<response> server::try_read(shard_id shard, std::string_view key,
@@ -147,18 +150,18 @@ response server::execute(operation kind, shard_id shard, std::string_view key,
     return {};
   }
   try {
-    std::string answer = kind == operation::read ? context_.entries.read(shard, key, body)
+    std::string output = kind == operation::read ? context_.entries.read(shard, key, body)
                                                  : context_.entries.write(shard, key, body);
-    if (answer.size() > max_value_size) return {.result = outcome::too_large};
-    return {.body = std::move(answer)};
+    if (output.size() > max_value_size) return {.result = outcome::too_large};
+    return {.body = std::move(output)};
   } catch (...) {
     return {.result = outcome::threw};
   }
 }
 
-void server::respond(node_id to, response answer) {
-  if (to == group_.self()) return own_responses_.push_back(std::move(answer));
-  group_.send(to, std::move(answer));
+void server::respond(node_id to, response resp) {
+  if (to == group_.self()) return own_responses_.push_back(std::move(resp));
+  group_.send(to, std::move(resp));
 }
 
 }  // namespace lifering::cache_detail

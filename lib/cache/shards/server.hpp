@@ -13,7 +13,7 @@
 
 namespace lifering::cache_detail {
 
-/// Executes the requests that reach this node, and answers them once their writes are replicated.
+/// Executes the requests that reach this node, and responds once their writes are replicated.
 class server {
  public:
   server(machine_context& context, cache_group& group, replicator& shards)
@@ -22,7 +22,7 @@ class server {
   /// Queues a request of a peer or of this node.
   void on_request(node_id from, shard_request request);
   /// Removes a request of this node from the queue. Returns false if it has already been executed
-  /// or answered.
+  /// or rejected.
   bool withdraw(call_id id);
   /// Starts an iteration of the event loop, in which advance() may execute up to
   /// `executions_per_iteration` requests.
@@ -41,12 +41,12 @@ class server {
   std::vector<response> take_own_responses() { return std::exchange(own_responses_, {}); }
   /// The keys that were written here, which must be erased if our group loses a split brain.
   const change_log& changes() const { return changes_; }
-  /// Whether any request is still waiting to be executed or answered.
+  /// Whether any request is still waiting to be executed or rejected.
   bool busy() const { return !queue_.empty() || !held_responses_.empty(); }
 
  private:
-  /// At most this many requests are executed in one iteration of the event loop, so that pings are
-  /// answered in time. The limit counts requests, not bytes, since even a small request may copy a
+  /// At most this many requests are executed in one iteration of the event loop, so that pongs are
+  /// sent in time. The limit counts requests, not bytes, since even a small request may copy a
   /// large entry.
   static constexpr std::size_t executions_per_iteration = 256;
 
@@ -62,17 +62,17 @@ class server {
     /// Whether to keep waiting for an unresponsive backup until the deadline, instead of failing.
     bool waits_for_deadline;
     pending_acks acks{};  ///< The backups' acknowledgements that the response waits for.
-    response answer{};
+    response resp{};
     std::size_t unacked_bytes = 0;  ///< The bytes that this write has sent to the first backup.
   };
 
-  /// Executes or denies the request. Returns false if it has to stay in the queue.
+  /// Executes or rejects the request. Returns false if it has to stay in the queue.
   bool serve(const queued_request& next);
-  entry_batch answer_batched_reads(const entry_batch& batched_reads);
+  entry_batch serve_batched_reads(const entry_batch& batched_reads);
   /// Sends the response once the backups have acknowledged the write that it depends on.
   void respond_when_replicated(pending_response pending);
   response execute(operation kind, shard_id shard, std::string_view key, std::string_view body);
-  void respond(node_id to, response answer);
+  void respond(node_id to, response resp);
 
   machine_context& context_;
   cache_group& group_;

@@ -16,7 +16,7 @@ instant clock_bound() noexcept {
   thread_local timespec last_tick{};
   thread_local instant bound{};
   // CLOCK_REALTIME_COARSE is the only coarse clock that also advances over a suspend of the host.
-  // It can be set, but that does no harm, since we only ask whether it has changed.
+  // It can be set, but that does no harm, since we only check whether it has changed.
   timespec this_tick{};
   ::clock_gettime(CLOCK_REALTIME_COARSE, &this_tick);
   if (this_tick.tv_nsec != last_tick.tv_nsec || this_tick.tv_sec != last_tick.tv_sec) {

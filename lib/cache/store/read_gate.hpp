@@ -1,7 +1,7 @@
 // Lets any number of threads read the entries of a shard without taking the node's lock.
 //
 // A shard is either open or closed. The thread that holds the lock closes a shard before it changes
-// the shard's entries or hands the shard over, and closing waits for the current readers. A reader
+// the shard's entries or hands off the shard, and closing waits for the current readers. A reader
 // that finds its shard closed takes the lock instead, and reopens the shard if that is safe.
 //
 // A reader announces its shard in a slot that belongs to its processor, as with a hazard pointer.
@@ -30,7 +30,7 @@ inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
 /// as much. It can be too early only if that tick is more than 10 ms late.
 instant clock_bound() noexcept;
 
-/// One value for each processor, each in a cache line of its own.
+/// One value for each processor, each in a separate cache line.
 template <class Value>
 class per_processor {
  public:
@@ -59,7 +59,7 @@ class read_gate {
   struct slot_releaser {
     void operator()(slot* taken) const { taken->store(0, std::memory_order_release); }
   };
-  /// A reader's permission. While it exists, its shard is neither changed nor handed over.
+  /// A reader's permission. While it exists, its shard is neither changed nor handed off.
   using pass = std::unique_ptr<slot, slot_releaser>;
 
   explicit read_gate(std::size_t shards) : open_(shards) {}

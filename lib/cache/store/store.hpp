@@ -106,13 +106,13 @@ class memory_store {
   explicit memory_store(std::size_t max_bytes = SIZE_MAX, std::size_t gated_shards = 0);
   virtual ~memory_store();
 
-  /// Answers a request without changing the key's entry. It may be called on a backup instead of
+  /// Executes a request without changing the key's entry. It may be called on a backup instead of
   /// the owner, and more than once for the same request.
   virtual std::string read(shard_id shard, std::string_view key, std::string_view request) = 0;
 
-  /// Answers a request, and may create, change or erase the entry of this key, but of no other key.
-  /// It is called at most once for each request, and only on the owner. The node then copies the
-  /// entry to the backups with save() and restore().
+  /// Executes a request, and may create, change or erase the entry of this key, but of no other
+  /// key. It is called at most once for each request, and only on the owner. The node then copies
+  /// the entry to the backups with save() and restore().
   virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
 
   /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.

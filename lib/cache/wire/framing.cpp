@@ -164,7 +164,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
   for (const std::size_t size = body.size(); !body.empty();) {
     // An honest sender starts a new frame once the current one has `frame_target_size` bytes.
     // Reject a message that begins later in its frame, so that a hostile peer can't make us decode
-    // a huge number of messages at once.
+    // a huge number of messages in one step.
     const bool overlong = size - body.size() >= frame_target_size;
     auto next = decode(body, identity_.settings);
     if (!next || overlong) return fail("received a malformed frame");

@@ -8,7 +8,7 @@
 // that is derived from the cluster's encryption key and both greetings. So no frame can be
 // replayed, reordered or reflected.
 //
-// A node that answers at an address which gossip has announced is trusted. But anybody can dial us
+// A node that responds at an address which gossip has announced is trusted. But anybody can dial us
 // and claim any node id. So each node has a secret, which it sends only on connections that it
 // dials. On connections that it accepts, it sends only a *commitment*, the hash of the secret. An
 // accepted connection is *authenticated*, and its messages are read, once its secret matches the
@@ -31,7 +31,8 @@ namespace lifering::cache_detail {
 /// Returns a random number from the operating system's secure generator.
 std::uint64_t random_number();
 
-/// The version of the protocol that this build speaks. lib/protocols.md has the rules for versions.
+/// The version of the protocol that this build implements. lib/protocols.md has the rules for
+/// versions.
 inline constexpr std::uint8_t protocol_version = 6;
 /// The oldest version of a peer that this build can read.
 inline constexpr std::uint8_t oldest_version = 6;
@@ -86,7 +87,7 @@ class framing {
     is_verified_ = is_verified_ || (peer_ != 0 && known == commitment_);
   }
   /// Whether the handshake failed because the peer has an incompatible version or `shard_bits`, and
-  /// the peer may belong to a running cache group. We must then not found a second group.
+  /// the peer may belong to a running cache group. We must then not bootstrap a second group.
   bool met_incompatible_group() const { return met_incompatible_group_; }
   /// Whether the peer said in the handshake that it belongs to a cache group. It is false if the
   /// handshake ended earlier, because of an incompatible version.

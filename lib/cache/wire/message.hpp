@@ -68,7 +68,7 @@ struct node_record {
   std::string address{};      ///< Where the node accepts connections from other cache nodes.
   std::uint32_t weight = 0;   ///< In thousandths.
   std::uint64_t version = 0;  ///< The node raises it with each change of this record.
-  bool leaving = false;       ///< The node is handing its shards over in order to leave the group.
+  bool leaving = false;       ///< The node is handing off its shards in order to leave the group.
   /// The keys and shards that were given to this node explicitly, overriding the hash ring.
   node_claims claims{};
   /// Whether the node counts towards a majority. That begins when the node first has a weight above
@@ -85,7 +85,8 @@ struct node_record {
   std::string later_fields{};
 
   /// A sort key that orders the nodes by when they joined the group, the oldest first. Its number
-  /// is 0 for the group's founders. A later node takes the highest number in the group plus 1.
+  /// is 0 for the nodes that bootstrapped the group. A later node takes the highest number in the
+  /// group plus 1.
   std::pair<std::uint64_t, node_id> seniority() const {
     std::string_view bytes = later_fields;
     return {take_number(bytes), id};
@@ -137,8 +138,8 @@ struct view {
 
 /// What is known about a removed node. The state only advances in this order.
 enum class removal_state : std::uint8_t {
-  silent,  ///< The node may still run, and serve until its lease ends.
-  ended,   ///< The node's process is gone.
+  unreachable,  ///< The node may still run, and serve until its lease ends.
+  ended,        ///< The node's process is gone.
   /// The node can't serve any more: it has left, or a majority has waited out its lease.
   fenced,
   last = fenced
@@ -149,8 +150,8 @@ struct tombstone {
   node_id id = 0;
   /// The round (version) of the last view in which the node was a member.
   std::uint32_t round = 0;
-  removal_state state = removal_state::silent;
-  /// The node's lease period, which is how long it may go on serving if it is still running.
+  removal_state state = removal_state::unreachable;
+  /// The node's lease period, which is how long it may keep serving if it is still running.
   std::uint16_t lease_ms = 0;
 
   /// Whether the removed node is known to be unable to serve.
@@ -197,7 +198,7 @@ struct report {
   /// the shard assignments. Such a report doesn't count as a confirmation of the view.
   bool preliminary = false;
   /// The sender has no group, and wants to enter the receiver's.
-  bool asks_admission = false;
+  bool requests_admission = false;
   /// 0 if the report has the sender's whole view. Otherwise the report is *partial*: it has only
   /// what has changed since sender and receiver last agreed, and this is the hash of the whole
   /// view. Partial reports are sent only to members of the sender's view.
@@ -217,26 +218,26 @@ struct report {
   bool removes(node_id id) const { return std::ranges::count(tombstones, id, &tombstone::id) != 0; }
   static auto fields(auto& self) {
     return std::tie(self.current, self.tombstones, self.assignments, self.lease, self.has_entries,
-                    self.wants_reply, self.preliminary, self.asks_admission, self.digest);
+                    self.wants_reply, self.preliminary, self.requests_admission, self.digest);
   }
 };
 
-/// Tests whether a peer is alive, and asks for its vote for the sender's lease.
+/// Tests whether a peer is alive, and requests its vote for the sender's lease.
 struct ping {
-  std::uint64_t sent_at = 0;  ///< The time on the sender's clock. The pong repeats it.
+  std::uint64_t sent_at = 0;  ///< The time on the sender's clock. The pong echoes it.
   /// Asks the receiver, the group's oldest node, to keep its own lease renewed and to share it with
   /// the sender, so that the sender need not collect votes from all peers.
   bool wants_delegation = false;
   static auto fields(auto& self) { return std::tie(self.sent_at, self.wants_delegation); }
 };
 
-/// Answers a ping, and is a vote for the lease of the node that sent the ping. The vote is valid
-/// for one lease period from when the ping was sent.
+/// The response to a ping, and is a vote for the lease of the node that sent the ping. The vote is
+/// valid for one lease period from when the ping was sent.
 struct pong {
   /// Copied from the ping, so it is a time on the pinging node's clock.
   std::uint64_t sent_at = 0;
-  /// If the ping asked to share the lease of the answering node: the microseconds that were left of
-  /// that lease. Otherwise 0.
+  /// If the ping asked to share the lease of the responding node: the microseconds that were left
+  /// of that lease. Otherwise 0.
   std::uint32_t delegated_us = 0;
   static auto fields(auto& self) { return std::tie(self.sent_at, self.delegated_us); }
 };
@@ -262,7 +263,7 @@ struct entry_batch {
   };
 
   void add(const entry& next);
-  /// Returns views into `bytes`, up to the first malformed entry. decode() refuses a batch with a
+  /// Returns views into `bytes`, up to the first malformed entry. decode() rejects a batch with a
   /// malformed entry.
   std::vector<entry> unpack() const;
 
@@ -278,7 +279,7 @@ struct update {
   bool clear = false;
   entry_batch entries{};
   /// Tells the first backup that this many further writes to the shard have reached all backups.
-  /// When that backup answers reads in place of the owner, it may show only such writes.
+  /// When that backup serves reads in place of the owner, it may show only such writes.
   std::uint32_t committed = 0;
   /// The entries haven't changed. They are sent again so that the backup doesn't evict them.
   bool refresh = false;
@@ -312,11 +313,11 @@ struct shard_request {
   std::uint32_t timeout_ms = 0;
   std::string key{};
   std::string body{};  ///< The request in the store's own format; see memory_store::write().
-  /// Whether the request waits until its deadline for a silent node or for a lease. Otherwise it
-  /// fails after `peer_timeout`.
+  /// Whether the request waits until its deadline for an unresponsive node or for a lease.
+  /// Otherwise it fails after `peer_timeout`.
   bool waits_for_deadline = false;
-  /// Reads of further keys that are batched with this read. The receiver answers those that it can
-  /// answer at once, which may be none; see multi_reads.hpp.
+  /// Reads of further keys that are batched with this read. The receiver serves those that it can
+  /// serve immediately, which may be none; see multi_reads.hpp.
   entry_batch batched_reads{};
 
   /// The most further keys that one read request may carry.
@@ -342,13 +343,13 @@ enum class outcome : std::uint8_t {
   last = too_large
 };
 
-/// The answer to the shard_request with the same `id`.
+/// The response to the shard_request with the same `id`.
 struct response {
   call_id id = 0;
   outcome result = outcome::done;
   std::string body{};  ///< The store's response, or after an error an optional explanation.
   /// The responses to the request's batched reads, in their order and without keys. A read that was
-  /// not answered has no value, or is missing at the end.
+  /// not served has no value, or is missing at the end.
   entry_batch batched_responses{};
 
   static auto fields(auto& self) {
@@ -380,8 +381,8 @@ struct message {
   std::uint64_t sequence = 0;
   payload body{};
 
-  /// Pings and pongs may overtake other messages, so that a busy link doesn't look like a dead
-  /// peer.
+  /// Pings and pongs may overtake other messages, so that a busy connection doesn't look like a
+  /// dead peer.
   bool is_heartbeat() const {
     return std::holds_alternative<ping>(body) || std::holds_alternative<pong>(body);
   }
@@ -398,7 +399,7 @@ class effects {
   virtual void complete(call_id id, outcome result, std::string body) = 0;
   /// Ends a machine::submit_many(), with one response for each of its reads.
   virtual void complete_many(call_id id, std::vector<response> responses) = 0;
-  /// Answers a request from a node that has left the group, on the connection that it came by.
+  /// Responds to a request from a node that has left the group, on the connection that it came by.
   virtual void send_back(node_id, const response&) {}
   /// Called just before this node changes its record of who holds the shard, and before it tells
   /// any other node. Lock-free reads of the shard must stop now.
@@ -415,7 +416,7 @@ enum class entry_source : std::uint8_t {
   /// requests wait, and reports its member as not ready.
   clients,
   /// A loader can fetch the entries again. So the member stays ready even if its node can't serve,
-  /// and a node that is cut off from all others starts again empty.
+  /// and a node that is isolated from all others starts again empty.
   loader
 };
 
@@ -450,9 +451,9 @@ struct machine_context {
   std::size_t max_small_group = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
-  /// The limit for the total size of the requests that this node has submitted and that are
-  /// unanswered. It separately limits the requests that are queued here for execution. Without a
-  /// loader it grows with `memory`, since the lifering-cache server promises to use at most twice
+  /// The limit for the total size of the requests that this node has submitted and that have
+  /// no response yet. It separately limits the requests that are queued here for execution. Without
+  /// a loader it grows with `memory`, since the lifering-cache server promises to use at most twice
   /// that.
   std::size_t max_request_bytes() const {
     if (source == entry_source::loader) return std::size_t{256} << 20;

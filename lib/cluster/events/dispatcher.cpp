@@ -15,7 +15,7 @@ dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limi
     : strand_(asio::make_strand(std::move(executor))),
       on_exception_(std::move(on_exception)),
       max_message_bytes_(limits.message_queue),
-      events_(event_queue::max_default_events, event_queue::max_ring_bytes) {}
+      events_(event_queue::default_max_events, event_queue::max_ring_bytes) {}
 
 void dispatcher::remove_listener(listener_id id) {
   base::unique_lock lock(mutex_);
@@ -51,9 +51,9 @@ void dispatcher::push(own_event change) {
   schedule();
 }
 
-void dispatcher::max_set_events(std::size_t count) {
+void dispatcher::set_max_events(std::size_t count) {
   const base::unique_lock lock(mutex_);
-  events_.max_set_events(count);
+  events_.set_max_events(count);
 }
 
 void dispatcher::push(message value) {
@@ -77,7 +77,7 @@ void dispatcher::push(incoming_query query) {
 bool dispatcher::admit_message(std::size_t payload) {
   const base::unique_lock lock(mutex_);
   const bool room = fits(payload);
-  if (!room) ++counts_.messages_refused;
+  if (!room) ++counts_.messages_rejected;
   return room;
 }
 

@@ -29,7 +29,7 @@ namespace lifering::cluster_detail {
 
 enum class listener_id : std::uint64_t {};
 
-/// Listeners run on a strand of their own, so a slow listener delays later calls of listeners but
+/// Listeners run on a separate strand, so a slow listener delays later calls of listeners but
 /// not the protocol. When both events and messages are waiting, they are delivered alternately, so
 /// that neither starves the other.
 ///
@@ -67,17 +67,17 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
   void push(own_event change);
-  void max_set_events(std::size_t count);  ///< For tests.
+  void set_max_events(std::size_t count);  ///< For tests.
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
 
   /// Posts a query to its listeners. Queries need no limit here, because the protocol limits how
-  /// many may be unanswered.
+  /// many may await a response.
   void push(incoming_query query);
 
   /// Decides whether to accept a reliable message with a payload of that size. Returns false, and
-  /// counts the message in `messages_refused`, if the queue is full or there is no listener.
+  /// counts the message in `messages_rejected`, if the queue is full or there is no listener.
   bool admit_message(std::size_t payload);
 
   /// After this returns, no listener is called any more. If one is running on another thread, waits
@@ -107,9 +107,9 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
     std::size_t message_bytes = 0;  ///< The size of the messages that are in the queue.
     std::uint64_t messages_delivered = 0;
     std::uint64_t messages_dropped = 0;
-    /// Reliable messages that were refused, because the queue was full or there was no listener.
-    /// Unlike with dropped messages, the sender is told.
-    std::uint64_t messages_refused = 0;
+    /// Reliable messages that were rejected, because the queue was full or there was no listener.
+    /// Unlike with dropped messages, the sender is notified.
+    std::uint64_t messages_rejected = 0;
   };
   /// Returns the current values of the counters, for the metrics.
   counts count() const;

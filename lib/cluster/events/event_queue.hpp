@@ -44,7 +44,7 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 class event_queue {
  public:
   /// How many events the queue holds before it begins to merge them.
-  static constexpr std::size_t max_default_events = 4096;
+  static constexpr std::size_t default_max_events = 4096;
   /// Each ring event holds a whole ring. Once the queued ones take this much memory, new ring
   /// events are merged with them. It is enough for about 120 rings of the default size.
   static constexpr std::size_t max_ring_bytes = std::size_t{64} << 20;
@@ -53,15 +53,15 @@ class event_queue {
       : max_events_(max_events), max_ring_bytes_(ring_bytes) {}
 
   /// Queues an event at the back. The exception is `declared_failed` (the peers have declared this
-  /// member failed), which goes to the front, because the application must learn at once that the
-  /// peers have taken over its keys.
+  /// member failed), which goes to the front, because the application must learn immediately that
+  /// the peers have taken over its keys.
   void push(member_change change);
   void push(ring_event change);
   void push(own_event change);
 
   std::optional<event> pop();
 
-  void max_set_events(std::size_t count) noexcept { max_events_ = count; }  ///< For tests.
+  void set_max_events(std::size_t count) noexcept { max_events_ = count; }  ///< For tests.
 
   std::size_t size() const noexcept { return entries_.size(); }
 

@@ -22,7 +22,7 @@ class published_ring {
  public:
   /// Creates the ring of `service`, or the cluster ring if `service` is empty, as yet without
   /// members. `placement` says how keys are mapped to members. The members of a service can
-  /// override it by asking for a number of segments.
+  /// override it by requesting a number of segments.
   published_ring(std::string_view service, const placement_options& placement);
 
   /// A ring_view may outlive this object. The ring data that it refers to is then moved to a global

@@ -80,7 +80,7 @@ void publisher::bind(environment dependencies) {
 void publisher::expect_join() {
   // Start to collect changes, so that the members that the join finds need only one ring build. If
   // a build is running or changes are already waiting, do nothing, so as not to delay them further.
-  if (!is_build_posted_ && !pending_) gathering_.start(environment_->now());
+  if (!is_build_posted_ && !pending_) coalescer_.start(environment_->now());
 }
 
 void publisher::submit(batch next) {
@@ -89,11 +89,11 @@ void publisher::submit(batch next) {
       service_rings_.in_use())
     ++next.ring_changes;
   const auto now = environment_->now();
-  if (next.ring_changes > 0) gathering_.on_ring_change(now);
-  const bool too_soon = now < gathering_.due(next.ring_changes, !next.can_wait());
+  if (next.ring_changes > 0) coalescer_.on_ring_change(now);
+  const bool too_soon = now < coalescer_.due(next.ring_changes, !next.can_wait());
   {
     const base::unique_lock lock(mutex_);
-    if (too_soon || is_build_posted_ || pending_) ++counts_.gathered;
+    if (too_soon || is_build_posted_ || pending_) ++counts_.coalesced;
     merge_batches(pending_ ? *pending_ : pending_.emplace(), std::move(next));
   }
   advance();
@@ -109,7 +109,7 @@ swim::record_ptr publisher::record_in_rings(std::string_view name) const {
 
 void publisher::advance() {
   if (is_closed_ || is_build_posted_ || !pending_) return;
-  const base::time_point due = gathering_.due(pending_->ring_changes, !pending_->can_wait());
+  const base::time_point due = coalescer_.due(pending_->ring_changes, !pending_->can_wait());
   if (environment_->now() < due) return environment_->wake_at(due);
   if (pending_->ring_changes > 0) {
     const ring_snapshot current = ring_.view().keep();
@@ -119,7 +119,7 @@ void publisher::advance() {
     // A long build goes to the builder's thread, so that it doesn't block the protocol. We have no
     // estimate for the rings of named services, so we assume a long build whenever one is in use.
     const bool is_long = estimate > max_inline_build || service_rings_.in_use();
-    if (is_long && hand_to_builder()) return;
+    if (is_long && post_to_builder()) return;
   }
   publish_now(*std::exchange(pending_, std::nullopt));
 }
@@ -131,10 +131,10 @@ void publisher::publish_now(batch next) {
   finish_publication(next);
 }
 
-/// Asks the builder's thread to publish the pending batch. That thread takes the batch only when it
-/// gets to it, so changes that arrive until then are included. Returns false if the thread cannot
-/// be started.
-bool publisher::hand_to_builder() try {
+/// Posts the publication of the pending batch to the builder's thread. That thread takes the batch
+/// only when it gets to it, so changes that arrive until then are included. Returns false if the
+/// thread cannot be started.
+bool publisher::post_to_builder() try {
   asio::post(ring_builder::of(environment_->strand.get_inner_executor()).executor(),
              [weak = weak_from_this()] {
                if (auto self = weak.lock()) build_pending(std::move(self));
@@ -176,7 +176,7 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
 }
 
 /// Makes a batch visible to readers, and queues its events. Runs on the strand or on the builder's
-/// thread, never on both at once.
+/// thread, never on both concurrently.
 void publisher::publish(batch& next) {
   std::vector<ring_event> rings = publish_rings(next);
   std::optional<member_list> old;  // Freed outside of the lock.
@@ -195,8 +195,8 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
   const auto attempt = [&next](auto step) {
     try {
       step();
-    } catch (const std::system_error& refused) {
-      next.error = refused.code();
+    } catch (const std::system_error& error) {
+      next.error = error.code();
     } catch (const std::bad_alloc&) {
       next.error = std::make_error_code(std::errc::not_enough_memory);
     }
@@ -232,7 +232,7 @@ void publisher::finish_publication(const batch& done) {
       done.ring_changes > 0)
     environment_->on_ring(ring_.view(), done.services_digest);
   const auto now = environment_->now();
-  gathering_.on_published(done.ring_changes, !done.can_wait(), now, now - build_began_);
+  coalescer_.on_published(done.ring_changes, !done.can_wait(), now, now - build_began_);
   for (const auto& each : done.when_published)
     each();
 }

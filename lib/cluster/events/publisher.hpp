@@ -47,7 +47,7 @@ struct batch {
 /// for the writer must be called on the strand of the protocol.
 ///
 /// A ring that is quick to build is built on that strand, and any other on the thread of
-/// ring_builder. Batches that arrive during a build, or while they are gathered (see
+/// ring_builder. Batches that arrive during a build, or while they are being coalesced (see
 /// coalescing.hpp), are merged into one batch, which needs only one build.
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
@@ -76,33 +76,35 @@ class publisher : public std::enable_shared_from_this<publisher> {
     /// How often a set of changes was made visible to the application.
     std::uint64_t publications = 0;
     std::uint64_t long_builds = 0;  ///< Builds on the ring builder's thread.
-    /// How many sets of changes were not published at once, but held back to share a ring build.
-    std::uint64_t gathered = 0;
+    /// How many sets of changes were not published immediately, but held back to share a ring
+    /// build.
+    std::uint64_t coalesced = 0;
   };
   /// Returns the current values of the counters, for the metrics.
   counts count() const;
 
   // Functions for the writer, which runs on the protocol's strand.
 
-  /// For tests: overrides how long changes are collected for one ring build. Call it before bind().
-  void set_ring_gather(base::duration time) { gathering_ = gathering(time); }
+  /// For tests: overrides how long changes are coalesced into one ring build. Call it before
+  /// bind().
+  void set_ring_coalescing_time(base::duration time) { coalescer_ = coalescer(time); }
 
-  /// What the publisher needs from the engine: its strand, clock and log, and the callbacks.
+  /// What the publisher needs from the driver: its strand, clock and log, and the callbacks.
   struct environment {
     asio::strand<asio::any_io_executor> strand;
     std::shared_ptr<dispatcher> events;
     base::logger log;
     std::function<base::time_point()> now;          ///< Called from any thread.
-    std::function<void(base::time_point)> wake_at;  ///< Asks for a call of advance() at that time.
+    std::function<void(base::time_point)> wake_at;  ///< Schedules a call of advance() at that time.
     /// Called on the strand when the cluster ring has changed, or the hash of which members offer
     /// which services (`services_digest`).
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
     /// Called on the strand after the thread of ring_builder has published changes, so that the
-    /// engine notices. All other publications happen synchronously, within a call from the engine.
+    /// driver notices. All other publications happen synchronously, within a call from the driver.
     std::function<void()> on_built = [] {};
   };
 
-  /// Connects the publisher to the engine. Must be called once, before anything is published.
+  /// Connects the publisher to the driver. Must be called once, before anything is published.
   void bind(environment dependencies);
 
   /// Publishes the batch now, or merges it into the pending batch, which is published later.
@@ -128,15 +130,15 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void close();
 
  private:
-  /// Asks the thread of ring_builder to publish the pending changes. False if it can't be started.
-  bool hand_to_builder();
+  /// Makes the thread of ring_builder publish the pending changes. False if it can't be started.
+  bool post_to_builder();
   /// Publishes the pending changes. Runs on the thread of ring_builder.
   static void build_pending(std::shared_ptr<publisher> self);
   /// Makes a set of changes visible to the application's threads, and queues its events.
   void publish(batch& next);
   /// Rebuilds and publishes the rings that `next` affects. Returns an event for each changed ring.
   std::vector<ring_event> publish_rings(batch& next);
-  /// Notifies the engine of the published changes, and calls their `when_published` functions.
+  /// Notifies the driver of the published changes, and calls their `when_published` functions.
   void finish_publication(const batch& done);
 
   published_ring ring_;  ///< The cluster ring, as opposed to the rings of named services.
@@ -162,14 +164,14 @@ class publisher : public std::enable_shared_from_this<publisher> {
   counts counts_ LIFERING_GUARDED_BY(mutex_);  ///< The statistics, for the metrics.
 
   // Used on the strand only.
-  /// True from hand_to_builder() until finish_publication() is called for that build.
+  /// True from post_to_builder() until finish_publication() is called for that build.
   bool is_build_posted_ = false;
   /// The hash of which members offer which services, as of the last call of submit().
   std::uint64_t submitted_services_digest_ = 0;
   /// That hash as of the last publication. When it changes, the services' rings must be rebuilt.
   std::uint64_t published_services_digest_ = 0;
   base::time_point build_began_{};  ///< When the latest ring build began.
-  gathering gathering_;
+  coalescer coalescer_;
 };
 
 }  // namespace lifering::cluster_detail

@@ -13,7 +13,7 @@ namespace lifering::cluster_detail {
 
 /// There is one ring_builder for each execution context (it is an Asio service), and all members on
 /// that context build their rings on its one thread. With a thread for each member, hundreds of
-/// members in one process would take the processors away from the thread that answers probes.
+/// members in one process would take CPU time away from the thread that responds to probes.
 ///
 /// The thread starts with the first build and ends with the context.
 class ring_builder final : public asio::execution_context::service {

@@ -16,7 +16,7 @@
 
 namespace lifering::cluster_detail {
 
-/// A ring is *kept* once the application has asked for a view of it: from then on it is rebuilt
+/// A ring is *kept* once the application has requested a view of it: from then on it is rebuilt
 /// with every change, and has events. Any other ring is built only when somebody reads it. So
 /// services whose ring nobody uses cost neither memory nor time, however many of them the peers
 /// announce.
@@ -25,7 +25,7 @@ class service_rings {
   /// The most service rings that are kept up to date.
   static constexpr std::size_t max_rings = 64;
 
-  /// `placement` is used for every ring whose members don't ask for a number of segments.
+  /// `placement` is used for every ring whose members don't request a number of segments.
   explicit service_rings(placement_options placement) : placement_(std::move(placement)) {}
 
   /// Returns a view of the service's ring, and from now on rebuilds that ring with every change.

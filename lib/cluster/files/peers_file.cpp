@@ -32,7 +32,7 @@ std::vector<endpoint> peers_file::read() const {
   std::string line;
   const bool is_for_this_cluster = std::getline(lines, line) && line == first_line_;
   std::vector<endpoint> found;
-  // A last line without a newline was cut off, possibly within the port number, so it is ignored.
+  // A last line without a newline was truncated, possibly within the port number, so it is ignored.
   while (is_for_this_cluster && std::getline(lines, line).good() && line != last_line) {
     const auto address = endpoint::parse(line);
     const bool is_usable = address && address->port != 0 && !address->is_unspecified();
@@ -76,7 +76,7 @@ void peers_file::save(std::vector<endpoint> peers) {
 }
 
 std::vector<endpoint> peers_file::choose(const record_list& present, std::string_view self,
-                                         std::span<const swim::view_row> gone) {
+                                         std::span<const swim::view_entry> gone) {
   std::vector<endpoint> chosen;
   const auto own = std::ranges::lower_bound(present, self, {}, &swim::record::name);
   const auto first = static_cast<std::size_t>(own - present.begin());
@@ -85,7 +85,7 @@ std::vector<endpoint> peers_file::choose(const record_list& present, std::string
     if (each->name() != self) chosen.push_back(each->address);
   }
   for (const auto& each : gone) {
-    if (chosen.size() < max_peers) chosen.push_back(each.subject->address);
+    if (chosen.size() < max_peers) chosen.push_back(each.record->address);
   }
   return chosen;
 }

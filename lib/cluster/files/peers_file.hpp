@@ -1,5 +1,5 @@
 // Saves the addresses of peers in a file, so that a restarted member can rejoin even if none of its
-// seeds answers.
+// seeds responds.
 #pragma once
 
 #include <atomic>
@@ -16,7 +16,7 @@
 
 namespace lifering::cluster_detail {
 
-/// A text file that is replaced atomically. It is written on a thread of its own, so that a slow
+/// A text file that is replaced atomically. It is written on a dedicated thread, so that a slow
 /// disk delays no probe; the destructor waits for that thread. Not thread-safe.
 class peers_file {
  public:
@@ -35,7 +35,7 @@ class peers_file {
   /// sort after ours, so that the members of a large cluster save different peers. Any room that is
   /// left goes to members that have failed or left.
   static std::vector<endpoint> choose(const record_list& present, std::string_view self,
-                                      std::span<const swim::view_row> gone);
+                                      std::span<const swim::view_entry> gone);
 
  private:
   const std::string path_;

@@ -9,13 +9,14 @@
 
 namespace lifering::cluster_detail {
 
-/// After a ring is built, further changes are gathered for a while, so that they share the next
-/// build. Otherwise hundreds of members that start on one machine would use all its processors for
+/// After a ring is built, further changes are coalesced for a while, so that they share the next
+/// build. Otherwise hundreds of members that start on one machine would use all its CPUs for
 /// building rings. Changes that are urgent, or that don't affect the ring, are not held back.
-class gathering {
+class coalescer {
  public:
-  /// `length` is the shortest period of gathering.
-  explicit gathering(base::duration length = extension::ring_gather()) noexcept : length_(length) {}
+  /// `length` is the shortest coalescing period.
+  explicit coalescer(base::duration length = extension::ring_coalescing_time()) noexcept
+      : length_(length) {}
 
   /// Starts a period. While changes keep coming, it is extended to ten times the duration of the
   /// last build, so that building takes about a tenth of the time. It never exceeds ten times its

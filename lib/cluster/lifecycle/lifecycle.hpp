@@ -1,12 +1,13 @@
-// A member's life as a state machine: it joins, serves or drains, and leaves. The machine sits
+// A member's lifecycle as a state machine: it joins, serves or drains, and leaves. The machine sits
 // between the application and the protocol, and keeps the member list from which the rings are
-// built. Like swim::protocol it has no clock, thread or socket, so `engine` and the simulator drive
-// the same decisions.
+// built. Like swim::protocol it has no clock, thread or socket, so `cluster_driver` and the
+// simulator drive the same decisions.
 //
 // A driver must:
 //   1. Pass in the application's calls, and every effect of the protocol.
 //   2. Call advance() after that, at next_deadline(), and at least once a second.
-//   3. Carry out the effects that advance() returns, and publish members() as coalescing.hpp says.
+//   3. Carry out the effects that advance() returns, and publish members() as coalescing.hpp
+//   describes.
 #pragma once
 
 #include <chrono>
@@ -26,36 +27,36 @@
 
 namespace lifering::cluster_detail {
 
-/// The stages of a life, in their order. Within the first two, own_role decides whether the member
-/// serves or drains.
-enum class life_stage : std::uint8_t {
+/// The stages of the lifecycle, in their order. Within the first two, own_role decides whether the
+/// member serves or drains.
+enum class lifecycle_stage : std::uint8_t {
   joining,  ///< The first join has not ended, which delays readiness.
   running,
-  giving_up_keys,  ///< A leave has begun, and our own ring is being rebuilt without us.
+  releasing_keys,  ///< A leave has begun, and our own ring is being rebuilt without us.
   awaiting_peers,  ///< The peers have not all confirmed that their rings lack us too.
-  handing_over,    ///< Components such as the cache are still moving their data.
+  handing_off,     ///< Components such as the cache are still moving their data.
   lingering,       ///< Clients outside the cluster may still be sending requests to us.
-  announcing,      ///< The protocol is telling the peers that we have left.
+  announcing,      ///< The protocol is announcing to the peers that we have left.
   left,
   superseded,  ///< Another process has taken our name.
 };
 
-/// The effects of a life_cycle.
-namespace life {
+/// The effects of a lifecycle.
+namespace lifecycle_effects {
 
 /// Pass this command to the protocol, once the other effects are carried out.
 struct command {
   swim::any_input input;
 };
 
-/// Tell the application of this change when it is published. `before` is null for a new member.
+/// Notify the application of this change when it is published. `before` is null for a new member.
 struct member_changed {
   event_kind kind;
   swim::record_ptr before;
   swim::record_ptr after;
 };
 
-/// Publish all changes so far without gathering more. Then call on_published(number), before any
+/// Publish all changes so far without coalescing more. Then call on_published(number), before any
 /// call that waits for this publication is completed.
 struct publish {
   std::uint64_t number;
@@ -67,8 +68,8 @@ struct call_ended {
   outcome result;
 };
 
-/// Tell the components that they have this long to hand their data over.
-struct hand_over {
+/// Notify the components that they have this long to hand off their data.
+struct begin_handoff {
   std::chrono::milliseconds time;
 };
 
@@ -81,7 +82,7 @@ struct join_ended {
 };
 
 /// This member has bootstrapped a new cluster, for which it had to wait.
-struct founded {};
+struct cluster_bootstrapped {};
 
 /// The application's health reports have begun or ceased to keep this member out of the ring.
 struct health_changed {
@@ -98,18 +99,18 @@ struct left {
   outcome result;
 };
 
-using effect =
-    std::variant<command, member_changed, swim::connectivity_changed, publish, call_ended,
-                 hand_over, join_began, join_ended, founded, health_changed, damping_changed, left>;
+using effect = std::variant<command, member_changed, swim::connectivity_changed, publish,
+                            call_ended, begin_handoff, join_began, join_ended, cluster_bootstrapped,
+                            health_changed, damping_changed, left>;
 
-}  // namespace life
+}  // namespace lifecycle_effects
 
 /// The end of a member that is stopped before it has left. The time is not set.
 end_event stopped_without_leaving();
 
 /// Not thread-safe. A `call` identifies a call of the application, which gets one `call_ended`. It
 /// is also used as the id of a command to the protocol, and must be below 2^62.
-class life_cycle {
+class lifecycle {
  public:
   /// The components' latest reports, by the components' names.
   using component_reports = std::map<std::string, component_report>;
@@ -118,12 +119,12 @@ class life_cycle {
   static constexpr base::duration max_seed_wait = swim::bootstrapper::max_wait;
 
   /// `config` must outlive this object.
-  explicit life_cycle(const options& config) : options_(config), role_(config) {}
+  explicit lifecycle(const options& config) : options_(config), role_(config) {}
 
   // Starting, in this order.
 
   /// Returns `configured` with the phase and weight with which the protocol must begin.
-  /// `expects_join` says that there are seeds, or that the application will bring some.
+  /// `expects_join` means that there are seeds, or that the application will bring some.
   swim::record_ptr prepare(swim::record_ptr configured, bool expects_join, base::time_point now);
   /// Connects the machine to the protocol, which it only reads, and which must outlive it. A
   /// simulation that begins with a formed cluster passes its members.
@@ -152,13 +153,14 @@ class life_cycle {
 
   /// Takes every step that the inputs and the time allow, and returns the effects since the last
   /// call.
-  std::vector<life::effect> advance(const component_reports& components, base::time_point now);
+  std::vector<lifecycle_effects::effect> advance(const component_reports& components,
+                                                 base::time_point now);
   base::time_point next_deadline() const noexcept;
 
   // The state.
 
-  life_stage stage() const noexcept { return stage_; }
-  life_status status() const noexcept;
+  lifecycle_stage stage() const noexcept { return stage_; }
+  lifecycle_status status() const noexcept;
   /// This member's own record. Its phase and weight can be newer than those that are gossiped.
   const swim::record_ptr& self() const noexcept { return self_; }
   /// The present members, which the driver publishes.
@@ -172,7 +174,7 @@ class life_cycle {
  private:
   /// A call of agree(), which passes through these steps.
   struct agreement {
-    enum class step : std::uint8_t { publishing, awaiting_peers, handing_over, ended };
+    enum class step : std::uint8_t { publishing, awaiting_peers, handing_off, ended };
     swim::command_id call;
     swim::confirmation wanted;
     base::time_point deadline;
@@ -186,28 +188,30 @@ class life_cycle {
     std::vector<swim::command_id> calls;
     base::time_point start = base::never;
     std::optional<base::duration> confirmation_time{};  ///< How long the peers took to confirm.
-    base::time_point hand_over_end = base::never;       ///< When peers and components must be done.
+    base::time_point handoff_deadline = base::never;    ///< When peers and components must be done.
     /// Until when we wait for a member that may be admitting us. It may never become a peer.
     base::time_point admission_end = base::never;
-    /// A little later than `hand_over_end`, so that the components can still report what they
-    /// failed to hand over.
+    /// A little later than `handoff_deadline`, so that the components can still report what they
+    /// failed to hand off.
     base::time_point reports_end = base::never;
     base::time_point linger_end = base::never;  ///< When the stage `lingering` ends.
     base::time_point deadline = base::never;
     std::uint64_t publication = 0;
     swim::command_id command{};  ///< The command for which the current stage waits.
-    outcome hand_over{};         ///< What the peers and the components have not done in time.
+    outcome handoff{};           ///< What the peers and the components have not done in time.
     std::optional<swim::completed> announcement{};
     outcome result{};
   };
 
-  bool is_leaving() const noexcept { return stage_ > life_stage::running; }
+  bool is_leaving() const noexcept { return stage_ > lifecycle_stage::running; }
   swim::command_id new_command() noexcept { return swim::command_id{++last_command_}; }
-  void send(swim::any_input input) { effects_.emplace_back(life::command{std::move(input)}); }
+  void send(swim::any_input input) {
+    effects_.emplace_back(lifecycle_effects::command{std::move(input)});
+  }
   void end_call(swim::command_id call, outcome result = {});
 
-  /// Asks for the publication of all changes so far, and returns its number.
-  std::uint64_t publish_at_once();
+  /// Requests the publication of all changes so far, and returns its number.
+  std::uint64_t publish_immediately();
   /// Whether that publication is done, and the protocol has been given our phase and weight.
   bool is_published(std::uint64_t publication) const noexcept;
 
@@ -219,9 +223,9 @@ class life_cycle {
   void end_serving_calls(const outcome& result);
 
   // The steps of advance().
-  void follow_connectivity();
-  void follow_seniority();
-  void serve_unless_refused(base::time_point now);
+  void update_connectivity();
+  void update_seniority();
+  void serve_unless_rejected(base::time_point now);
   void update_own_record(base::time_point now);
   void gossip_role();
   void evaluate_bootstrap();
@@ -232,17 +236,17 @@ class life_cycle {
 
   /// Whether the wait for the components is over. If only the deadline has ended it, `result` gets
   /// an error that names them.
-  bool has_handed_over(const component_reports& components, base::time_point deadline,
-                       base::time_point now, outcome& result) const;
+  bool has_handoff_ended(const component_reports& components, base::time_point deadline,
+                         base::time_point now, outcome& result) const;
 
   const options& options_;
   const swim::protocol* protocol_ = nullptr;
-  life_stage stage_ = life_stage::running;
+  lifecycle_stage stage_ = lifecycle_stage::running;
   own_role role_;
   present_members members_;
   swim::record_ptr self_;
   lifering::connectivity connectivity_ = connectivity::alone;
-  std::vector<life::effect> effects_;
+  std::vector<lifecycle_effects::effect> effects_;
   std::uint64_t last_command_ = std::uint64_t{1} << 62;
 
   // Publications are numbered, so that a step can wait for one.
@@ -264,11 +268,11 @@ class life_cycle {
   std::optional<swim::command_id> background_join_;
   std::optional<outcome> last_join_;
   std::vector<swim::command_id> serving_calls_;  ///< The waiting calls of serve_when_joined().
-  std::error_code refusal_;                      ///< See life_status::refusal.
-  std::optional<outcome> refused_join_;          ///< Set if we leave because of this result.
+  std::error_code seed_rejection_;               ///< See lifecycle_status::seed_rejection.
+  std::optional<outcome> rejected_join_;         ///< Set if we leave because of this result.
   /// Set while a new cluster may be assumed, to the publication after which components may know.
   std::optional<std::uint64_t> bootstrap_publication_;
-  bool is_starting_ = false;  ///< See life_status::is_starting.
+  bool is_starting_ = false;  ///< See lifecycle_status::is_starting.
   /// The publication that has the members that we knew when we became established.
   std::optional<std::uint64_t> established_publication_;
   bool has_recently_failed_peers_ = false;

@@ -18,7 +18,7 @@ namespace lifering::cluster_detail {
 struct outcome {
   std::error_code error{};
   std::string reason{};  ///< The error message. If it is empty, that of the code is used.
-  /// After a join, how many seeds answered. After a leave, how many peers acknowledged it.
+  /// After a join, how many seeds responded. After a leave, how many peers acknowledged it.
   std::size_t count = 0;
   member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
   query_result replies{};

@@ -30,7 +30,7 @@ role own_role::wanted() const {
     if (is_leaving_ || is_damped_ || health_.unhealthy()) result.phase = member_phase::draining;
   }
   // Until the member may own keys, it announces `joining`, whatever was requested. Its peers would
-  // take any other phase, even `draining`, as proof that the cluster has already been founded.
+  // take any other phase, even `draining`, as proof that the cluster has already been bootstrapped.
   if (!may_own_keys()) result.phase = member_phase::joining;
   return result;
 }

@@ -17,7 +17,7 @@ struct role {
   member_phase phase;
   lifering::weight weight;
 
-  static role of(const swim::record& subject) { return {subject.phase, subject.weight}; }
+  static role of(const swim::record& record) { return {record.phase, record.weight}; }
   friend bool operator==(const role&, const role&) = default;
 };
 
@@ -73,8 +73,8 @@ class own_role {
   /// Whether this member may own keys before it has joined a cluster.
   const bool may_serve_alone_;
   health_rule health_;    ///< Decides from the application's reports whether we are unhealthy.
-  warm_up_rule warm_up_;  ///< Raises our weight gradually after we begin to serve.
-  role requested_;        ///< The phase and weight that the application has asked for.
+  warm_up_rule warm_up_;  ///< Increases our weight gradually after we begin to serve.
+  role requested_;        ///< The phase and weight that the application has requested.
   bool has_joined_ = false;
   bool is_leaving_ = false;
   bool is_damped_ = false;

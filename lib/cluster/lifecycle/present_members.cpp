@@ -9,8 +9,8 @@ namespace lifering::cluster_detail {
 namespace {
 
 /// Whether the member belongs in the hash ring, because it is present and serving.
-bool in_ring(const swim::record* subject) noexcept {
-  return subject != nullptr && subject->present() && subject->phase == member_phase::serving;
+bool in_ring(const swim::record* record) noexcept {
+  return record != nullptr && record->present() && record->phase == member_phase::serving;
 }
 
 /// Decodes only the named services and the claims of a record, which is cheaper than to_member().
@@ -23,13 +23,12 @@ member services_and_claims(const swim::record& record) {
 
 /// A hash of the services that this member offers, and of its claims on their rings.
 /// present_members::services_digest() is the sum of these hashes over all members.
-std::uint64_t digest_of_services(const swim::record* subject) {
-  if (!in_ring(subject) || subject->text(swim::text_field::services).empty()) return 0;
-  const member decoded = services_and_claims(*subject);
+std::uint64_t digest_of_services(const swim::record* record) {
+  if (!in_ring(record) || record->text(swim::text_field::services).empty()) return 0;
+  const member decoded = services_and_claims(*record);
   std::uint64_t sum = 0;
   for (const auto& [service, address] : decoded.services) {
-    const ring_node node{.name = std::string(subject->name()),
-                         .claims = decoded.claims_on(service)};
+    const ring_node node{.name = std::string(record->name()), .claims = decoded.claims_on(service)};
     ring_detail::hash64 term{8};
     term.add(node.name).add(service).add(node.claims.segment_bits);
     sum += term.add(ring_detail::digest_of_claims(node)).value();
@@ -57,20 +56,20 @@ swim::record_ptr find_member(const record_list& members, std::string_view name) 
   return position != members.end() && (*position)->name() == name ? *position : nullptr;
 }
 
-swim::record_ptr present_members::apply(swim::record_ptr subject) {
+swim::record_ptr present_members::apply(swim::record_ptr record) {
   if (!draft_) draft_ = std::make_shared<record_list>(*published_);
   auto& members = *draft_;
-  const auto position = std::ranges::lower_bound(members, subject->name(), {}, &swim::record::name);
-  const bool known = position != members.end() && (*position)->name() == subject->name();
+  const auto position = std::ranges::lower_bound(members, record->name(), {}, &swim::record::name);
+  const bool known = position != members.end() && (*position)->name() == record->name();
   swim::record_ptr before = known ? *position : nullptr;
-  if (changes_ring(before.get(), subject.get())) ++ring_changes_;
-  services_digest_ += digest_of_services(subject.get()) - digest_of_services(before.get());
-  if (known && subject->present()) {
-    *position = std::move(subject);
+  if (changes_ring(before.get(), record.get())) ++ring_changes_;
+  services_digest_ += digest_of_services(record.get()) - digest_of_services(before.get());
+  if (known && record->present()) {
+    *position = std::move(record);
   } else if (known) {
     members.erase(position);
-  } else if (subject->present()) {
-    members.insert(position, std::move(subject));
+  } else if (record->present()) {
+    members.insert(position, std::move(record));
   }
   return before;
 }

@@ -35,7 +35,7 @@ class present_members {
   explicit present_members(list members) : published_(std::move(members)) {}
 
   /// Inserts, replaces or removes a member. Returns its previous record, or null.
-  swim::record_ptr apply(swim::record_ptr subject);
+  swim::record_ptr apply(swim::record_ptr record);
 
   /// Returns the current list, which is immutable from now on. The pointer is the same as last time
   /// unless apply() was called since.
@@ -66,7 +66,7 @@ swim::record_ptr find_member(const record_list& members, std::string_view name);
 
 /// Returns the nodes from which the ring of `service` is built, or the cluster ring if `service` is
 /// empty. The caller passes the cluster's settings in `placement`, and they are overwritten if the
-/// service's members ask for another number of segments. If a member claims keys or segments that
+/// service's members request another number of segments. If a member claims keys or segments that
 /// are invalid on this ring, those claims are ignored.
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
                                   placement_options& placement);

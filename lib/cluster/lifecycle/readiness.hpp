@@ -20,25 +20,25 @@ inline constexpr std::chrono::seconds max_protocol_lag{3};
 /// Whether a member that has failed or left used to own keys. A failed member did if it had a
 /// weight and was serving. For a member that has left, only the weight counts, because every member
 /// stops serving just before it leaves.
-inline bool had_keys(const swim::view_row& gone) {
-  return !gone.subject->weight.owns_nothing() &&
-         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
+inline bool had_keys(const swim::view_entry& gone) {
+  return !gone.record->weight.owns_nothing() &&
+         (gone.state == member_state::left || gone.record->phase == member_phase::serving);
 }
 
 /// Whether a member that nobody has replaced used to own keys, and has gone only recently.
-inline bool is_missing(const swim::view_row& unreplaced, base::duration missing_time) {
+inline bool is_missing(const swim::view_entry& unreplaced, base::duration missing_time) {
   return had_keys(unreplaced) && std::chrono::seconds(unreplaced.age_seconds) < missing_time;
 }
 
-/// What a life_cycle knows of its member beyond the published member list.
-struct life_status {
-  /// Whether the first join is still waiting for a seed's answer.
+/// What a lifecycle knows of its member beyond the published member list.
+struct lifecycle_status {
+  /// Whether the first join is still waiting for a seed's response.
   bool awaits_seeds = false;
-  /// Whether this member has neither joined a serving cluster, nor founded one without a seed's
-  /// objection; see swim/state/seniority.hpp.
+  /// Whether this member has neither joined a serving cluster, nor bootstrapped one without being
+  /// rejected by a seed; see swim/state/seniority.hpp.
   bool is_starting = false;
-  /// The error with which the seeds are refusing this member's join, if they are.
-  std::error_code refusal{};
+  /// The error with which the seeds are rejecting this member's join, if they are.
+  std::error_code seed_rejection{};
   /// Whether this member is alone, and has recently declared a peer failed without a witness.
   bool has_recently_failed_peers = false;
   bool is_leaving = false;
@@ -55,7 +55,7 @@ struct readiness_inputs {
   std::optional<member_phase> phase{};  ///< Empty if this member is out of the cluster.
   std::size_t members = 0;
   lifering::connectivity connectivity = connectivity::alone;
-  life_status life{};
+  lifecycle_status lifecycle{};
   /// The attached components, such as the cache, that can't serve requests at present.
   member_names unavailable_components{};
   /// Whether a component holds keys by a lease, so that the member may serve without peers.
@@ -64,18 +64,21 @@ struct readiness_inputs {
 
 /// The inputs for the running member `name`, without those of its components.
 inline readiness_inputs inputs_of(std::string_view name, const record_list& published,
-                                  lifering::connectivity connectivity, const life_status& life) {
-  readiness_inputs inputs{
-      .is_running = true, .members = published.size(), .connectivity = connectivity, .life = life};
+                                  lifering::connectivity connectivity,
+                                  const lifecycle_status& status) {
+  readiness_inputs inputs{.is_running = true,
+                          .members = published.size(),
+                          .connectivity = connectivity,
+                          .lifecycle = status};
   if (const auto self = find_member(published, name)) inputs.phase = self->phase;
-  // A leave counts at once, even if the published list still shows the member as serving.
-  if (life.is_leaving && inputs.phase == member_phase::serving)
+  // A leave counts immediately, even if the published list still shows the member as serving.
+  if (status.is_leaving && inputs.phase == member_phase::serving)
     inputs.phase = member_phase::draining;
   return inputs;
 }
 
 /// Returns why this member's ring may be out of date, as words that follow "this member is ...", or
-/// an empty string if the ring can be trusted. A member that no peer answers (isolated) still
+/// an empty string if the ring can be trusted. A member to which no peer responds (isolated) still
 /// trusts its ring if it is allowed to serve alone, unless `distrusts_isolation` is set.
 inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const options& config,
                                            bool distrusts_isolation) {
@@ -86,12 +89,13 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
   if (inputs.connectivity == connectivity::refused) return "rejected by its peers";
   if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
-  if (inputs.life.refusal) return "rejected by its seeds: " + inputs.life.refusal.message();
+  if (inputs.lifecycle.seed_rejection)
+    return "rejected by its seeds: " + inputs.lifecycle.seed_rejection.message();
   if (inputs.connectivity != connectivity::alone) return {};
   // If neither a peer nor a closed port has confirmed a failure, this member may be the one that is
   // isolated, and its peer may have taken over its keys. So unless it is allowed to serve alone, it
   // distrusts its ring until the failure is older than `protocol.missing_time`.
-  return !may_serve_alone && inputs.life.has_recently_failed_peers ? "alone" : "";
+  return !may_serve_alone && inputs.lifecycle.has_recently_failed_peers ? "alone" : "";
 }
 
 inline readiness compute_readiness(const readiness_inputs& inputs, const options& config) {
@@ -100,7 +104,7 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
   };
   if (const auto reason = reason_to_distrust_ring(inputs, config, false); !reason.empty())
     return not_ready(reason);
-  if (inputs.life.awaits_seeds && inputs.connectivity == connectivity::alone)
+  if (inputs.lifecycle.awaits_seeds && inputs.connectivity == connectivity::alone)
     return not_ready("joining: no seed has responded yet");
   if (!inputs.unavailable_components.empty()) {
     return not_ready("unable to serve requests: waiting for " +
@@ -108,11 +112,12 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
   }
   if (inputs.phase == member_phase::joining && inputs.members < config.bootstrap_expect)
     return not_ready("joining: fewer members are present than bootstrap_expect");
-  if (inputs.phase == member_phase::draining && inputs.life.is_damped)
+  if (inputs.phase == member_phase::draining && inputs.lifecycle.is_damped)
     return not_ready("drained by flap damping");
   if (inputs.phase != member_phase::serving)
     return not_ready(std::string(to_string(*inputs.phase)));
-  if (inputs.life.is_starting) return not_ready("joining: waiting for a response from its seeds");
+  if (inputs.lifecycle.is_starting)
+    return not_ready("joining: waiting for a response from its seeds");
   return {.ready = true};
 }
 

@@ -1,4 +1,5 @@
-// The slow start of `options::warm_up`: a new member's weight, and so its load, rises gradually.
+// The slow start of `options::warm_up`: a new member's weight, and so its load, increases
+// gradually.
 #pragma once
 
 #include <algorithm>
@@ -9,8 +10,8 @@
 
 namespace lifering::cluster_detail {
 
-/// Raises a member's weight in equal steps. The weight starts at a tenth when the member begins to
-/// serve, and reaches its full value after the time `length`.
+/// Increases a member's weight in equal steps. The weight starts at a tenth when the member begins
+/// to serve, and reaches its full value after the time `length`.
 class warm_up_rule {
  public:
   explicit warm_up_rule(base::duration length) noexcept : step_time_(length / (steps - 1)) {}
@@ -24,16 +25,17 @@ class warm_up_rule {
       step_ = std::min<std::int64_t>(1 + (now - began_) / step_time_, steps);
   }
 
-  /// When the weight rises next, or never if the member is not warming up.
+  /// When the weight increases next, or never if the member is not warming up.
   base::time_point next_deadline() const noexcept {
     return step_ == steps ? base::never : began_ + step_ * step_time_;
   }
 
   /// The weight that applies at the current step. A weight above 0 stays above 0.
   weight scaled(weight full) const noexcept {
-    const auto part = static_cast<std::uint32_t>(full.thousandths() * step_ / steps);
-    return full.owns_nothing() ? full
-                               : *weight::from_thousandths(std::max(part, weight::min_thousandths));
+    const auto reduced = static_cast<std::uint32_t>(full.thousandths() * step_ / steps);
+    return full.owns_nothing()
+               ? full
+               : *weight::from_thousandths(std::max(reduced, weight::min_thousandths));
   }
 
  private:

@@ -25,11 +25,11 @@ bool is_out_of_descriptors() {
 
 }  // namespace
 
-member_condition condition_of(engine& impl) {
+member_condition condition_of(cluster_driver& driver) {
   member_condition condition;
-  const member_phase phase = impl.state().self->phase;
+  const member_phase phase = driver.state().self->phase;
   std::string& text = condition.component_reports;
-  for (const auto& [name, report] : impl.components().reports()) {
+  for (const auto& [name, report] : driver.components().reports()) {
     condition.is_rebalancing |= !report.available || report.settled_in != phase;
     condition.is_degraded |= report.degraded;
     condition.has_warning |= report.warning;
@@ -39,16 +39,16 @@ member_condition condition_of(engine& impl) {
     if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
   }
   condition.is_out_of_descriptors = is_out_of_descriptors();
-  condition.is_unhealthy = impl.observed().is_unhealthy();
-  condition.flap_damping_left = impl.observed().flap_damping_left(steady_now());
+  condition.is_unhealthy = driver.observed().is_unhealthy();
+  condition.flap_damping_left = driver.observed().flap_damping_left(steady_now());
   condition.is_stalled =
-      std::max(impl.dispatcher().time_in_call(), impl.callbacks()->time_in_call()) >
+      std::max(driver.dispatcher().time_in_call(), driver.callbacks()->time_in_call()) >
       member_condition::max_call_time;
   return condition;
 }
 
-void answer_condition(engine& impl, const incoming_query& query) {
-  member_condition condition = condition_of(impl);
+void respond_with_condition(cluster_driver& driver, const incoming_query& query) {
+  member_condition condition = condition_of(driver);
   std::string& text = condition.component_reports;
   if (const std::size_t size = condition.encode().size(); size > query.max_response_size)
     text.resize(text.size() - std::min(text.size(), size - query.max_response_size));

@@ -1,4 +1,4 @@
-// What this member says about its own health, to the operator's commands at any member.
+// This member's report on its own health, for the operator's commands at any member.
 #pragma once
 
 #include <lifering/cluster/message.hpp>
@@ -6,12 +6,12 @@
 
 namespace lifering::cluster_detail {
 
-class engine;
+class cluster_driver;
 
 /// Implements extension::condition(). Any thread may call it, and it doesn't block.
-member_condition condition_of(engine& impl);
+member_condition condition_of(cluster_driver& driver);
 
-/// Answers a query of member_condition::topic.
-void answer_condition(engine& impl, const incoming_query& query);
+/// Responds to a query of member_condition::topic.
+void respond_with_condition(cluster_driver& driver, const incoming_query& query);
 
 }  // namespace lifering::cluster_detail

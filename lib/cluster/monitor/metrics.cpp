@@ -27,16 +27,16 @@ struct metric_table {
   void add(std::string_view name, std::string_view reason, std::string_view help, bool counter,
            std::uint64_t value) {
     constexpr std::string_view time_suffix = "_microseconds";
-    metric row{std::string(name), std::string(help), {}, counter, static_cast<double>(value)};
-    if (!reason.empty()) row.labels.emplace_back("reason", reason);
+    metric sample{std::string(name), std::string(help), {}, counter, static_cast<double>(value)};
+    if (!reason.empty()) sample.labels.emplace_back("reason", reason);
     if (name.ends_with(time_suffix)) {
-      row.name.replace(name.size() - time_suffix.size(), time_suffix.size(), "_seconds");
-      row.value /= 1e6;
+      sample.name.replace(name.size() - time_suffix.size(), time_suffix.size(), "_seconds");
+      sample.value /= 1e6;
     }
-    rows.push_back(std::move(row));
+    samples.push_back(std::move(sample));
   }
 
-  std::vector<metric> rows;
+  std::vector<metric> samples;
 };
 
 void add_gauges(const measurements& now, metric_table& out) {
@@ -159,7 +159,7 @@ void add_application_counters(const measurements& now, metric_table& out) {
   out.count("messages_refused",
             "Total number of reliable messages rejected because the queue was full or no listener "
             "was registered.",
-            now.events.messages_refused);
+            now.events.messages_rejected);
   out.count("callbacks_thrown", "Total number of exceptions thrown by application callbacks.",
             now.events.thrown);
   out.count("log_lines_dropped",
@@ -174,7 +174,7 @@ void add_application_counters(const measurements& now, metric_table& out) {
             now.publications.long_builds);
   out.count("batches_gathered",
             "Total number of membership changes that were delayed to batch ring rebuilds.",
-            now.publications.gathered);
+            now.publications.coalesced);
 }
 
 }  // namespace
@@ -191,9 +191,9 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
       "Library version and gossip protocol version of this member, as labels. The value is always "
       "1.";
   table.gauge("build_info", help, 1);
-  table.rows.back().labels = {{"version", detail::build_version()},
-                              {"protocol", std::to_string(wire::protocol_version)}};
-  return std::move(table.rows);
+  table.samples.back().labels = {{"version", detail::build_version()},
+                                 {"protocol", std::to_string(wire::protocol_version)}};
+  return std::move(table.samples);
 }
 
 }  // namespace cluster_detail
@@ -212,21 +212,21 @@ std::string escaped(std::string_view text, bool in_quotes) {
 }
 
 /// Percent-encodes (%XX) all bytes but printable ASCII and the line feed, which the caller escapes.
-/// A label may contain a client's key with arbitrary bytes, and Prometheus refuses the whole
+/// A label may contain a client's key with arbitrary bytes, and Prometheus rejects the whole
 /// response if one label is not valid UTF-8.
 std::string ascii_only(std::string_view text) {
   return base::percent_encoded(
       text, [](char c) { return c == '\n' || (c >= ' ' && c <= '~' && c != '%'); });
 }
 
-std::string labels_and_value(const metric& row, std::string_view common_labels = {}) {
+std::string labels_and_value(const metric& sample, std::string_view common_labels = {}) {
   std::string labels(common_labels);
-  for (const auto& [name, value] : row.labels)
+  for (const auto& [name, value] : sample.labels)
     labels += (labels.empty() ? "" : ",") + name + "=\"" + escaped(ascii_only(value), true) + '"';
   // The value is written without an exponent, so that a count of a million reads as an integer.
   char number[400];
   char* const end =
-      std::to_chars(number, std::end(number), row.value, std::chars_format::fixed).ptr;
+      std::to_chars(number, std::end(number), sample.value, std::chars_format::fixed).ptr;
   return (labels.empty() ? " " : '{' + labels + "} ") + std::string(number, end);
 }
 
@@ -241,22 +241,24 @@ std::string_view metric::label(std::string_view key) const noexcept {
 std::string to_prometheus(std::span<const metric> metrics, std::string_view labels) {
   std::string text;
   std::string previous;
-  for (const metric& row : metrics) {
+  for (const metric& sample : metrics) {
     const std::string name =
-        "lifering_" + row.name + (row.counter && !row.histogram ? "_total" : "");
-    const std::string family = row.histogram ? name.substr(0, name.rfind('_')) : name;
+        "lifering_" + sample.name + (sample.counter && !sample.histogram ? "_total" : "");
+    const std::string family = sample.histogram ? name.substr(0, name.rfind('_')) : name;
     if (std::exchange(previous, family) != family) {
-      const char* const type = row.histogram ? "histogram" : row.counter ? "counter" : "gauge";
-      text += "# HELP " + family + ' ' + escaped(row.help, false) + '\n';
+      const char* const type = sample.histogram ? "histogram"
+                               : sample.counter ? "counter"
+                                                : "gauge";
+      text += "# HELP " + family + ' ' + escaped(sample.help, false) + '\n';
       text += "# TYPE " + family + ' ' + type + '\n';
     }
-    text += name + labels_and_value(row, labels) + '\n';
+    text += name + labels_and_value(sample, labels) + '\n';
   }
   return text;
 }
 
-std::string to_string(const metric& row) {
-  return row.name + labels_and_value(row);
+std::string to_string(const metric& sample) {
+  return sample.name + labels_and_value(sample);
 }
 
 }  // namespace lifering

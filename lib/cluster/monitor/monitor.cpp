@@ -6,94 +6,102 @@
 namespace lifering {
 namespace cluster_detail {
 
-static request<bool> wait_for_size_request(engine& impl, std::size_t n, milliseconds timeout) {
-  check_running(impl);
+static request<bool> wait_for_size_request(cluster_driver& driver, std::size_t n,
+                                           milliseconds timeout) {
+  check_running(driver);
   const auto has_enough = [n](const record_list& members) { return members.size() >= n; };
-  return {impl, [=, &impl](const auto& done) {
-            impl.await_members(has_enough, steady_now() + clamp_timeout(timeout, {}), done);
+  return {driver, [=, &driver](const auto& done) {
+            driver.await_members(has_enough, steady_now() + clamp_timeout(timeout, {}), done);
           }};
 }
 
 }  // namespace cluster_detail
 
-using cluster_detail::engine;
+using cluster_detail::cluster_driver;
 using std::chrono::milliseconds;
 
 bool monitor::running() const {
-  return !engine::of(*cluster_).not_running_error();
+  return !cluster_driver::of(*cluster_).not_running_error();
 }
 
 const options& monitor::settings() const noexcept {
-  return engine::of(*cluster_).options();
+  return cluster_driver::of(*cluster_).options();
 }
 
 endpoint monitor::local_address() const {
-  return engine::of(*cluster_).state().local_address;
+  return cluster_driver::of(*cluster_).state().local_address;
 }
 
 lifering::connectivity monitor::connectivity() const noexcept {
-  return engine::of(*cluster_).publisher().connectivity();
+  return cluster_driver::of(*cluster_).publisher().connectivity();
 }
 
 std::chrono::milliseconds monitor::protocol_lag() const noexcept {
-  return engine::of(*cluster_).observed().protocol_lag(cluster_detail::steady_now());
+  return cluster_driver::of(*cluster_).observed().protocol_lag(cluster_detail::steady_now());
 }
 
 std::uint64_t monitor::times_declared_failed() const noexcept {
-  return engine::of(*cluster_).observed().times_declared_failed();
+  return cluster_driver::of(*cluster_).observed().times_declared_failed();
 }
 
 std::vector<metric> monitor::stats() const {
   std::vector<metric> all =
-      to_metrics(engine::of(*cluster_).measure(), cluster_->ring(), agreement());
+      to_metrics(cluster_driver::of(*cluster_).measure(), cluster_->ring(), agreement());
   for (metric& each : extension(*cluster_).component_metrics())
     all.push_back(std::move(each));
   return all;
 }
 
 void monitor::set_health(bool good) const {
-  auto& impl = engine::of(*cluster_);
-  if (check_running(impl)) impl.post([good](engine& e) { e.report_health(good); });
+  auto& driver = cluster_driver::of(*cluster_);
+  if (check_running(driver))
+    driver.post([good](cluster_driver& self) { self.report_health(good); });
 }
 
 void monitor::set_log_level(log_level level) const noexcept {
-  engine::of(*cluster_).log().set_threshold(level);
+  cluster_driver::of(*cluster_).log().set_threshold(level);
 }
 
 bool monitor::wait_for(std::size_t n, milliseconds timeout) const {
-  return cluster_detail::wait_for_size_request(engine::of(*cluster_), n, timeout).wait();
+  return cluster_detail::wait_for_size_request(cluster_driver::of(*cluster_), n, timeout).wait();
 }
 
 pending_call monitor::wait_for(std::size_t n, milliseconds timeout, callback<bool> done) const {
-  const auto request = cluster_detail::wait_for_size_request(engine::of(*cluster_), n, timeout);
-  return base::answer_later(request.impl.callbacks(), done, request.begin, false);
+  const auto request =
+      cluster_detail::wait_for_size_request(cluster_driver::of(*cluster_), n, timeout);
+  return base::complete_async(request.driver.callbacks(), done, request.begin, false);
 }
 
 std::vector<member> monitor::tombstones() const {
-  return engine::of(*cluster_).observed().tombstones();
+  return cluster_driver::of(*cluster_).observed().tombstones();
 }
 
 ring_agreement monitor::agreement() const {
-  const engine& impl = engine::of(*cluster_);
-  const auto members = impl.publisher().records();
-  return impl.observed().agreement(cluster_->ring(), *members, cluster_detail::steady_now());
+  const cluster_driver& driver = cluster_driver::of(*cluster_);
+  const auto members = driver.publisher().records();
+  return driver.observed().agreement(cluster_->ring(), *members, cluster_detail::steady_now());
 }
 
 result<> monitor::suspect(std::string_view name) const {
-  auto& impl = engine::of(*cluster_);
-  auto check = check_peer(impl, name);
+  auto& driver = cluster_driver::of(*cluster_);
+  auto check = check_peer(driver, name);
   if (!check.error)
-    impl.post(
-        [name = std::string(name)](engine& e) { e.forward_command(swim::probe_command{name}); });
+    driver.post([name = std::string(name)](cluster_driver& self) {
+      self.forward_command(swim::probe_command{name});
+    });
   return std::move(check).as<void>();
 }
 
 result<> monitor::force_leave(std::string_view name) const {
-  return make_request(engine::of(*cluster_), &engine::forget, std::string(name)).wait();
+  return make_request(cluster_driver::of(*cluster_), &cluster_driver::force_leave,
+                      std::string(name))
+      .wait();
 }
 
 pending_call monitor::force_leave(std::string_view name, callback<result<>> done) const {
-  return make_request(engine::of(*cluster_), &engine::forget, std::string(name)).then(done);
+  return make_request(cluster_driver::of(*cluster_), &cluster_driver::force_leave,
+                      std::string(name))
+      .then(done);
 }
 
 }  // namespace lifering

@@ -8,23 +8,24 @@
 namespace lifering::cluster_detail {
 namespace {
 
-std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
+std::vector<member> sorted_members(const std::vector<swim::view_entry>& entries) {
   std::vector<member> result;
-  for (const auto& row : rows)
-    result.push_back(swim::to_member(*swim::with_state(row.subject, row.incarnation, row.state)));
+  for (const auto& entry : entries)
+    result.push_back(
+        swim::to_member(*swim::with_state(entry.record, entry.incarnation, entry.state)));
   std::ranges::sort(result, {}, &member::name);
   return result;
 }
 
 }  // namespace
 
-void observations::advance(net::driver& driver, bool is_unhealthy, base::time_point now) {
-  refresh_tombstones(driver.protocol());
-  refresh_measurements(driver, is_unhealthy);
-  refresh_peers(driver.protocol(), now);
-  refresh_seeds(driver.protocol());
+void observations::advance(net::driver& network, bool is_unhealthy, base::time_point now) {
+  refresh_tombstones(network.protocol());
+  refresh_measurements(network, is_unhealthy);
+  refresh_peers(network.protocol(), now);
+  refresh_seeds(network.protocol());
   // The next refresh is in about a second. It is aligned to 100 ms, so that several members on one
-  // machine wake the processor at the same time.
+  // machine wake the CPU at the same time.
   due_ = base::round_up(now + std::chrono::milliseconds(950), std::chrono::milliseconds(100));
 }
 
@@ -32,8 +33,8 @@ std::chrono::milliseconds observations::protocol_lag(base::time_point now) const
   return std::chrono::floor<std::chrono::milliseconds>(now - std::min(now, due_.load()));
 }
 
-void observations::refresh_measurements(net::driver& driver, bool is_unhealthy) {
-  const auto& protocol = driver.protocol();
+void observations::refresh_measurements(net::driver& network, bool is_unhealthy) {
+  const auto& protocol = network.protocol();
   base::unique_lock lock(mutex_);
   // If the member list has changed, a new member may have replaced a failed one, so `unreplaced_`
   // must be refreshed.
@@ -46,26 +47,26 @@ void observations::refresh_measurements(net::driver& driver, bool is_unhealthy) 
   }
   measurements_.protocol = protocol.stats();
   measurements_.protocol_gauges = protocol.gauges();
-  measurements_.transport = driver.count();
-  measurements_.transport_gauges = driver.gauges();
+  measurements_.transport = network.count();
+  measurements_.transport_gauges = network.gauges();
   measurements_.view_digest = protocol.view_digest();
   measurements_.local_health = protocol.local_health();
   measurements_.unhealthy = is_unhealthy;
   flap_damping_end_ = protocol.damping_end();
-  rejections_ = driver.rejections().entries();
+  rejections_ = network.rejections().entries();
 }
 
 void observations::refresh_tombstones(const swim::protocol& protocol) {
-  std::vector<swim::view_row> rows;
-  const auto collect = [&](const swim::record_ptr& subject, std::uint64_t incarnation,
+  std::vector<swim::view_entry> entries;
+  const auto collect = [&](const swim::record_ptr& record, std::uint64_t incarnation,
                            member_state state) {
     const bool gone = state == member_state::failed || state == member_state::left;
-    if (gone && subject->name() != name_) rows.push_back({subject, incarnation, state});
+    if (gone && record->name() != name_) entries.push_back({record, incarnation, state});
   };
   if (protocol.tombstones() > 0) protocol.for_each_member(collect);
-  auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
+  auto unreplaced = entries.empty() ? entries : protocol.unreplaced();
   const base::unique_lock lock(mutex_);
-  tombstones_ = std::move(rows);
+  tombstones_ = std::move(entries);
   unreplaced_ = std::move(unreplaced);
 }
 
@@ -89,29 +90,29 @@ void observations::refresh_seeds(const swim::protocol& protocol) {
     if (const auto address = endpoint::parse(report.seed)) failing_seeds_.push_back(*address);
 }
 
-std::vector<swim::view_row> observations::tombstone_rows() const {
+std::vector<swim::view_entry> observations::tombstone_entries() const {
   const base::unique_lock lock(mutex_);
   return tombstones_;
 }
 
 std::vector<member> observations::tombstones() const {
-  return sorted_members(tombstone_rows());
+  return sorted_members(tombstone_entries());
 }
 
 std::vector<member> observations::unreplaced() const {
   base::unique_lock lock(mutex_);
-  const auto rows = unreplaced_;
+  const auto entries = unreplaced_;
   lock.unlock();
-  return sorted_members(rows);
+  return sorted_members(entries);
 }
 
 std::vector<member> observations::missing() const {
   base::unique_lock lock(mutex_);
-  auto rows = unreplaced_;
+  auto entries = unreplaced_;
   lock.unlock();
-  std::erase_if(rows,
-                [this](const swim::view_row& each) { return !is_missing(each, missing_time_); });
-  return sorted_members(rows);
+  std::erase_if(entries,
+                [this](const swim::view_entry& each) { return !is_missing(each, missing_time_); });
+  return sorted_members(entries);
 }
 
 std::vector<rejection> observations::rejections() const {
@@ -175,10 +176,10 @@ ring_agreement observations::agreement(const ring_table& ring, const record_list
 measurements observations::measure(const record_list& members) const {
   base::unique_lock lock(mutex_);
   measurements result = measurements_;
-  for (const auto& row : tombstones_)
-    ++(row.state == member_state::left ? result.left : result.failed);
-  for (const auto& row : unreplaced_)
-    if (row.state == member_state::failed && had_keys(row)) ++result.unreplaced;
+  for (const auto& entry : tombstones_)
+    ++(entry.state == member_state::left ? result.left : result.failed);
+  for (const auto& entry : unreplaced_)
+    if (entry.state == member_state::failed && had_keys(entry)) ++result.unreplaced;
   lock.unlock();
   for (const auto& each : members)
     ++(each->state == member_state::suspect ? result.suspect : result.alive);

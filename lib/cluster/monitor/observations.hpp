@@ -29,13 +29,13 @@ class observations {
   // Functions for the protocol's thread.
 
   /// Refreshes all copies. Call it again at next_deadline().
-  void advance(net::driver& driver, bool is_unhealthy, base::time_point now);
+  void advance(net::driver& network, bool is_unhealthy, base::time_point now);
   base::time_point next_deadline() const noexcept { return due_; }
   /// Ends the periodic refreshes.
   void stop() { due_ = base::never; }
 
   /// Copies the counters and gauges of the protocol and the network, for the metrics.
-  void refresh_measurements(net::driver& driver, bool is_unhealthy);
+  void refresh_measurements(net::driver& network, bool is_unhealthy);
   /// Copies the list of the members that have failed or left.
   void refresh_tombstones(const swim::protocol& protocol);
   /// Copies what is known about each peer: its ring checksum, round-trip time and last contact.
@@ -57,7 +57,7 @@ class observations {
   /// By how much the periodic refresh is overdue. A large value means that the protocol is stuck.
   std::chrono::milliseconds protocol_lag(base::time_point now) const noexcept;
   /// The protocol's entries for the members that have failed or left.
-  std::vector<swim::view_row> tombstone_rows() const;
+  std::vector<swim::view_entry> tombstone_entries() const;
   std::vector<member> tombstones() const;
   /// The members that have failed or left, and that no new member has replaced.
   std::vector<member> unreplaced() const;
@@ -102,9 +102,9 @@ class observations {
   mutable base::mutex mutex_;
   measurements measurements_ LIFERING_GUARDED_BY(mutex_);
   /// The members that have failed or left.
-  std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::view_entry> tombstones_ LIFERING_GUARDED_BY(mutex_);
   /// The failed and left members that no new member has replaced.
-  std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::view_entry> unreplaced_ LIFERING_GUARDED_BY(mutex_);
   std::optional<base::time_point> flap_damping_end_ LIFERING_GUARDED_BY(mutex_);
   /// Each peer's ring checksum, round-trip time and last contact.
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);

@@ -12,11 +12,11 @@ std::string name_and_address(std::string_view name, const endpoint& address) {
 
 }  // namespace
 
-void status_log::member_changed(event_kind kind, const swim::record& subject) const {
+void status_log::member_changed(event_kind kind, const swim::record& record) const {
   // Isolation is logged by connectivity(), so it needs no line here.
   if (kind == event_kind::isolated) return;
   if (kind == event_kind::superseded) {
-    return log_(log_level::error, "Name conflict: the process at " + subject.address.to_string() +
+    return log_(log_level::error, "Name conflict: the process at " + record.address.to_string() +
                                       " is using this member's name. Stopping this member.");
   }
   if (kind == event_kind::declared_failed) {
@@ -28,8 +28,8 @@ void status_log::member_changed(event_kind kind, const swim::record& subject) co
   auto level = kind == event_kind::failed ? log_level::warning : log_level::debug;
   if (kind == event_kind::joined || kind == event_kind::left) level = log_level::info;
   if (!log_.enabled(level)) return;
-  log_(level, name_and_address(subject.name(), subject.address) + ": " +
-                  std::string(to_string(kind)) + '.');
+  log_(level,
+       name_and_address(record.name(), record.address) + ": " + std::string(to_string(kind)) + '.');
 }
 
 void status_log::member_updated(const swim::record& before, const swim::record& after) const {
@@ -89,10 +89,10 @@ void status_log::left(const outcome& result) const {
   log_(log_level::info, "Left the cluster gracefully; handoff is complete.");
 }
 
-void status_log::join_refused(const swim::join_refused& refusal, base::time_point now) {
-  limited_log_(limited_line::join_refused, log_level::warning, now, [&] {
-    return "Rejected a join request from " + name_and_address(refusal.name, refusal.address) +
-           ": " + refusal.why + '.';
+void status_log::join_rejected(const swim::join_rejected& rejected, base::time_point now) {
+  limited_log_(limited_line::join_rejected, log_level::warning, now, [&] {
+    return "Rejected a join request from " + name_and_address(rejected.name, rejected.address) +
+           ": " + rejected.why + '.';
   });
 }
 

@@ -23,7 +23,7 @@ class status_log {
 
   explicit status_log(const base::logger& log) : log_(log), limited_log_(log) {}
 
-  void member_changed(event_kind kind, const swim::record& subject) const;
+  void member_changed(event_kind kind, const swim::record& record) const;
 
   /// Logs that a present member has restarted or has changed its phase.
   void member_updated(const swim::record& before, const swim::record& after) const;
@@ -32,32 +32,32 @@ class status_log {
   /// Logs that flap damping has drained this member, or has ended.
   void damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const;
   void left(const outcome& result) const;  ///< Logs the leave, and what it failed to hand off.
-  /// Logs that we have refused to let another process join. The line is rate-limited.
-  void join_refused(const swim::join_refused& refusal, base::time_point now);
+  /// Logs that we have rejected another process's join request. The line is rate-limited.
+  void join_rejected(const swim::join_rejected& rejected, base::time_point now);
   /// Logs an exception that the application's code has thrown. The line is rate-limited.
   void callback_threw(const std::string& what, base::time_point now);
 
-  // The engine calls the next two functions once a second, and they log faults that persist. `self`
+  // The driver calls the next two functions once a second, and they log faults that persist. `self`
   // is our advertised address.
 
   void connectivity(lifering::connectivity current, bool is_rejected_by_seed, const endpoint& self,
                     std::span<const swim::seed_report> seeds, base::time_point now);
-  /// Logs the peers that answer over only one of UDP and TCP, which suggests a firewall.
+  /// Logs the peers that respond over only one of UDP and TCP, which suggests a firewall.
   /// `transport` is the transport's name, or empty for the default.
   void blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
                      base::time_point now, const std::string& transport = {});
 
  private:
   /// The kinds of log line that are rate-limited, each separately.
-  enum class limited_line { callback_threw, join_refused, count_ };
+  enum class limited_line { callback_threw, join_rejected, count_ };
 
   const base::logger log_;
   /// Writes the rate-limited lines.
   base::limited_log<limited_line> limited_log_;
   /// The argument of the previous call of connectivity().
   lifering::connectivity connectivity_ = connectivity::joined;
-  /// The earliest time for the next log line that says that this member is alone, isolated or
-  /// refused.
+  /// The earliest time for the next log line that reports that this member is alone, isolated or
+  /// rejected.
   base::time_point next_fault_log_at_{};
   /// Prevents a second "Joined." when the application calls join() after start() has joined.
   bool has_logged_join_ = false;

@@ -1,6 +1,6 @@
-// A pin assigns one key to a member by hand. This file decides which of two pins of a key wins, how
-// one member asks another to change its pins, and how a member stores its own. ring/claims.hpp
-// applies the pins to a ring.
+// A pin assigns one key to a member manually. This file decides which of two pins of a key wins,
+// how one member requests a change of another's pins, and how a member stores its own.
+// ring/claims.hpp applies the pins to a ring.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +18,7 @@
 
 namespace lifering::cluster_detail {
 
-class engine;
+class cluster_driver;
 
 /// An edit of this member's claims on one ring: the keys and segments that are explicitly assigned
 /// to it.
@@ -27,8 +27,8 @@ struct claim_change {
   std::function<void(ring_claims&)> edit;
 };
 
-/// The topic of the query with which one member asks another to change its pins. On success the
-/// answer is the member's new incarnation number (the version of its gossiped data) in decimal
+/// The topic of the query with which one member requests a change of another's pins. On success the
+/// response is the member's new incarnation number (the version of its gossiped data) in decimal
 /// digits. On failure it is the error message.
 inline constexpr std::string_view pin_topic = "lifering.pin";
 
@@ -73,17 +73,17 @@ std::vector<member_pin> pins_of(const record_list& members, std::string_view rin
 std::vector<std::string> members_with_replaced_pin(const record_list& members,
                                                    std::string_view ring, std::string_view key);
 
-/// Changes and saves this member's own pins. Call all functions but restore() on the engine's
+/// Changes and saves this member's own pins. Call all functions but restore() on the driver's
 /// strand.
 class own_pins {
  public:
-  explicit own_pins(engine& owner) noexcept : engine_(owner) {}
+  explicit own_pins(cluster_driver& owner) noexcept : driver_(owner) {}
 
   /// Adds the pins that an earlier run saved in `options::pins_file` to this member's initial
   /// record, and returns the result.
   swim::record_ptr restore(swim::record_ptr first);
 
-  /// Carries out a query with the topic `pin_topic`, and answers it.
+  /// Carries out a query with the topic `pin_topic`, and responds to it.
   void on_request(const incoming_query& query);
 
   /// Drops each of this member's pins that another member's later pin of the same key has replaced.
@@ -94,7 +94,7 @@ class own_pins {
   /// Writes our pins to the pins file, if there is one, and then calls `done`.
   void save(std::function<void()> done);
 
-  engine& engine_;
+  cluster_driver& driver_;
   std::unique_ptr<pins_file> file_;
 };
 

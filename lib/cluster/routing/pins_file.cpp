@@ -39,7 +39,8 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
   if (const auto found = check_record(options_, record, errc::too_many_claims))
     return ignore(found->text);
   self = swim::make_record(record);
-  save(*self, [] {});  // Write the file at once, so that an unwritable path is logged at start-up.
+  save(*self,
+       [] {});  // Write the file immediately, so that an unwritable path is logged at start-up.
   return self;
 }
 

@@ -14,7 +14,7 @@ namespace lifering::cluster_detail {
 
 /// The file of `options::pins_file`. Its first line has the member's name and a checksum of the
 /// rest. The rest is the pins, encoded as in wire/record.proto. The file is replaced atomically on
-/// a thread of its own; the destructor waits for that thread. Not thread-safe.
+/// a dedicated thread; the destructor waits for that thread. Not thread-safe.
 class pins_file {
  public:
   /// The options must outlive this object.

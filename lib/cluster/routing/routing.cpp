@@ -22,10 +22,10 @@ result<> require_slots(const ring_table& ring) {
 }
 
 /// Lists all keys that are pinned to a member on the ring of that service.
-std::vector<pin_status> pins_on(const engine& impl, const std::string& service) {
+std::vector<pin_status> pins_on(const cluster_driver& driver, const std::string& service) {
   std::vector<pin_status> all;
-  const member_list members = impl.publisher().members();
-  const ring_snapshot ring = impl.publisher().snapshot(service);
+  const member_list members = driver.publisher().members();
+  const ring_snapshot ring = driver.publisher().snapshot(service);
   if (!require_slots(ring)) return all;
   for (const member& each : members) {
     for (const auto& [key, generation] : each.claims_on(service).pins) {
@@ -46,46 +46,47 @@ using step_handler = std::function<void(result<>)>;
 class pin_change {
  public:
   pin_change(const cluster& self, std::string ring, std::string_view key, milliseconds timeout)
-      : engine_(engine::of(self)),
+      : driver_(cluster_driver::of(self)),
         ring_(std::move(ring)),
         key_(key),
         deadline_(steady_now() + clamp_timeout(timeout)) {}
 
   request<result<>> pin(std::string_view member) const {
-    return beginning_with([*this, name = std::string(member)](const step_handler& then) {
+    return make_operation([*this, name = std::string(member)](const step_handler& then) {
       if (auto checked = check_pin(name); !checked) return then(std::move(checked));
       const auto generation =
-          next_generation(*engine_.state().members, engine_.observed().tombstones(), ring_, key_);
-      ask_member(name, pin_request(pin_action::pin, ring_, key_, generation),
-                 [=, *this](result<> asked) { asked ? await_only_pin(name, then) : then(asked); });
+          next_generation(*driver_.state().members, driver_.observed().tombstones(), ring_, key_);
+      request_change(
+          name, pin_request(pin_action::pin, ring_, key_, generation),
+          [=, *this](result<> changed) { changed ? await_only_pin(name, then) : then(changed); });
     });
   }
 
   request<result<>> unpin() const {
-    return beginning_with([*this](const step_handler& then) { unpin_at(current_pins(), then); });
+    return make_operation([*this](const step_handler& then) { unpin_at(current_pins(), then); });
   }
 
   request<result<>> dedicate(std::string_view member, bool dedicated) const {
-    return beginning_with([*this, name = std::string(member), dedicated](const step_handler& then) {
-      if (auto suitable = require_slots(engine_.publisher().ring()); !suitable)
+    return make_operation([*this, name = std::string(member), dedicated](const step_handler& then) {
+      if (auto suitable = require_slots(driver_.publisher().ring()); !suitable)
         return then(suitable);
       const auto action = dedicated ? pin_action::dedicate : pin_action::undedicate;
-      ask_member(name, pin_request(action, {}, {}), then);
+      request_change(name, pin_request(action, {}, {}), then);
     });
   }
 
  private:
-  /// Prepares an operation that runs `first_step` when it is begun. If the engine has stopped, the
+  /// Prepares an operation that runs `first_step` when it is begun. If the driver has stopped, the
   /// operation fails with errc::stopped instead.
-  request<result<>> beginning_with(std::function<void(step_handler)> first_step) const {
-    if (!check_running(engine_)) return ended_request(engine_, {errc::stopped});
-    return {engine_, [first_step = std::move(first_step)](const auto& done) {
+  request<result<>> make_operation(std::function<void(step_handler)> first_step) const {
+    if (!check_running(driver_)) return completed_request(driver_, {errc::stopped});
+    return {driver_, [first_step = std::move(first_step)](const auto& done) {
               first_step([done](result<> ended) { done->complete(std::move(ended)); });
             }};
   }
 
   std::vector<member_pin> current_pins() const {
-    return pins_of(*engine_.publisher().records(), ring_, key_);
+    return pins_of(*driver_.publisher().records(), ring_, key_);
   }
 
   result<> check_pin(const std::string& name) const {
@@ -93,15 +94,15 @@ class pin_change {
     const ring_node pinned{.name = name, .claims = {.pins = {{key_, 0}}}};
     if (const auto found = ring_detail::check_claims(placement_options::slots(), pinned))
       return {found->code, found->text};
-    const member_list members = engine_.publisher().members();
+    const member_list members = driver_.publisher().members();
     if (const auto* target = members.find(name);
         !ring_.empty() && (target == nullptr || !target->services.contains(ring_))) {
       return {errc::unknown_member, "no member named " + base::quoted(name) +
                                         " offers the service " + base::quoted(ring_)};
     }
-    const ring_snapshot ring = engine_.publisher().snapshot(ring_);
+    const ring_snapshot ring = driver_.publisher().snapshot(ring_);
     if (auto suitable = require_slots(ring); !suitable) return suitable;
-    for (const pin_status& other : pins_on(engine_, ring_)) {
+    for (const pin_status& other : pins_on(driver_, ring_)) {
       if (other.segment != ring.segment(key_) || other.key == key_ || other.member == name)
         continue;
       return {errc::pin_conflict, "key " + base::quoted(key_) + " is in the same ring segment as " +
@@ -114,45 +115,45 @@ class pin_change {
 
   /// Sends the encoded `change` of pins to the member `name`, and calls `then` when our own ring
   /// shows that change.
-  void ask_member(const std::string& name, const std::string& change,
-                  const step_handler& then) const {
-    const auto asked = find_member(*engine_.publisher().records(), name);
-    if (!asked)
+  void request_change(const std::string& name, const std::string& change,
+                      const step_handler& then) const {
+    const auto target = find_member(*driver_.publisher().records(), name);
+    if (!target)
       return then({errc::unknown_member, "no active member is named " + base::quoted(name)});
-    const auto take_reply = [=, *this](const result<query_result>& replies) {
+    const auto on_replies = [=, *this](const result<query_result>& replies) {
       if (!replies) return then({replies.error, replies.message});
       if (replies.value.responses.empty())
         return then({errc::timed_out,
                      "timed out waiting for a response from member " + base::quoted(name)});
-      await_change(asked, replies.value.responses.begin()->second, then);
+      await_change(target, replies.value.responses.begin()->second, then);
     };
-    if (change.size() + pin_topic.size() > engine_.state().max_query_payload)
+    if (change.size() + pin_topic.size() > driver_.state().max_query_payload)
       return then(
           {errc::invalid_claim, "the key is too long to fit in a datagram (limits.datagram)"});
     const auto time_left = std::chrono::ceil<milliseconds>(deadline_ - steady_now());
-    query_request(engine_, {std::string(pin_topic), change, {name}}, time_left)
-        .begin(base::continue_with<result<query_result>>(take_reply));
+    query_request(driver_, {std::string(pin_topic), change, {name}}, time_left)
+        .begin(base::continue_with<result<query_result>>(on_replies));
   }
 
-  /// Calls `then` when our own ring shows the change that a member has confirmed with `answer`.
-  void await_change(const swim::record_ptr& asked, const std::string& answer,
+  /// Calls `then` when our own ring shows the change that a member has confirmed with `response`.
+  void await_change(const swim::record_ptr& target, const std::string& response,
                     const step_handler& then) const {
-    const std::string name = base::quoted(asked->name());
-    // On success the answer is the member's new incarnation number, the version of its gossiped
+    const std::string name = base::quoted(target->name());
+    // On success the response is the member's new incarnation number, the version of its gossiped
     // data. Any other text is an error message. We report it as too_many_claims, because
     // check_pin() has ruled out all errors except that the member has no room for another pin.
     std::uint64_t incarnation = 0;
-    if (!base::parse_number(answer, incarnation))
-      return then({errc::too_many_claims, "member " + name + " rejected the change: " + answer});
+    if (!base::parse_number(response, incarnation))
+      return then({errc::too_many_claims, "member " + name + " rejected the change: " + response});
     // Wait until gossip has brought us the version of the member's record that contains the change,
     // or a later one. We compare versions (incarnation numbers) instead of looking for the pin,
     // because somebody may already have removed the pin again.
     //
     // The state must also be `alive`. For a suspected member, we may have learned the new number
     // from the suspicion, which doesn't include the pins.
-    const auto shows_change = [asked, incarnation](const record_list& members) {
-      const auto found = find_member(members, asked->name());
-      if (!found || found->epoch != asked->epoch) return true;  // It has gone or restarted.
+    const auto shows_change = [target, incarnation](const record_list& members) {
+      const auto found = find_member(members, target->name());
+      if (!found || found->epoch != target->epoch) return true;  // It has gone or restarted.
       return found->incarnation >= incarnation && found->state == member_state::alive;
     };
     const auto on_wait_ended = [name, then](bool is_shown) {
@@ -161,7 +162,7 @@ class pin_change {
                                  " applied the pin change, but this member timed out waiting for "
                                  "the update to arrive through gossip"});
     };
-    engine_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
+    driver_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }
 
   /// The last step of pinning a key to `name`. Waits until all other members have dropped their
@@ -180,20 +181,20 @@ class pin_change {
                 " was modified concurrently; the key is now " +
                 (pins.empty() ? "not pinned" : "pinned to " + base::quoted(pins.front().member))});
     };
-    engine_.await_members(is_stable, deadline_, base::continue_with<bool>(on_wait_ended));
+    driver_.await_members(is_stable, deadline_, base::continue_with<bool>(on_wait_ended));
   }
 
-  /// Asks these members, one after the other, to drop their pins of the key.
+  /// Sends an unpin request for the key to these members, one after the other.
   void unpin_at(std::span<const member_pin> pins, const step_handler& then) const {
     if (!pins.empty()) {
       const std::vector<member_pin> others(pins.begin() + 1, pins.end());
-      const auto on_answer = [=, *this](result<> asked) {
-        asked || asked.error == errc::unknown_member ? unpin_at(others, then) : then(asked);
+      const auto on_response = [=, *this](result<> changed) {
+        changed || changed.error == errc::unknown_member ? unpin_at(others, then) : then(changed);
       };
-      return ask_member(pins.front().member, pin_request(pin_action::unpin, ring_, key_),
-                        on_answer);
+      return request_change(pins.front().member, pin_request(pin_action::unpin, ring_, key_),
+                            on_response);
     }
-    for (const member& gone : engine_.observed().tombstones()) {
+    for (const member& gone : driver_.observed().tombstones()) {
       if (gone.state != member_state::failed || !generation_of_pin(gone, ring_, key_)) continue;
       return then({errc::unreachable, base::quoted(key_) + " is still pinned to " +
                                           base::quoted(gone.name) +
@@ -203,7 +204,7 @@ class pin_change {
     then({});
   }
 
-  engine& engine_;
+  cluster_driver& driver_;
   std::string ring_;
   std::string key_;
   base::time_point deadline_;
@@ -212,12 +213,12 @@ class pin_change {
 }  // namespace
 }  // namespace cluster_detail
 
-using cluster_detail::engine;
+using cluster_detail::cluster_driver;
 using cluster_detail::pin_change;
 using std::chrono::milliseconds;
 
 ring_snapshot routing::snapshot() const {
-  return engine::of(*cluster_).publisher().snapshot(service_);
+  return cluster_driver::of(*cluster_).publisher().snapshot(service_);
 }
 
 std::optional<member> routing::owner(std::string_view key) const {
@@ -226,7 +227,7 @@ std::optional<member> routing::owner(std::string_view key) const {
 }
 
 std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
-  return engine::of(*cluster_).publisher().ring_of(service_)->owners(key, n);
+  return cluster_driver::of(*cluster_).publisher().ring_of(service_)->owners(key, n);
 }
 
 listener routing::on_change(std::function<void(const ring_event&)> function) const {
@@ -235,11 +236,12 @@ listener routing::on_change(std::function<void(const ring_event&)> function) con
   auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
     if (function && change.service == service) function(change);
   };
-  return cluster_detail::add_listener<ring_event>(engine::of(*cluster_), std::move(filtered));
+  return cluster_detail::add_listener<ring_event>(cluster_driver::of(*cluster_),
+                                                  std::move(filtered));
 }
 
 std::vector<pin_status> routing::pins() const {
-  return cluster_detail::pins_on(engine::of(*cluster_), service_);
+  return cluster_detail::pins_on(cluster_driver::of(*cluster_), service_);
 }
 
 result<> routing::pin(std::string_view key, std::string_view member, milliseconds timeout) const {

@@ -1,7 +1,7 @@
 // The tables of members and of services, and the list of events.
 
-const collapsedRowsMax = 20;
-const eventLinesMax = 10;
+const maxCollapsedRows = 20;
+const maxEventLines = 10;
 
 // The server sets `fault` on each member that makes the cluster unhealthy. The page never decides that itself.
 const isRecentlyFailed = member => member.state === 'failed' && member.fault;
@@ -40,10 +40,10 @@ function showMembers({ listed, members, matches, now, ring, fingerprint }, searc
   show('members',
     html('thead', {}, html('tr', {},
       [{ title: 'Member' }, ...shown].map(({ title, style = '' }) => html('th', { scope: 'col', class: style }, title)))),
-    html('tbody', {}, (expanded ? rows : rows.slice(0, collapsedRowsMax)).map(m => html('tr', {},
+    html('tbody', {}, (expanded ? rows : rows.slice(0, maxCollapsedRows)).map(m => html('tr', {},
       html('th', { scope: 'row' }, m.name), shown.map(({ value, style = '' }) => html('td', { class: style }, value(m, now)))))));
-  byId('find').hidden = members.length <= collapsedRowsMax && !searchText;
-  byId('expand').hidden = rows.length <= collapsedRowsMax;
+  byId('find').hidden = members.length <= maxCollapsedRows && !searchText;
+  byId('expand').hidden = rows.length <= maxCollapsedRows;
   byId('expand').setAttribute('aria-expanded', expanded);
   show('expand', expanded ? 'Show fewer'
     : rows.length < available ? `Show ${rows.length} of ${formatCount(available)} members` : `Show all ${rows.length} members`);
@@ -103,7 +103,7 @@ function groupEvents(events) {
 }
 
 function showEvents(events, { failed }) {
-  const items = groupEvents(events).slice(-eventLinesMax).reverse().map(({ verb, time, names, moves }) => {
+  const items = groupEvents(events).slice(-maxEventLines).reverse().map(({ verb, time, names, moves }) => {
     const isStillFailed = verb === 'failed' && failed.some(m => names.has(m.name) && m.since <= time + 3);
     // Successive ring changes may move the same keys, so their shares cannot be added up.
     const moved = moves.length === 1 && moves[0] > 0 && `, ${formatPercent(moves[0])} of the keys moved`;

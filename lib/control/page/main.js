@@ -1,21 +1,21 @@
 // Fetches the member's view of the cluster, and keeps the page current.
 
 const pollMs = 2000;
-const answerTimeoutMs = 6000;
-const eventsMax = 200;
+const responseTimeoutMs = 6000;
+const maxEvents = 200;
 
-const state = { view: null, serviceView: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
+const state = { view: null, serviceView: null, respondedAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
 
-// If the page's URL contains a password, fetch() refuses relative URLs. So they are resolved against a URL without one.
+// If the page's URL contains a password, fetch() rejects relative URLs. So they are resolved against a URL without one.
 const urlOf = path => new URL(path, location.origin + location.pathname);
 
 async function get(path) {
-  const response = await fetch(urlOf(path), { signal: AbortSignal.timeout(answerTimeoutMs) });
+  const response = await fetch(urlOf(path), { signal: AbortSignal.timeout(responseTimeoutMs) });
   if (!response.ok) throw new Error(`${path}: status ${response.status}`);
   return response.json();
 }
 
-// Converts an answer of /overview. In a large cluster, that answer names only some members, which become `listed`, and
+// Converts a response from /overview. In a large cluster, that response names only some members, which become `listed`, and
 // counts the others in `groups`. `members` has an element for every member, with or without a name.
 function makeView(overview, service) {
   const listed = overview.members.map(member =>
@@ -45,9 +45,9 @@ function showRingNames(rings) {
   menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'default ring', name, false, name === chosen)));
 }
 
-// Shows the health verdict that the server has made; see lib/control/health_report.hpp. The page has no rule of its own for
+// Shows the health report that the server has made; see lib/control/health_report.hpp. The page has no rule of its own for
 // what is healthy.
-function showVerdict({ well, headline, summary }) {
+function showHealth({ well, headline, summary }) {
   show('headline', styled(well ? '' : 'alarm', headline));
   show('detail', summary);
   document.title = (well ? '' : '✕ ') + byId('headline').textContent;
@@ -58,13 +58,13 @@ function render() {
   document.body.classList.toggle('stale', stale);
   if (stale) {
     show('connection', styled('alarm', 'disconnected'));
-    showVerdict({ well: false, headline: richText`${view ? nameElement(view.self.name) : 'This member'} is not responding.`,
-      summary: view && `The data shown is ${formatDuration((Date.now() - state.answeredAt) / 1000)} old. Open the status page of another member.` });
+    showHealth({ well: false, headline: richText`${view ? nameElement(view.self.name) : 'This member'} is not responding.`,
+      summary: view && `The data shown is ${formatDuration((Date.now() - state.respondedAt) / 1000)} old. Open the status page of another member.` });
   }
   if (!view) return;
   if (!stale) {
     show('connection', 'live');
-    showVerdict(view);
+    showHealth(view);
   }
   show('viewpoint', richText`${html('b', {}, nameElement(view.cluster))} as seen by ${nameElement(view.self.name)}`);
   const chosen = state.serviceView ?? view;
@@ -81,7 +81,7 @@ function render() {
 async function load() {
   const key = byId('key').value;
   const service = byId('service').value;
-  // A service ring disappears with its last member. That must not look as if this member didn't answer.
+  // A service ring disappears with its last member. That must not look as if this member didn't respond.
   const lookUp = () => !service ? get(`owner?${new URLSearchParams({ key })}`)
     : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
   const find = byId('find').value;
@@ -93,7 +93,7 @@ async function load() {
     lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: overview.now };
   }
   const view = makeView(overview), serviceView = serviceOverview && makeView(serviceOverview, service);
-  Object.assign(state, { view, serviceView, lookup, metrics, answeredAt: Date.now() });
+  Object.assign(state, { view, serviceView, lookup, metrics, respondedAt: Date.now() });
 }
 
 let loading = false, needsReload = false;
@@ -124,7 +124,7 @@ function pollAndListen() {
     stream.onopen = () => { state.events = []; };  // Each connection begins with the recent events.
     stream.onerror = refresh;
     stream.onmessage = ({ data }) => {
-      state.events = [...state.events.slice(1 - eventsMax), JSON.parse(data)];
+      state.events = [...state.events.slice(1 - maxEvents), JSON.parse(data)];
       refresh();
     };
   }

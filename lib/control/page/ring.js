@@ -3,8 +3,8 @@
 // therefore leaves a gap, and the keys that others took over from it appear as an outer rim on their arcs.
 
 const transitionMs = 1500;
-const labelledMax = 24;
-const ribbonsMax = 1000;
+const maxLabelled = 24;
+const maxRibbons = 1000;
 
 // The coordinates of a point. `turn` is a fraction of the full circle, clockwise from the top.
 const point = (turn, radius) =>
@@ -53,7 +53,7 @@ function gapsOf(arcs) {
 // Draws a ribbon from each gap to each member that has taken over keys. Its width shows how many that member took.
 function drawRibbons(arcs, radius) {
   const gaps = gapsOf(arcs), successors = arcs.filter(arc => arc.fill > 1.0001);
-  if (gaps.length * successors.length > ribbonsMax) return [];
+  if (gaps.length * successors.length > maxRibbons) return [];
   const moved = sumOf(successors, successor => successor.surplus);
   return gaps.map(gap => {
     // Sorting by this keeps ribbons from crossing.
@@ -72,12 +72,12 @@ function drawRibbons(arcs, radius) {
 
 // Labels are placed first for members with a problem and for the owners of the key that was looked up. A label that
 // would overlap another is left out.
-function drawLabels(arcs, owners, radius, lettersMax) {
+function drawLabels(arcs, owners, radius, maxLetters) {
   const notable = arc => conditionOf(arc) !== 'serving' || owners.includes(arc.name);
   const placed = [];
-  return [...arcs.filter(notable), ...arcs.filter(arc => arcs.length <= labelledMax && !notable(arc))].map(arc => {
+  return [...arcs.filter(notable), ...arcs.filter(arc => arcs.length <= maxLabelled && !notable(arc))].map(arc => {
     const letters = [...arc.name];
-    const name = letters.length > lettersMax ? `…${letters.slice(1 - lettersMax).join('')}` : arc.name;
+    const name = letters.length > maxLetters ? `…${letters.slice(1 - maxLetters).join('')}` : arc.name;
     const note = conditionOf(arc) === 'serving' ? formatPercent(arc.share) : conditionOf(arc);
     const half = 4 * Math.max(name.length, note.length);
     const [x] = point(arc.middle, radius + half + 14), [, y] = point(arc.middle, radius + 30);
@@ -97,8 +97,8 @@ function drawRank(arc, rank, radius) {
 function drawRing(members, owners) {
   const arcs = layOut(members), width = byId('ring').clientWidth;
   const outer = Math.min(220, width * 0.3), inner = outer * 0.66;
-  const fillMax = Math.max(1.25, ...arcs.map(arc => arc.fill));
-  const radiusAt = fill => Math.sqrt(inner ** 2 + (outer ** 2 - inner ** 2) * fill / fillMax);
+  const maxFill = Math.max(1.25, ...arcs.map(arc => arc.fill));
+  const radiusAt = fill => Math.sqrt(inner ** 2 + (outer ** 2 - inner ** 2) * fill / maxFill);
   const rimStyle = arcs.some(isRecentlyFailed) ? 'rim alarm' : 'rim';
   byId('ring').setAttribute('viewBox', [-width / 2, -outer - 48, width, 2 * outer + 96].join(' '));
   show('drawing', svg('g', { 'text-anchor': 'middle' },

@@ -19,15 +19,14 @@ namespace {
 /// password. There are two signs:
 /// - A POST has the header Origin. Browsers always add that, and our own page never posts.
 /// - Sec-Fetch-Site names another site. This is allowed for "/", so that links to our page work.
-bool is_cross_site(const request& asked, const caller& client) {
-  if (!is_read(asked) && !client.origin.empty()) return true;
-  return asked.path != "/" &&
-         (client.fetch_site == "cross-site" || client.fetch_site == "same-site");
+bool is_cross_site(const request& req, const caller& client) {
+  if (!is_read(req) && !client.origin.empty()) return true;
+  return req.path != "/" && (client.fetch_site == "cross-site" || client.fetch_site == "same-site");
 }
 
 /// In a DNS rebinding attack, a web site makes its own domain name resolve to 127.0.0.1, so that
-/// the browser lets its scripts read our answers. The Host header then carries that domain name, so
-/// only "localhost" and IP addresses are safe.
+/// the browser lets its scripts read our responses. The Host header then carries that domain name,
+/// so only "localhost" and IP addresses are safe.
 bool is_safe_from_rebinding(const caller& client) {
   const auto host = client.host;
   // On a Unix socket, clients such as curl put an arbitrary word or the socket's path into Host. We
@@ -45,30 +44,30 @@ bool matches_secret(std::string_view given, std::string_view secret) {
 
 }  // namespace
 
-bool is_read(const request& asked) {
-  return asked.method == "GET" || asked.method == "HEAD";
+bool is_read(const request& req) {
+  return req.method == "GET" || req.method == "HEAD";
 }
 
-bool is_probe(const request& asked) {
-  return is_read(asked) && (asked.path == "/ready" || asked.path == "/metrics");
+bool is_probe(const request& req) {
+  return is_read(req) && (req.path == "/ready" || req.path == "/metrics");
 }
 
 access_control::access_control(const options& settings, base::logger log)
     : settings_(settings), allowed_(settings.allow), log_(std::move(log)) {}
 
-access_control::decision access_control::decide(const request& asked, const caller& client,
+access_control::decision access_control::decide(const request& req, const caller& client,
                                                 base::time_point now) {
   // GET /ready is allowed from any address, because the address from which a kubelet or a load
   // balancer probes is rarely known in advance.
-  if (is_read(asked) && asked.path == "/ready") return {};
+  if (is_read(req) && req.path == "/ready") return {};
   if (client.address && !allowed_.allows(*client.address)) {
-    return {error_reply(403,
-                        client.address->to_string() +
-                            " is outside this member's allowed networks (options.allow, --allow)")};
+    return {error_response(
+        403, client.address->to_string() +
+                 " is outside this member's allowed networks (options.allow, --allow)")};
   }
-  if (is_probe(asked)) return {};
-  if (is_cross_site(asked, client))
-    return {error_reply(403, "cross-site requests are not allowed")};
+  if (is_probe(req)) return {};
+  if (is_cross_site(req, client))
+    return {error_response(403, "cross-site requests are not allowed")};
 
   // Sidecars and port forwarders connect from loopback on behalf of remote clients. So if a bearer
   // token is configured, loopback clients need it too. Only clients of the Unix socket, which has
@@ -78,20 +77,20 @@ access_control::decision access_control::decide(const request& asked, const call
   const bool is_local = client.forwarded.empty() &&
                         (!client.address || (client.address->is_loopback() && !is_protected));
   if (is_local && is_safe_from_rebinding(client)) return {};
-  if (is_protected) return authenticate(asked, client, now);
+  if (is_protected) return authenticate(req, client, now);
   if (is_local) {
-    return {error_reply(403, "Host header " + base::quoted(client.host) +
-                                 " is not allowed; use localhost or an IP address")};
+    return {error_response(403, "Host header " + base::quoted(client.host) +
+                                    " is not allowed; use localhost or an IP address")};
   }
-  return {error_reply(
+  return {error_response(
       403,
       "remote clients can access only /ready and /metrics unless a control token is configured")};
 }
 
-access_control::decision access_control::authenticate(const request& asked, const caller& client,
+access_control::decision access_control::authenticate(const request& req, const caller& client,
                                                       base::time_point now) {
   if (client.bearer_token.empty()) {
-    return {error_reply(
+    return {error_response(
         401, "missing control token; send it as a bearer token or as the HTTP Basic password")};
   }
   const auto ip = client.address.value_or(endpoint{}).bytes;
@@ -101,20 +100,20 @@ access_control::decision access_control::authenticate(const request& asked, cons
   if (matches_secret(client.bearer_token, settings_.control_token))
     return {std::nullopt, not_before};
   if (matches_secret(client.bearer_token, settings_.control_read_token)) {
-    if (is_read(asked)) return {std::nullopt, not_before};
-    return {error_reply(403,
-                        "permission denied: the token is read-only, and this request requires the "
-                        "control token"),
-            not_before};
+    if (is_read(req)) return {std::nullopt, not_before};
+    return {
+        error_response(403,
+                       "permission denied: the token is read-only, and this request requires the "
+                       "control token"),
+        not_before};
   }
   ++wrong_bearer_tokens_;
-  log_(log_line_kind::wrong_bearer_token, log_level::warning, now, [&] {
-    return "Rejected a request with an invalid control token from " + asked.caller + '.';
-  });
+  log_(log_line_kind::wrong_bearer_token, log_level::warning, now,
+       [&] { return "Rejected a request with an invalid control token from " + req.caller + '.'; });
   penalized_until = now + penalty_time;
-  last_refusal_at_ =
-      std::clamp(last_refusal_at_ + refusal_interval, now + penalty_delay, now + max_refusal_delay);
-  return {error_reply(401, "invalid control token"), last_refusal_at_};
+  last_rejection_at_ = std::clamp(last_rejection_at_ + rejection_interval, now + penalty_delay,
+                                  now + max_rejection_delay);
+  return {error_response(401, "invalid control token"), last_rejection_at_};
 }
 
 result<std::string> read_token_file(const std::string& path) {

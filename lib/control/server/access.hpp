@@ -29,19 +29,19 @@ struct caller {
 };
 
 /// Whether the method is GET or HEAD.
-bool is_read(const request& asked);
+bool is_read(const request& req);
 
 /// Whether the request is a readiness probe (GET /ready) or a scrape (GET /metrics). Those need no
 /// bearer token.
-bool is_probe(const request& asked);
+bool is_probe(const request& req);
 
 /// Decides which requests are allowed, and slows down the guessing of bearer tokens.
 ///
-/// Delaying only the refusals would not slow an attacker down, who would take a missing answer for
-/// a refusal and hang up. So for a while after a wrong bearer token, every request with a bearer
-/// token from that IP address is delayed, whether it is right or wrong. Nobody is locked out, and
-/// other addresses do not wait. Refusals are also sent at a limited rate, so that opening more
-/// connections does not help an attacker.
+/// Delaying only the rejections would not slow an attacker down, who would take a missing response
+/// for a rejection and hang up. So for a while after a wrong bearer token, every request with a
+/// bearer token from that IP address is delayed, whether it is right or wrong. Nobody is locked
+/// out, and other addresses do not wait. Rejections are also sent at a limited rate, so that
+/// opening more connections does not help an attacker.
 ///
 /// The caller passes the time in. Not thread-safe.
 class access_control {
@@ -51,19 +51,19 @@ class access_control {
   /// The delay of each request with a bearer token from such an address.
   static constexpr base::duration penalty_delay = std::chrono::milliseconds(500);
   /// Responses to wrong bearer tokens are sent this far apart, over all clients together.
-  static constexpr base::duration refusal_interval = std::chrono::milliseconds(100);
+  static constexpr base::duration rejection_interval = std::chrono::milliseconds(100);
   /// No response to a wrong bearer token is held back for longer than this.
-  static constexpr base::duration max_refusal_delay = std::chrono::seconds(10);
+  static constexpr base::duration max_rejection_delay = std::chrono::seconds(10);
 
   /// `settings` must be valid, and must outlive this object.
   access_control(const options& settings, base::logger log);
 
   /// Whether a request is allowed, and how long its response is delayed.
   struct decision {
-    std::optional<response> refusal{};  ///< Empty if the request is allowed.
-    base::time_point not_before{};      ///< The response must be held back until this time.
+    std::optional<response> rejection{};  ///< Empty if the request is allowed.
+    base::time_point not_before{};        ///< The response must be held back until this time.
   };
-  decision decide(const request& asked, const caller& client, base::time_point now);
+  decision decide(const request& req, const caller& client, base::time_point now);
 
   std::uint64_t wrong_bearer_tokens() const noexcept { return wrong_bearer_tokens_; }
 
@@ -71,14 +71,14 @@ class access_control {
   /// The kinds of log line that are rate-limited, each on its own.
   enum class log_line_kind { wrong_bearer_token, count_ };
 
-  decision authenticate(const request& asked, const caller& client, base::time_point now);
+  decision authenticate(const request& req, const caller& client, base::time_point now);
 
   const options& settings_;
   const base::allow_list allowed_;  ///< The networks from which clients may connect.
   base::limited_log<log_line_kind> log_;
   std::uint64_t wrong_bearer_tokens_ = 0;  ///< How many requests have had a wrong bearer token.
   /// When the latest response to a wrong bearer token is to be sent. This may be in the future.
-  base::time_point last_refusal_at_{};
+  base::time_point last_rejection_at_{};
 
   /// Until when requests from an address are delayed. Indexed by a hash of the IP address, so that
   /// the table has a fixed size. A collision only delays an innocent client by `penalty_delay`.

@@ -44,8 +44,8 @@ void remove_if_stale(const std::string& path) {
 void bind_unix(int socket, const std::string& path) {
   if (path.size() > base::socket_address::max_path)
     throw std::runtime_error("the socket path exceeds the limit of 107 bytes");
-  // /run is empty after a boot, so the folder of the socket may not exist yet. An error is ignored
-  // here, since bind() then reports it.
+  // /run is empty after a boot, so the directory of the socket may not exist yet. An error is
+  // ignored here, since bind() then reports it.
   if (const auto slash = path.rfind('/'); slash != path.npos)
     ::mkdir(path.substr(0, slash).c_str(), 0755);
   remove_if_stale(path);

@@ -65,25 +65,24 @@ caller read_caller(MHD_Connection* handle) {
           .bearer_token = bearer_token_of(handle)};
 }
 
-MHD_Result send_response(MHD_Connection* handle, const response& answer, MHD_Response* content) {
+MHD_Result send_response(MHD_Connection* handle, const response& resp, MHD_Response* content) {
   if (content == nullptr) return MHD_NO;
-  MHD_add_response_header(content, "Content-Type", answer.content_type.c_str());
+  MHD_add_response_header(content, "Content-Type", resp.content_type.c_str());
   MHD_add_response_header(content, "Cache-Control", "no-store");
   MHD_add_response_header(content, "X-Content-Type-Options", "nosniff");
   MHD_add_response_header(content, "X-Frame-Options", "DENY");
   // This header makes a browser prompt for a password, which we take as the bearer token.
-  if (answer.status == 401)
+  if (resp.status == 401)
     MHD_add_response_header(content, "WWW-Authenticate", "Basic realm=\"lifering\"");
-  const auto result = MHD_queue_response(handle, static_cast<unsigned>(answer.status), content);
+  const auto result = MHD_queue_response(handle, static_cast<unsigned>(resp.status), content);
   MHD_destroy_response(content);
   return result;
 }
 
-MHD_Result send_response(MHD_Connection* handle, const response& answer,
+MHD_Result send_response(MHD_Connection* handle, const response& resp,
                          MHD_ResponseMemoryMode mode) {
-  auto* const body = const_cast<char*>(answer.body.data());  // libmicrohttpd only reads the body.
-  return send_response(handle, answer,
-                       MHD_create_response_from_buffer(answer.body.size(), body, mode));
+  auto* const body = const_cast<char*>(resp.body.data());  // libmicrohttpd only reads the body.
+  return send_response(handle, resp, MHD_create_response_from_buffer(resp.body.size(), body, mode));
 }
 
 }  // namespace lifering::control

@@ -17,12 +17,12 @@ request read_request(MHD_Connection* handle, const char* method, const char* pat
 /// point into the buffer of the connection, and are valid until the request ends.
 caller read_caller(MHD_Connection* handle);
 
-/// Sends the status and headers of `answer` with `content` as the body, and releases `content`.
-MHD_Result send_response(MHD_Connection* handle, const response& answer, MHD_Response* content);
+/// Sends the status and headers of `resp` with `content` as the body, and releases `content`.
+MHD_Result send_response(MHD_Connection* handle, const response& resp, MHD_Response* content);
 
 /// Sends a response whose body is complete. With MHD_RESPMEM_PERSISTENT the body is not copied, and
 /// must live until the request has ended.
-MHD_Result send_response(MHD_Connection* handle, const response& answer,
+MHD_Result send_response(MHD_Connection* handle, const response& resp,
                          MHD_ResponseMemoryMode mode = MHD_RESPMEM_MUST_COPY);
 
 }  // namespace lifering::control

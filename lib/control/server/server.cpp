@@ -1,9 +1,9 @@
 // The HTTP server behind `options::control`.
 //
-// One thread runs the event loop of libmicrohttpd, and answers GET /ready and /ring/table itself.
-// All requests for /metrics share one worker thread, and every other request has one of its own. A
+// One thread runs the event loop of libmicrohttpd, and handles GET /ready and /ring/table itself.
+// All requests for /metrics share one worker thread, and every other request has a dedicated one. A
 // connection that waits for a worker, for the next event of /events or for the next table is
-// suspended, and does not occupy the event loop. So /ready is answered however many clients are
+// suspended, and does not occupy the event loop. So /ready is served however many clients are
 // idle, slow or streaming, and however long the application's collectors of metrics take.
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -43,7 +43,7 @@ constexpr std::size_t max_closing = 64;
 constexpr std::size_t max_workers = 160;
 constexpr std::size_t max_streams = 128;
 /// The most workers for requests that only read. The others are kept for the operator's changes,
-/// and so are some of the 128 queries that a member may have under way.
+/// and so are some of the 128 queries that a member may have in progress.
 constexpr std::size_t max_readers = 96;
 static_assert(max_workers + max_streams + max_closing < max_ordinary_connections,
               "the connection limits must leave room for a readiness probe");
@@ -61,7 +61,7 @@ std::size_t table_clients_allowed() {
   return static_cast<std::size_t>(std::clamp(share, lower_limit, upper_limit));
 }
 
-/// The most requests for /ring/table that are answered in one iteration of the event loop. A
+/// The most requests for /ring/table that are served in one iteration of the event loop. A
 /// readiness probe therefore waits for at most this many tables to be sent.
 constexpr std::size_t tables_per_iteration = 16;
 /// A client that takes longer than this to download a ring table is disconnected, since it keeps
@@ -77,9 +77,9 @@ constexpr unsigned max_idle_seconds = 30;
 /// it, and the failed write reveals a client that is gone.
 constexpr std::chrono::milliseconds heartbeat_interval{2000};
 
-/// A request that runs on a worker thread, which writes `answer` and then sets `is_done`.
+/// A request that runs on a worker thread, which writes `resp` and then sets `is_done`.
 struct job {
-  response answer;
+  response resp;
   std::atomic<bool> is_done = false;
   std::jthread worker;
 };
@@ -91,7 +91,7 @@ struct connection {
     delayed,           ///< Access control holds the response back.
     receiving,         ///< Receives the body of the request.
     awaiting_worker,   ///< Waits for a worker thread.
-    awaiting_metrics,  ///< Waits for the answer to /metrics.
+    awaiting_metrics,  ///< Waits for the response to /metrics.
     sending,
     streaming,
     /// A long poll of /ring/table that waits for the ring to change.
@@ -113,8 +113,8 @@ struct connection {
     suspend();
     return MHD_YES;
   }
-  MHD_Result refuse(int status, const std::string& explanation) const {
-    return send_response(handle, error_reply(status, explanation));
+  MHD_Result reject(int status, const std::string& explanation) const {
+    return send_response(handle, error_response(status, explanation));
   }
   void resume() {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
@@ -132,10 +132,10 @@ struct connection {
   stage state = stage::idle;
   bool suspended = false;
   std::chrono::steady_clock::time_point last_active = std::chrono::steady_clock::now();
-  request asked;  ///< The HTTP request that is being handled.
+  request req;  ///< The HTTP request that is being handled.
   /// Whether the request is allowed, and until when its response must be delayed.
   access_control::decision access;
-  response answer;
+  response resp;
   table_request table_query;
   std::shared_ptr<const encoded_table> table;
   std::shared_ptr<job> worker_job;
@@ -162,10 +162,10 @@ class server {
   MHD_Result on_headers(connection& client, const char* method, const char* path);
   MHD_Result apply_access_decision(connection& client);
   MHD_Result on_request(connection& client);
-  std::shared_ptr<job> start_job(std::function<response()> make_answer);
+  std::shared_ptr<job> start_job(std::function<response()> make_response);
   MHD_Result await_metrics(connection& client);
   MHD_Result send_metrics(connection& client);
-  MHD_Result send_worker_answer(connection& client);
+  MHD_Result send_worker_response(connection& client);
   MHD_Result begin_long_poll(connection& client);
   void expire_abandoned_long_polls();
   MHD_Result send_table(connection& client);
@@ -189,7 +189,7 @@ class server {
   std::list<connection> connections_;
   /// The connections whose long poll of /ring/table is waiting, in the order of their requests.
   std::list<connection*> waiting_long_polls_;
-  std::shared_ptr<job> metrics_job_;  ///< The request for /metrics that is under way, if any.
+  std::shared_ptr<job> metrics_job_;  ///< The request for /metrics that is in progress, if any.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::jthread thread_;
 };
@@ -207,9 +207,9 @@ connection& connection_of(MHD_Connection* handle) {
 /// connection is suspended until resume_ready_connections() finds some.
 ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) noexcept {
   auto& client = *static_cast<connection*>(context);
-  auto& pending = client.answer.body;
-  if (pending.empty() && !client.answer.more) return MHD_CONTENT_READER_END_OF_STREAM;
-  if (pending.empty()) pending = client.answer.more({});
+  auto& pending = client.resp.body;
+  if (pending.empty() && !client.resp.more) return MHD_CONTENT_READER_END_OF_STREAM;
+  if (pending.empty()) pending = client.resp.more({});
   if (pending.empty()) client.suspend();
   const auto size = pending.copy(to, room);
   pending.erase(0, size);
@@ -342,8 +342,8 @@ void server::resume_ready_connections() {
     if (client.state == stage::downloading && now - client.last_active > max_download_time)
       client.close();
     if (client.state != stage::streaming || !client.suspended) continue;
-    auto& pending = client.answer.body;
-    pending = client.answer.more({});
+    auto& pending = client.resp.body;
+    pending = client.resp.more({});
     if (pending.empty() && now - client.last_active >= heartbeat_interval) pending = ":\n\n";
     if (!pending.empty()) client.resume();
   }
@@ -385,8 +385,7 @@ std::chrono::milliseconds server::resume_long_polls() {
 void server::finish_requests() {
   for (auto& client : connections_) {
     if (client.worker_job && client.worker_job->worker.joinable()) client.worker_job->worker.join();
-    if (const auto more = std::exchange(client.answer.more, nullptr))
-      client.answer.body += more({});
+    if (const auto more = std::exchange(client.resp.more, nullptr)) client.resp.body += more({});
     client.resume();
   }
   // Sending a response takes several calls of MHD_run(), because each call writes only the headers,
@@ -407,7 +406,7 @@ void server::close_longest_idle() {
     // A request that has the right bearer token, but whose response access control is delaying, is
     // closed last. Otherwise an attacker could evict it by opening many connections during the
     // delay.
-    const bool is_authorized = each.state == stage::delayed && !each.access.refusal;
+    const bool is_authorized = each.state == stage::delayed && !each.access.rejection;
     return std::tuple(exempt, is_authorized, each.last_active);
   };
   auto& oldest = *std::ranges::min_element(connections_, {}, rank);
@@ -417,70 +416,70 @@ void server::close_longest_idle() {
 
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
   const caller from = read_caller(client.handle);
-  client.asked = read_request(client.handle, method, path, from);
+  client.req = read_request(client.handle, method, path, from);
   client.last_active = std::chrono::steady_clock::now();
   const auto now = to_base_time(client.last_active);
-  client.access = access_.decide(client.asked, from, now);
+  client.access = access_.decide(client.req, from, now);
   if (now >= client.access.not_before) return apply_access_decision(client);
   if (stopping_) return MHD_NO;
   return client.wait_in(stage::delayed);
 }
 
 MHD_Result server::apply_access_decision(connection& client) {
-  auto& refusal = client.access.refusal;
-  client.state = refusal ? stage::sending : stage::receiving;
-  return refusal ? send_response(client.handle, *refusal) : MHD_YES;
+  auto& rejection = client.access.rejection;
+  client.state = rejection ? stage::sending : stage::receiving;
+  return rejection ? send_response(client.handle, *rejection) : MHD_YES;
 }
 
 MHD_Result server::continue_request(connection& client, std::string_view body) {
   if (client.state == stage::delayed) return apply_access_decision(client);
-  if (client.state == stage::awaiting_worker) return send_worker_answer(client);
+  if (client.state == stage::awaiting_worker) return send_worker_response(client);
   if (client.state == stage::awaiting_metrics) return send_metrics(client);
   if (client.state == stage::awaiting_table) return send_table(client);
   if (client.state != stage::receiving) return MHD_NO;
   if (body.empty()) return on_request(client);
-  if (client.asked.body.size() <= max_body_bytes) client.asked.body += body;
+  if (client.req.body.size() <= max_body_bytes) client.req.body += body;
   return MHD_YES;
 }
 
 MHD_Result server::on_request(connection& client) {
   client.state = stage::sending;
 
-  if (client.asked.body.size() > max_body_bytes)
-    return client.refuse(
+  if (client.req.body.size() > max_body_bytes)
+    return client.reject(
         413, "request body exceeds the limit of " + std::to_string(max_body_bytes) + " bytes");
-  if (is_probe(client.asked) && client.asked.path != "/metrics")
-    return send_response(client.handle, handler_(client.asked));
-  if (stopping_) return client.refuse(503, "this member is stopping");
-  if (is_probe(client.asked)) return await_metrics(client);
-  if (client.asked.path == "/ring/table" && is_read(client.asked)) return begin_long_poll(client);
+  if (is_probe(client.req) && client.req.path != "/metrics")
+    return send_response(client.handle, handler_(client.req));
+  if (stopping_) return client.reject(503, "this member is stopping");
+  if (is_probe(client.req)) return await_metrics(client);
+  if (client.req.path == "/ring/table" && is_read(client.req)) return begin_long_poll(client);
   if (count_in(stage::awaiting_worker) >= max_workers)
-    return client.refuse(503, "too many concurrent requests (limit " + std::to_string(max_workers) +
+    return client.reject(503, "too many concurrent requests (limit " + std::to_string(max_workers) +
                                   "); try again later");
   const auto is_reader = [](const connection& each) {
-    return each.state == stage::awaiting_worker && is_read(each.asked);
+    return each.state == stage::awaiting_worker && is_read(each.req);
   };
-  if (is_read(client.asked) &&
+  if (is_read(client.req) &&
       std::cmp_greater_equal(std::ranges::count_if(connections_, is_reader), max_readers))
-    return client.refuse(503, "too many concurrent read requests (limit " +
+    return client.reject(503, "too many concurrent read requests (limit " +
                                   std::to_string(max_readers) + "); try again later");
-  client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
+  client.worker_job = start_job([this, req = client.req] { return handler_(req); });
   return client.wait_in(stage::awaiting_worker);
 }
 
-std::shared_ptr<job> server::start_job(std::function<response()> make_answer) {
+std::shared_ptr<job> server::start_job(std::function<response()> make_response) {
   auto made = std::make_shared<job>();
-  made->worker = base::start_thread("lifering-http", [this, &running = *made, make_answer] {
-    running.answer = make_answer();
+  made->worker = base::start_thread("lifering-http", [this, &running = *made, make_response] {
+    running.resp = make_response();
     running.is_done = true;
     wake();
   });
   return made;
 }
 
-/// Collecting metrics runs the application's code, and may be slow. All clients that ask meanwhile
-/// share one answer, so that a flood of these requests, which need no bearer token, occupies only
-/// one thread.
+/// Collecting metrics runs the application's code, and may be slow. All requests that arrive
+/// meanwhile share one response, so that a flood of these requests, which need no bearer token,
+/// occupies only one thread.
 MHD_Result server::await_metrics(connection& client) {
   if (!metrics_job_) {
     const auto count = static_cast<double>(access_.wrong_bearer_tokens());
@@ -491,9 +490,9 @@ MHD_Result server::await_metrics(connection& client) {
         true,
         count};
     metrics_job_ = start_job([this, wrong_bearer_tokens] {
-      response answer = handler_({"GET", "/metrics", {{"wait", ""}}});
-      if (answer.status == 200) answer.body += to_prometheus({&wrong_bearer_tokens, 1});
-      return answer;
+      response resp = handler_({"GET", "/metrics", {{"wait", ""}}});
+      if (resp.status == 200) resp.body += to_prometheus({&wrong_bearer_tokens, 1});
+      return resp;
     });
   }
   client.worker_job = metrics_job_;
@@ -504,29 +503,29 @@ MHD_Result server::send_metrics(connection& client) {
   LIFERING_CHECK(client.worker_job->is_done);
   client.state = stage::sending;
   client.last_active = std::chrono::steady_clock::now();
-  return send_response(client.handle, client.worker_job->answer, MHD_RESPMEM_PERSISTENT);
+  return send_response(client.handle, client.worker_job->resp, MHD_RESPMEM_PERSISTENT);
 }
 
-MHD_Result server::send_worker_answer(connection& client) {
+MHD_Result server::send_worker_response(connection& client) {
   LIFERING_CHECK(client.worker_job->is_done);
-  client.answer = std::move(std::exchange(client.worker_job, nullptr)->answer);
+  client.resp = std::move(std::exchange(client.worker_job, nullptr)->resp);
   client.last_active = std::chrono::steady_clock::now();
-  if (client.answer.more && count_in(stage::streaming) >= max_streams)
-    client.answer = error_reply(503, "too many open event streams (limit " +
-                                         std::to_string(max_streams) + "); try again later");
-  if (!client.answer.more || client.asked.method == "HEAD") {
+  if (client.resp.more && count_in(stage::streaming) >= max_streams)
+    client.resp = error_response(503, "too many open event streams (limit " +
+                                          std::to_string(max_streams) + "); try again later");
+  if (!client.resp.more || client.req.method == "HEAD") {
     client.state = stage::sending;
-    return send_response(client.handle, std::exchange(client.answer, {}));
+    return send_response(client.handle, std::exchange(client.resp, {}));
   }
   client.state = stage::streaming;
   constexpr std::size_t block_bytes = 4096;
-  return send_response(client.handle, client.answer,
+  return send_response(client.handle, client.resp,
                        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, block_bytes, read_stream,
                                                          &client, nullptr));
 }
 
 MHD_Result server::begin_long_poll(connection& client) try {
-  client.table_query = tables_.parse_request(client.asked);
+  client.table_query = tables_.parse_request(client.req);
   if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= max_table_clients_) {
     expire_abandoned_long_polls();
     throw http_error(503, "too many clients are watching the ring table (limit " +
@@ -535,7 +534,7 @@ MHD_Result server::begin_long_poll(connection& client) try {
   waiting_long_polls_.push_back(&client);
   return client.wait_in(stage::awaiting_table);
 } catch (const http_error& error) {
-  return client.refuse(error.status, error.what());
+  return client.reject(error.status, error.what());
 }
 
 /// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This function
@@ -556,10 +555,10 @@ MHD_Result server::send_table(connection& client) {
   client.state = stage::downloading;
   client.last_active = std::chrono::steady_clock::now();
   // If there is no table, the server is stopping, and finish_requests() has resumed the request.
-  if (!client.table) return client.refuse(503, "this member is stopping");
-  const auto* answer = client.table->response_to(client.table_query);
-  return answer ? send_response(client.handle, *answer, MHD_RESPMEM_PERSISTENT)
-                : send_response(client.handle, {.status = 204});
+  if (!client.table) return client.reject(503, "this member is stopping");
+  const auto* resp = client.table->response_to(client.table_query);
+  return resp ? send_response(client.handle, *resp, MHD_RESPMEM_PERSISTENT)
+              : send_response(client.handle, {.status = 204});
 }
 
 /// Starts the HTTP server on the member's control address, and stores it in `opened`. Returns the

@@ -121,9 +121,9 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     for (bool is_pending = true; is_pending && !canceled_;) {
       is_pending = false;
       for (const srv_target& target : targets) {
-        const auto answer = result_for(target);
-        is_pending = is_pending || !answer;
-        if (answer && !answer->error)
+        const auto found = result_for(target);
+        is_pending = is_pending || !found;
+        if (found && !found->error)
           deadline = std::min(deadline, std::chrono::steady_clock::now() + time_for_more_hosts);
       }
       if (is_pending && changed_.wait_until(lock, deadline) == std::cv_status::timeout) return;
@@ -146,7 +146,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   bool is_running_ LIFERING_GUARDED_BY(mutex_) = false;
   std::optional<lookup_result> result_ LIFERING_GUARDED_BY(mutex_);
   /// The hosts that SRV records have named. The value is empty while a host's query is running, and
-  /// then holds the answer until a lookup has used it.
+  /// then holds the result until a lookup has used it.
   std::map<srv_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
   /// Where the next lookup continues in the lists of hosts and of addresses, if they are too long
   /// to be used whole; see select_round_robin().

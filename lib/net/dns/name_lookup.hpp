@@ -26,7 +26,7 @@ class name_lookup {
   static constexpr std::size_t max_addresses = 256;
 
   /// An SRV name lists several hosts, which we resolve in parallel. Once the first has an address,
-  /// we wait only this long for the others, so that a slow one doesn't delay the join. Late answers
+  /// we wait only this long for the others, so that a slow one doesn't delay the join. Late results
   /// are kept for the next lookup.
   static constexpr std::chrono::milliseconds time_for_more_hosts{300};
 

@@ -50,7 +50,7 @@ class dns_channel {
   /// Null if c-ares could not be set up.
   ares_channel get() const noexcept { return channel_.get(); }
 
-  /// Processes the answers of name servers until `is_done()` is true, the timeout has passed, or
+  /// Processes the responses of name servers until `is_done()` is true, the timeout has passed, or
   /// `canceled` is set.
   void run(const std::atomic<bool>& canceled, auto is_done) {
     // c-ares resends lost queries only when we call it, so we must wake up regularly.
@@ -79,9 +79,9 @@ class dns_channel {
   std::unique_ptr<ares_channeldata, void (*)(ares_channeldata*)> channel_{nullptr, ares_destroy};
 };
 
-/// What c-ares has answered to one query. `status` is empty while the query is pending.
+/// The response of c-ares to one query. `status` is empty while the query is pending.
 template <class Record>
-struct dns_answer {
+struct dns_response {
   std::optional<int> status;
   std::vector<Record> records;
 
@@ -96,21 +96,21 @@ struct dns_answer {
 
 /// The callback of c-ares for an address query. `to` points to the dns_answer to fill in.
 void on_host_reply(void* to, int status, int, ares_addrinfo* reply) {
-  auto& answer = *static_cast<dns_answer<endpoint>*>(to);
-  answer.status = status;
+  auto& response = *static_cast<dns_response<endpoint>*>(to);
+  response.status = status;
   if (reply == nullptr) return;
   for (const auto* each = reply->nodes; each != nullptr; each = each->ai_next) {
     if (const auto address = base::socket_address::to_endpoint(each->ai_addr))
-      answer.records.push_back(*address);
+      response.records.push_back(*address);
   }
   ares_freeaddrinfo(reply);
 }
 
 /// The callback of c-ares for an SRV query. `to` points to the dns_answer to fill in.
 void on_service_reply(void* to, int status, int, unsigned char* reply, int size) {
-  auto& answer = *static_cast<dns_answer<srv_target>*>(to);
+  auto& response = *static_cast<dns_response<srv_target>*>(to);
   ares_srv_reply* first = nullptr;
-  answer.status = status == ARES_SUCCESS ? ares_parse_srv_reply(reply, size, &first) : status;
+  response.status = status == ARES_SUCCESS ? ares_parse_srv_reply(reply, size, &first) : status;
   std::vector<const ares_srv_reply*> records;
   for (const auto* each = first; each != nullptr; each = each->next) {
     // A record with an empty target says that the service is not available (RFC 2782).
@@ -120,7 +120,7 @@ void on_service_reply(void* to, int status, int, unsigned char* reply, int size)
   std::ranges::stable_sort(records, {},
                            [](auto* each) { return std::tuple(each->priority, -each->weight); });
   for (const auto* each : records)
-    answer.records.push_back({each->host, each->port});
+    response.records.push_back({each->host, each->port});
   ares_free_data(first);
 }
 
@@ -137,15 +137,15 @@ lookup_result result_of(const base::resolved_host& found) {
 lookup_result query_host(const std::string& host, std::uint16_t port,
                          const lookup_settings& settings, const std::atomic<bool>& canceled) {
   if (!settings.server) return result_of(base::resolve_host(host, port, settings.family));
-  dns_answer<endpoint> answer;
+  dns_response<endpoint> response;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
   const ares_addrinfo_hints hints{0, AF_UNSPEC, SOCK_DGRAM, 0};
-  ares_getaddrinfo(channel.get(), host.c_str(), nullptr, &hints, on_host_reply, &answer);
-  channel.run(canceled, [&] { return answer.status.has_value(); });
-  for (endpoint& each : answer.records)
+  ares_getaddrinfo(channel.get(), host.c_str(), nullptr, &hints, on_host_reply, &response);
+  channel.run(canceled, [&] { return response.status.has_value(); });
+  for (endpoint& each : response.records)
     each.port = port;
-  return {answer.records, answer.error()};
+  return {response.records, response.error()};
 }
 
 lookup_result query_target(const srv_target& target, const lookup_settings& settings,
@@ -153,18 +153,18 @@ lookup_result query_target(const srv_target& target, const lookup_settings& sett
   const auto absolute = query_host(target.host + '.', target.port, settings, canceled);
   if (absolute.error != asio::error::host_not_found || settings.server || canceled) return absolute;
   // Try again without the final dot, because /etc/hosts lists its names that way. The resolver may
-  // now append a search domain, so accept the answer only if it is for exactly this name.
+  // now append a search domain, so accept the response only if it is for exactly this name.
   const auto listed = base::resolve_host(target.host, target.port, settings.family);
   return listed.canonical_name == target.host ? result_of(listed) : absolute;
 }
 
 srv_result query_service(const std::string& name, const lookup_settings& settings,
                          const std::atomic<bool>& canceled) {
-  dns_answer<srv_target> searched;
-  dns_answer<srv_target> exact;
+  dns_response<srv_target> searched;
+  dns_response<srv_target> exact;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
-  // Ask twice: with the search domains, and for the exact name as a fallback. The fallback is
+  // Query twice: with the search domains, and for the exact name as a fallback. The fallback is
   // needed because c-ares abandons the search as soon as the server for one domain fails.
   ares_search(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &searched);
   ares_query(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &exact);

@@ -2,7 +2,7 @@
 //
 // Host names go to the system's getaddrinfo(), so that we find whatever other programs find, with
 // any resolv.conf and any module of nsswitch.conf. The library c-ares does only what that can't: it
-// reads SRV records, and asks a name server that the application has chosen.
+// reads SRV records, and queries a name server that the application has chosen.
 #pragma once
 
 #include <sys/socket.h>
@@ -20,7 +20,7 @@
 namespace lifering::net {
 
 struct lookup_settings {
-  /// If given, only this name server is asked, and for exactly the name, without search domains.
+  /// If given, only this name server is queried, and for exactly the name, without search domains.
   std::optional<endpoint> server{};
   /// The timeout of each c-ares query. The system's resolver takes its timeouts from
   /// /etc/resolv.conf.

@@ -22,14 +22,15 @@ void resolver::resolve(const std::string& seed_text) {
   if (!on_resolved_ || !waiting_.insert(seed_text).second) return;
   const auto parsed = seed::parse(seed_text);
   // This callback may run on a lookup's thread, so it posts the result to the executor.
-  const auto answer = [this, weak = std::weak_ptr(on_resolved_), seed_text](lookup_result found) {
+  const auto post_result = [this, weak = std::weak_ptr(on_resolved_),
+                            seed_text](lookup_result found) {
     io::post(executor_, [this, weak, seed_text, found = std::move(found)] {
       if (const auto is_open = weak.lock()) deliver(seed_text, found);
     });
   };
-  if (!parsed) return answer({.error = errc::invalid_seed});
-  if (parsed->address) return answer({{*parsed->address}});
-  lookups_.try_emplace(seed_text, *parsed, settings_, answer).first->second.begin();
+  if (!parsed) return post_result({.error = errc::invalid_seed});
+  if (parsed->address) return post_result({{*parsed->address}});
+  lookups_.try_emplace(seed_text, *parsed, settings_, post_result).first->second.begin();
 }
 
 void resolver::deliver(const std::string& seed_text, lookup_result found) {

@@ -9,7 +9,7 @@
 namespace lifering::net {
 namespace {
 
-/// Whether the text is a valid host name. A text of only digits and dots is refused as a mistyped
+/// Whether the text is a valid host name. A text of only digits and dots is rejected as a mistyped
 /// IP address, because some resolvers would read `1.2.3` as 1.2.0.3.
 bool is_host_name(std::string_view text) {
   constexpr std::size_t max_name = 253;  // The limit of RFC 1035.

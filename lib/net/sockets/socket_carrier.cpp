@@ -70,7 +70,7 @@ class socket_carrier final : public carrier {
     if (!acceptor_.is_open()) return;
     if (!error || error == std::errc::operation_would_block) return wait_for_connections();
     // accept() has failed for lack of descriptors or memory, so pause before the next try. The
-    // connection is still in the kernel's queue, and retrying at once would be a busy loop.
+    // connection is still in the kernel's queue, and retrying immediately would be a busy loop.
     ++settings_.count.accept_errors;
     settings_.accept_failed(error);
     retry_timer_.expires_after(std::chrono::milliseconds(100));

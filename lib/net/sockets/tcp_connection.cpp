@@ -90,16 +90,16 @@ void tcp_connection::start_attempt(io::tcp_socket& socket,
 void tcp_connection::attempt_completed(io::tcp_socket& socket, std::error_code error,
                                        connection_user& user) {
   const bool is_first = &socket == &socket_;
-  // Ignore the failure of an extra attempt, unless the peer has refused it. The cause may be local,
-  // such as a lack of ports, and the other attempts can still succeed.
+  // Ignore the failure of an extra attempt, unless the peer's port is closed. The cause may be
+  // local, such as a lack of ports, and the other attempts can still succeed.
   if (error && !is_first && error != asio::error::connection_refused) return;
   if (!is_first) {
     socket_ = std::move(socket);
     send_without_delay(socket_);
   }
   attempts_.reset();  // This closes the sockets of the other attempts.
-  // Treat a socket that is connected to itself as refused. This happens when we connect to a closed
-  // port on our own host, and the system picks that same port as the source port.
+  // Treat a socket that is connected to itself as a closed port. This happens when we connect to a
+  // closed port on our own host, and the system picks that same port as the source port.
   std::error_code ignored;
   if (!error && socket_.local_endpoint(ignored) == socket_.remote_endpoint(ignored))
     error = asio::error::connection_refused;
@@ -134,11 +134,11 @@ void tcp_connection::read_some(std::span<std::uint8_t> into,
 
 void tcp_connection::write(std::span<const std::uint8_t> bytes,
                            std::shared_ptr<connection_user> user) {
-  // This completion condition lets Asio write everything at once. By default, it writes only 64 KiB
-  // in each iteration of the event loop.
-  const auto all_at_once = [](std::error_code error, std::size_t) { return error ? 0 : SIZE_MAX; };
+  // This completion condition lets Asio write everything in one call. By default, it writes only 64
+  // KiB in each iteration of the event loop.
+  const auto write_all = [](std::error_code error, std::size_t) { return error ? 0 : SIZE_MAX; };
   asio::async_write(
-      socket_, asio::buffer(bytes.data(), bytes.size()), all_at_once,
+      socket_, asio::buffer(bytes.data(), bytes.size()), write_all,
       [user = std::move(user), guard = pending_.begin()](std::error_code error, std::size_t size) {
         user->write_completed(error, size);
       });

@@ -28,7 +28,7 @@ constexpr std::size_t largest_datagram = std::size_t{1} << 16;
 
 // How many batches of datagrams, and how many ICMP errors, we read in one iteration of the event
 // loop. The limits keep a flood from starving timers and streams. They must not be too low, or a
-// seed with a busy event loop couldn't answer all joining members in time.
+// seed with a busy event loop couldn't respond to all joining members in time.
 constexpr int max_receive_batches = 32;
 constexpr int error_batch_size = 64;
 
@@ -105,8 +105,8 @@ udp_socket::udp_socket(io::udp_socket bound, const carrier::settings& settings)
       settings_(settings),
       receive_buffer_(enlarge_buffer<io::udp_socket::receive_buffer_size>(socket_)),
       send_buffer_(enlarge_buffer<io::udp_socket::send_buffer_size>(socket_)) {
-  // Ask for ICMP errors, for both IP versions on a dual-stack socket. If this fails, crashes are
-  // still detected, only later, by timeouts.
+  // Enable the reporting of ICMP errors, for both IP versions on a dual-stack socket. If this
+  // fails, crashes are still detected, only later, by timeouts.
   const int on = 1;
   ::setsockopt(socket_.native_handle(), IPPROTO_IP, IP_RECVERR, &on, sizeof on);
   if (is_v6_) ::setsockopt(socket_.native_handle(), IPPROTO_IPV6, IPV6_RECVERR, &on, sizeof on);
@@ -184,8 +184,8 @@ bool udp_socket::read_error_queue() {
     const auto error = icmp_error_in(entry);
     has_icmp = has_icmp || error != 0;
     if (error == ECONNREFUSED) {
-      ++settings_.count.refused;
-      settings_.datagrams->datagram_refused(
+      ++settings_.count.port_closed;
+      settings_.datagrams->peer_port_closed(
           from_asio(one.peers[0]), std::span(quote).first(static_cast<std::size_t>(quoted)));
     } else if (error != 0) {
       ++settings_.count.unreachable;
@@ -194,8 +194,8 @@ bool udp_socket::read_error_queue() {
   return has_icmp;
 }
 
-/// Reports congestion once a quarter of the send buffer is in use; the driver then stops answering
-/// unknown senders. Otherwise replies to forged addresses could fill the buffer and block our
+/// Reports congestion once a quarter of the send buffer is in use; the driver then stops responding
+/// to unknown senders. Otherwise replies to forged addresses could fill the buffer and block our
 /// probes: a datagram to an unused address in the local network stays in the buffer for seconds,
 /// until ARP gives up.
 bool udp_socket::is_congested() {

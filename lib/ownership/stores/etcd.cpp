@@ -57,15 +57,16 @@ bool mentions(const http_response& response, std::string_view text) {
   return response.status != 200 && response.body.find(text) != std::string::npos;
 }
 
-/// Whether etcd has refused the request because we must log in: the auth token has expired, the
+/// Whether etcd has rejected the request because we must log in: the auth token has expired, the
 /// server has restarted, a user or role has changed, or authentication has just been enabled.
 bool wants_login(const http_response& response) {
   return mentions(response, "invalid auth token") || mentions(response, "user name is empty") ||
          (mentions(response, "revision") && mentions(response, "is old"));
 }
 
-/// Whether this answer to a linearizable read comes from a server that has a leader. A refusal for
-/// lack of a login or permission counts too, since etcd checks that only after asking the leader.
+/// Whether this response to a linearizable read comes from a server that has a leader. A rejection
+/// for lack of a login or permission counts too, since etcd checks that only after contacting the
+/// leader.
 bool has_leader(const http_response& response) {
   return response.status == 200 || wants_login(response) ||
          mentions(response, "permission denied") || mentions(response, "leader changed");
@@ -83,8 +84,8 @@ std::string password_of(const etcd_options& settings) {
 }
 
 /// An authenticated connection to an etcd server that has a leader. After any failure we log in
-/// again, because an etcd that was restored from a snapshot never answers requests with an old auth
-/// token.
+/// again, because an etcd that was restored from a snapshot never responds to requests with an old
+/// auth token.
 class etcd_connection : public http_connection {
  public:
   etcd_connection(http_servers& servers, const etcd_options& settings, deadline_type deadline)
@@ -155,9 +156,9 @@ class etcd_store final : public lease_store {
 
   result<std::vector<lease_record>> read(const json& steps, milliseconds timeout) {
     return as_json_result("etcd", [&] {
-      const json answer = transact({{"success", steps}}, timeout);
+      const json response = transact({{"success", steps}}, timeout);
       std::vector<lease_record> records;
-      for (const json& step : answer.at("responses")) {
+      for (const json& step : response.at("responses")) {
         for (const json& each : step.at("response_range").value("kvs", json::array())) {
           const std::string key = from_base64(each.at("key"));
           const std::string text = from_base64(each.value("value", ""));
@@ -190,12 +191,12 @@ class etcd_store final : public lease_store {
       try {
         return connections_.use(attempt, servers_, settings_, deadline);
       } catch (const http_failure& failure) {
-        // Repeat the request once after a login error or a broken connection. Don't repeat a write
-        // that may have taken effect: it has changed the version, so the repeat would be reported
-        // as refused.
+        // Retry the request once after a login error or a broken connection. Don't retry a write
+        // that may have taken effect: it has changed the version, so the retry would be reported
+        // as rejected.
         const http_response& last = failure.responses.back();
-        const bool may_repeat = wants_login(last) || (last.is_broken() && !may_have_written);
-        if (!is_first || !may_repeat || milliseconds_until(deadline) == 0) fail(failure.responses);
+        const bool may_retry = wants_login(last) || (last.is_broken() && !may_have_written);
+        if (!is_first || !may_retry || milliseconds_until(deadline) == 0) fail(failure.responses);
       }
     }
   }

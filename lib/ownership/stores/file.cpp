@@ -1,7 +1,7 @@
-// A lease store in a file. It takes no lock, because a member that is frozen while it holds one
+// A lease store in a file. It takes no lock, because a member that is paused while it holds one
 // would stop all others. Its one atomic step is rename(), which fails if its source is gone.
 //
-// Each group has a folder. Its records are in a file `records.NUMBER.RANDOM` that never changes,
+// Each group has a directory. Its records are in a file `records.NUMBER.RANDOM` that never changes,
 // and one empty file `current.NUMBER.RANDOM` names that file. A writer makes the next file of
 // records, and renames the empty file to match. Of several writers only one finds it under the old
 // name.
@@ -78,40 +78,40 @@ class file_store final : public lease_store {
     return number;
   }
 
-  /// The rest of the name of each file in the folder whose name begins with `prefix`.
-  static std::vector<std::string> names_in(const fs::path& folder, std::string_view prefix) {
+  /// The rest of the name of each file in the directory whose name begins with `prefix`.
+  static std::vector<std::string> names_in(const fs::path& directory, std::string_view prefix) {
     std::vector<std::string> names;
     std::error_code error;
-    for (fs::directory_iterator each(folder, error), end; each != end; each.increment(error)) {
+    for (fs::directory_iterator each(directory, error), end; each != end; each.increment(error)) {
       const std::string name = each->path().filename().string();
       if (name.starts_with(prefix)) names.push_back(name.substr(prefix.size()));
     }
-    if (error && error != std::errc::no_such_file_or_directory) fail(folder, error);
+    if (error && error != std::errc::no_such_file_or_directory) fail(directory, error);
     return names;
   }
 
-  /// Creates the group's folder by renaming a temporary one. That fails if the folder already has
-  /// files, so only one of several concurrent members succeeds.
-  void create(const fs::path& folder) const {
+  /// Creates the group's directory by renaming a temporary one. That fails if the directory already
+  /// has files, so only one of several concurrent members succeeds.
+  void create(const fs::path& directory) const {
     const fs::path draft = root_ / (".new." + random_version());
     std::error_code error;
     if (fs::create_directories(draft, error); error) fail(root_, error);
     base::create_file(draft / (current_prefix + ("0." + random_version())), "");
-    if (fs::rename(draft, folder, error); error) fs::remove_all(draft, error);
+    if (fs::rename(draft, directory, error); error) fs::remove_all(draft, error);
   }
 
-  snapshot read(const fs::path& folder, deadline_type deadline) const {
+  snapshot read(const fs::path& directory, deadline_type deadline) const {
     do {
-      const std::vector<std::string> current = names_in(folder, current_prefix);
-      if (current.empty()) create(folder);
+      const std::vector<std::string> current = names_in(directory, current_prefix);
+      if (current.empty()) create(directory);
       if (current.size() != 1) {
         std::this_thread::sleep_for(milliseconds(1));
         continue;
       }
       snapshot found{current.front()};
       std::string text;
-      const auto error = base::read_file(folder / (records_prefix + found.name), text);
-      if (error && error != std::errc::no_such_file_or_directory) fail(folder, error);
+      const auto error = base::read_file(directory / (records_prefix + found.name), text);
+      if (error && error != std::errc::no_such_file_or_directory) fail(directory, error);
       std::istringstream in(text);
       for (lease_record each;
            in >> each.key >> each.version && std::getline(in.ignore(), each.value);)
@@ -119,53 +119,54 @@ class file_store final : public lease_store {
       // Return the records, unless a writer has replaced their file while we read; then try again.
       // A new group has no file of records yet, but its `current` file is still there.
       if (std::error_code ignored;
-          !error || fs::exists(folder / (current_prefix + found.name), ignored))
+          !error || fs::exists(directory / (current_prefix + found.name), ignored))
         return found;
     } while (milliseconds_until(deadline) > 0);
     throw store_error{errc::timed_out,
-                      "the lease directory " + folder.string() +
+                      "the lease directory " + directory.string() +
                           " appears to be corrupt: expected exactly one \"current.*\" file. Stop "
                           "all members and delete the directory"};
   }
 
   /// Replaces the record by `next`, or erases it if that is null, provided that it has `version`.
-  bool replace(const fs::path& folder, const std::string& key, const std::string& version,
+  bool replace(const fs::path& directory, const std::string& key, const std::string& version,
                const lease_record* next, milliseconds timeout) const {
     const auto deadline = deadline_after(timeout);
     do {
-      snapshot state = read(folder, deadline);
+      snapshot state = read(directory, deadline);
       const auto found = std::ranges::find(state.records, key, &lease_record::key);
       if ((found == state.records.end() ? "" : found->version) != version) return false;
       if (found != state.records.end()) state.records.erase(found);
       if (next != nullptr) state.records.push_back(*next);
-      if (commit(folder, state)) return true;
+      if (commit(directory, state)) return true;
     } while (milliseconds_until(deadline) > 0);
     throw store_error{
         errc::timed_out,
-        "timed out retrying a write, because other members kept modifying " + folder.string()};
+        "timed out retrying a write, because other members kept modifying " + directory.string()};
   }
 
   /// Makes these records current, unless the file that they were read from has been replaced.
-  static bool commit(const fs::path& folder, const snapshot& changed) {
+  static bool commit(const fs::path& directory, const snapshot& changed) {
     const std::uint64_t number = number_of(changed.name) + 1;
     const std::string name = std::to_string(number) + '.' + random_version();
     std::string text;
     for (const lease_record& each : changed.records)
       text += each.key + ' ' + each.version + ' ' + each.value + '\n';
-    std::error_code error = base::create_file(folder / (records_prefix + name), text);
+    std::error_code error = base::create_file(directory / (records_prefix + name), text);
     std::error_code ignored;
     if (!error) {
-      fs::rename(folder / (current_prefix + changed.name), folder / (current_prefix + name), error);
+      fs::rename(directory / (current_prefix + changed.name), directory / (current_prefix + name),
+                 error);
     }
     if (error) {
-      fs::remove(folder / (records_prefix + name), ignored);
-      if (error != std::errc::no_such_file_or_directory) fail(folder, error);
+      fs::remove(directory / (records_prefix + name), ignored);
+      if (error != std::errc::no_such_file_or_directory) fail(directory, error);
       return false;
     }
     // Remove the older files of records, including those that crashed writers have left behind.
-    for (const std::string& other : names_in(folder, records_prefix)) {
+    for (const std::string& other : names_in(directory, records_prefix)) {
       if (other != name && number_of(other) <= number)
-        fs::remove(folder / (records_prefix + other), ignored);
+        fs::remove(directory / (records_prefix + other), ignored);
     }
     return true;
   }

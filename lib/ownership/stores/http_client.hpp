@@ -1,5 +1,5 @@
 // JSON over HTTP or HTTPS, by libcurl, for the stores in Kubernetes and in etcd. It is all in this
-// header, because each of those is a library of its own.
+// header, because each of those is a separate library.
 #pragma once
 
 #include <curl/curl.h>
@@ -42,13 +42,13 @@ struct http_request {
 struct http_response {
   std::string server{};   ///< The server's URL.
   std::string address{};  ///< The IP address to connect to. Empty if the URL contains it.
-  long status = 0;        ///< 0 if there is no answer. Then `body` says why.
+  long status = 0;        ///< 0 if there is no response. Then `body` has the reason.
   std::string body{};
   std::chrono::seconds retry_after{};
   errc code = errc::unreachable;  ///< The error to report if this response is a failure.
   bool was_sent = false;          ///< If false, the server has seen nothing of the request's body.
 
-  /// Whether there is no answer, or the server or a proxy reports an internal error.
+  /// Whether there is no response, or the server or a proxy reports an internal error.
   bool is_broken() const { return status == 0 || status >= 500; }
 
   /// Describes the error. etcd and Kubernetes explain it in the JSON field "message", but a proxy
@@ -72,10 +72,10 @@ struct http_failure {
 /// A connection to one address of one server, for a connection_pool. It is not thread-safe.
 class http_connection {
  public:
-  /// Connects by sending the request `probe` to all addresses of all servers at once, and keeps the
-  /// first server whose response `is_good`. Trying them in turn would cost a timeout for each dead
-  /// one, and a connection alone proves nothing, since it may end at a proxy. If there is only one
-  /// address, no probe is sent. Throws an http_failure if no server is good.
+  /// Connects by sending the request `probe` to all addresses of all servers concurrently, and
+  /// keeps the first server whose response `is_good`. Trying them in turn would cost a timeout for
+  /// each dead one, and a connection alone proves nothing, since it may end at a proxy. If there is
+  /// only one address, no probe is sent. Throws an http_failure if no server is good.
   http_connection(http_servers& servers, const http_request& probe,
                   bool (*is_good)(const http_response&), deadline_type deadline)
       : servers_(servers) {
@@ -90,7 +90,7 @@ class http_connection {
           unresolved.push_back(url);
         } else if (!found) {
           failure.responses.push_back(
-              {.server = url, .body = host_lookups::no_answer, .code = errc::timed_out});
+              {.server = url, .body = host_lookups::timeout_text, .code = errc::timed_out});
         } else if (found->addresses.empty()) {
           failure.responses.push_back({.server = url, .body = found->error});
         } else if (found->addresses.size() == 1 && servers.urls.size() == 1) {
@@ -114,7 +114,7 @@ class http_connection {
     throw failure;
   }
 
-  /// libcurl connects again by itself if the server has closed the connection.
+  /// libcurl reconnects automatically if the server has closed the connection.
   static bool is_open() { return true; }
 
   /// Sends the request and waits for the response. A request with a body is never resent
@@ -157,7 +157,7 @@ class http_connection {
       set(CURLOPT_USERAGENT, "lifering");
       if (!request.body.empty()) {
         // Supply the body through a callback, so that libcurl can't resend it after a reused
-        // connection breaks. A write that has succeeded would be refused when repeated.
+        // connection breaks. A write that has succeeded would be rejected when retried.
         set(CURLOPT_POST, 1L);
         set(CURLOPT_POSTFIELDSIZE, static_cast<long>(request.body.size()));
         set(CURLOPT_READFUNCTION, &supply_request_body);
@@ -169,7 +169,7 @@ class http_connection {
       }
       if (!files.certificate.empty()) set(CURLOPT_SSLCERT, files.certificate.c_str());
       if (!files.key.empty()) set(CURLOPT_SSLKEY, files.key.c_str());
-      set(CURLOPT_KEYPASSWD, "");  // Otherwise OpenSSL would ask at the terminal.
+      set(CURLOPT_KEYPASSWD, "");  // Otherwise OpenSSL would prompt at the terminal.
       set(CURLOPT_PROXY, "");
       // Use HTTP/1.1. With HTTP/2, libcurl would keep using a dead server's connection after a
       // timeout.

@@ -75,8 +75,8 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
   if (!programs::parse(syntax, words)) return std::nullopt;
   if (!result.options.keys) {
     // Without encryption keys, start with an empty keyring whose mode is `off`. Adding a key later
-    // then doesn't turn encryption on by itself, which would cut this member off from the members
-    // that don't have the key yet.
+    // then doesn't turn encryption on automatically, which would isolate this member from the
+    // members that don't have the key yet.
     result.options.keys = std::make_shared<lifering::keyring>();
     result.options.keys->set_mode(lifering::encryption_mode::off);
   }

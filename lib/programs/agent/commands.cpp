@@ -16,7 +16,7 @@
 
 namespace {
 
-/// A mistake in a command. Its text becomes the field "error" of the answer, like the text of a
+/// A mistake in a command. Its text becomes the field "error" of the response, like the text of a
 /// std::system_error that the library throws.
 struct bad_command : std::runtime_error {
   using runtime_error::runtime_error;
@@ -51,7 +51,7 @@ bool parse_whole_number(std::string_view text, auto& number) {
   return error == std::errc{} && end == text.data() + text.size();
 }
 
-/// Whether the command must stand alone on its line. Extra words are refused and not ignored: an
+/// Whether the command must stand alone on its line. Extra words are rejected and not ignored: an
 /// operator who types "leave shop-2" means another member, and doesn't want this one to leave.
 bool takes_no_argument(std::string_view command) {
   constexpr std::array<std::string_view, 11> commands{
@@ -111,7 +111,7 @@ json stats_json(const lifering::cluster& cluster) {
 }
 
 /// Runs the command `await-agreement TIMEOUT`, which waits until all members have the same ring.
-json agreed_answer(lifering::cluster& cluster, std::string_view text) {
+json await_agreement_response(lifering::cluster& cluster, std::string_view text) {
   unsigned timeout = 0;
   if (!parse_whole_number(text, timeout))
     throw bad_command("await-agreement: expected a timeout in milliseconds, got " +
@@ -120,18 +120,18 @@ json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
 }
 
-json owner_answer(const lifering::cluster& cluster, std::string_view key) {
+json owner_response(const lifering::cluster& cluster, std::string_view key) {
   const auto ring = cluster.ring();
   const auto* owner = ring.owner(key);
   // The fields are assigned one by one, because building the object from an initializer list is
   // much slower, and scripts look up many thousands of keys.
-  json answer;
-  answer["key"] = key;
-  answer["owner"] = owner != nullptr ? json(owner->name) : json();
-  return answer;
+  json response;
+  response["key"] = key;
+  response["owner"] = owner != nullptr ? json(owner->name) : json();
+  return response;
 }
 
-json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
+json owners_response(const lifering::cluster& cluster, std::string_view rest) {
   const std::size_t space = rest.rfind(' ');
   std::size_t count = 0;
   if (space == rest.npos || !parse_whole_number(rest.substr(space + 1), count)) {
@@ -230,11 +230,11 @@ void run_change(lifering::cluster& cluster, std::string_view command, std::strin
       "; run 'lifering-agent --help' for a list of commands");
 }
 
-/// Runs any command but `leave` and `quit`, and returns its answer. Throws if it fails.
-json answer_to(lifering::cluster& cluster, std::string_view command, std::string_view rest) {
-  if (command == "owner") return owner_answer(cluster, rest);
-  if (command == "owners") return owners_answer(cluster, rest);
-  if (command == "await-agreement") return agreed_answer(cluster, rest);
+/// Runs any command but `leave` and `quit`, and returns its response. Throws if it fails.
+json response_to(lifering::cluster& cluster, std::string_view command, std::string_view rest) {
+  if (command == "owner") return owner_response(cluster, rest);
+  if (command == "owners") return owners_response(cluster, rest);
+  if (command == "await-agreement") return await_agreement_response(cluster, rest);
   const lifering::monitor monitor(cluster);
   const lifering::keyring& keys = *monitor.settings().keys;
   if (command == "members") return {{command, members_json(cluster.members())}};
@@ -251,24 +251,24 @@ json answer_to(lifering::cluster& cluster, std::string_view command, std::string
 
 }  // namespace
 
-next_step run_command(lifering::cluster& cluster, std::string_view line, json& answer) try {
+next_step run_command(lifering::cluster& cluster, std::string_view line, json& response) try {
   if (line.ends_with('\r')) line.remove_suffix(1);
   line.remove_prefix(std::min(line.find_first_not_of(' '), line.size()));
   const auto [command, rest] = split_first_word(line);
   if (takes_no_argument(command) && rest.find_first_not_of(' ') != rest.npos)
     throw bad_command(std::string(command) + " does not accept arguments");
   if (command == "leave") return next_step::leave;
-  answer = command == "quit" ? json{{"quit", true}} : answer_to(cluster, command, rest);
-  return command == "quit" ? next_step::quit : next_step::go_on;
+  response = command == "quit" ? json{{"quit", true}} : response_to(cluster, command, rest);
+  return command == "quit" ? next_step::quit : next_step::keep_running;
 } catch (const std::runtime_error& error) {
-  answer = {{"error", error.what()}};
-  return next_step::go_on;
+  response = {{"error", error.what()}};
+  return next_step::keep_running;
 }
 
-std::string answer_line(std::string_view id, const json& answer) {
-  if (id.empty()) return programs::json_line(answer);
+std::string response_line(std::string_view id, const json& response) {
+  if (id.empty()) return programs::json_line(response);
   json object{{"id", id}};
-  for (const auto& [field, value] : answer.get_ref<const json::object_t&>())
+  for (const auto& [field, value] : response.get_ref<const json::object_t&>())
     object[field] = value;
   return programs::json_line(object);
 }

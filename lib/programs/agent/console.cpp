@@ -14,8 +14,8 @@ namespace {
 
 constexpr std::size_t max_line_size = std::size_t{1} << 20;
 
-/// Answers are buffered up to this many bytes, to save system calls.
-constexpr std::size_t max_buffered_answers = std::size_t{1} << 16;
+/// Responses are buffered up to this many bytes, to save system calls.
+constexpr std::size_t max_buffered_response_bytes = std::size_t{1} << 16;
 
 /// Removes a leading `@ID ` from the line, and returns the ID.
 std::string_view take_id(std::string_view& line) {
@@ -33,7 +33,7 @@ console::console(lifering::cluster& cluster, output& out, bool quit_on_eof,
   if (wakeup_ < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
   thread_ = std::thread([this, on_end = std::move(on_end)] {
     while (!closed_) {
-      if (const auto step = read_input(); step != next_step::go_on) return on_end(step);
+      if (const auto step = read_input(); step != next_step::keep_running) return on_end(step);
     }
   });
 }
@@ -52,18 +52,19 @@ void console::close() noexcept {
 
 next_step console::read_input() {
   std::array<pollfd, 2> descriptors{{{STDIN_FILENO, POLLIN, 0}, {wakeup_, POLLIN, 0}}};
-  if (poll(descriptors.data(), descriptors.size(), -1) < 0 || closed_) return next_step::go_on;
+  if (poll(descriptors.data(), descriptors.size(), -1) < 0 || closed_)
+    return next_step::keep_running;
   std::array<char, 65536> buffer;
   // A line may contain an encryption key. If the string had to grow, a copy of that key would stay
   // in the freed memory.
   input_.reserve(max_line_size + buffer.size());
   const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
-  if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::go_on;
+  if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::keep_running;
   if (length <= 0) {
     if (!input_.empty()) input_ += '\n';  // The last line had no newline.
     const auto step = run_lines();
     closed_ = true;
-    return step == next_step::go_on && quit_on_eof_ ? next_step::quit : step;
+    return step == next_step::keep_running && quit_on_eof_ ? next_step::quit : step;
   }
   const auto arrived = std::span(buffer).first(static_cast<std::size_t>(length));
   input_.append(arrived.data(), arrived.size());
@@ -72,29 +73,30 @@ next_step console::read_input() {
 }
 
 next_step console::run_lines() {
-  std::string answers;
+  std::string responses;
   std::size_t begin = 0;
-  auto step = next_step::go_on;
-  while (step == next_step::go_on && !closed_) {
+  auto step = next_step::keep_running;
+  while (step == next_step::keep_running && !closed_) {
     const auto end = input_.find('\n', begin);
     if (end == input_.npos) break;
     auto line = std::string_view(input_).substr(begin, end - begin);
     begin = end + 1;
     if (std::exchange(skipping_line_, false)) continue;
     last_id_ = take_id(line);
-    json answer;
-    step = run_command(cluster_, line, answer);
-    if (step != next_step::leave) answers += answer_line(last_id_, answer);
-    if (answers.size() > max_buffered_answers) out_.write(std::exchange(answers, {}));
+    json response;
+    step = run_command(cluster_, line, response);
+    if (step != next_step::leave) responses += response_line(last_id_, response);
+    if (responses.size() > max_buffered_response_bytes) out_.write(std::exchange(responses, {}));
   }
   lifering::wipe(std::span(input_).first(begin));
   input_.erase(0, begin);
   if (input_.size() > max_line_size) {
-    if (!skipping_line_) answers += answer_line("", {{"error", "the command line is too long"}});
+    if (!skipping_line_)
+      responses += response_line("", {{"error", "the command line is too long"}});
     skipping_line_ = true;
     lifering::wipe(input_);
     input_.clear();
   }
-  out_.write(answers);
+  out_.write(responses);
   return step;
 }

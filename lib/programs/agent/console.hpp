@@ -1,4 +1,4 @@
-// Reads commands from stdin and answers them.
+// Reads commands from stdin and responds to them.
 #pragma once
 
 #include <atomic>
@@ -9,7 +9,7 @@
 #include "commands.hpp"
 #include "output.hpp"
 
-/// The console runs on a thread of its own, so that a command which waits for the network doesn't
+/// The console runs on a dedicated thread, so that a command which waits for the network doesn't
 /// delay the handling of signals.
 class console {
  public:
@@ -24,8 +24,8 @@ class console {
   /// Makes the console ignore all further commands.
   void close() noexcept;
 
-  /// A command may begin with `@ID`, which its answer repeats. Returns the ID of the final `leave`
-  /// or `quit` command, or "". Call this only after `on_end` has been called.
+  /// A command may begin with `@ID`, which its response repeats. Returns the ID of the final
+  /// `leave` or `quit` command, or "". Call this only after `on_end` has been called.
   const std::string& last_id() const noexcept { return last_id_; }
 
  private:
@@ -38,7 +38,7 @@ class console {
   output& out_;
   const bool quit_on_eof_;
   std::string input_;  ///< The bytes from stdin that don't make a whole line yet.
-  /// The ID from the `@ID` prefix of the latest command, which its answer repeats, or "".
+  /// The ID from the `@ID` prefix of the latest command, which its response repeats, or "".
   std::string last_id_;
   bool skipping_line_ = false;  ///< The current line is too long, and is being discarded.
   std::atomic<bool> closed_ = false;

@@ -1,4 +1,4 @@
-// lifering-agent: a member of a cluster as a process of its own, for operators and tests to drive.
+// lifering-agent: a member of a cluster as a standalone process, for operators and tests to drive.
 #include <fcntl.h>
 #include <poll.h>
 #include <unistd.h>
@@ -58,8 +58,8 @@ wakeup wait_for_wakeup() {
 
 extern "C" void on_signal(int signal) {
   if (signal == SIGHUP) return wake(wakeup::reload);
-  std::signal(signal, SIG_DFL);  // A second signal of this kind ends the process at once.
-  exit_at_the_latest_in(exit_timeout);
+  std::signal(signal, SIG_DFL);  // A second signal of this kind ends the process immediately.
+  force_exit_after(exit_timeout);
   output::stop_blocking();
   wake(wakeup::terminate);
 }
@@ -174,7 +174,7 @@ void agent::print_placement_warnings() {
   for (const auto* node : ring.nodes())
     nodes.push_back(*node);
   auto warnings = ring.placement().warnings(nodes);
-  if (const auto refusal = ring.placement().validate(nodes)) warnings.push_back(refusal->text);
+  if (const auto invalid = ring.placement().validate(nodes)) warnings.push_back(invalid->text);
   std::ranges::sort(warnings);
   for (const auto& warning : warnings)
     if (std::ranges::count(placement_warnings_, warning) == 0) log(log_level::warning, warning);
@@ -259,10 +259,10 @@ void agent::leave(std::string_view id) {
   const bool left = cluster_.self().state == lifering::member_state::left;
   // If a request to the control address has already made us leave, errc::stopped is expected.
   if (left && error == lifering::errc::stopped) error.clear();
-  json answer{{"left", left}, {"acknowledged", acknowledged}};
-  if (!lagging.empty()) answer["lagging"] = lagging;
-  if (error) answer["error"] = error.message();
-  out_.write(answer_line(id, answer));
+  json response{{"left", left}, {"acknowledged", acknowledged}};
+  if (!lagging.empty()) response["lagging"] = lagging;
+  if (error) response["error"] = error.message();
+  out_.write(response_line(id, response));
 }
 
 }  // namespace

@@ -5,8 +5,8 @@
 #include <string_view>
 
 /// If the reader of stdout stops reading, write() blocks until stop_blocking() is called. After
-/// that call, lines that can't be written at once are dropped. If writes fail, as on a full disk,
-/// lines are lost and one warning is printed on stderr.
+/// that call, lines that can't be written immediately are dropped. If writes fail, as on a full
+/// disk, lines are lost and one warning is printed on stderr.
 class output {
  public:
   /// Writes whole lines, and returns false if any of them was lost. Any thread may call this.

@@ -85,7 +85,7 @@ std::vector<programs::flag> cache_flags(arguments& to) {
 /// Sets the defaults that depend on other flags.
 void fill_in_defaults(arguments& given) {
   if (given.node.peer_timeout.count() == 0) {
-    // If a key's owner doesn't answer within this timeout, a read goes to a backup. Without a
+    // If a key's owner doesn't respond within this timeout, a read goes to a backup. Without a
     // backup the read becomes a cache miss instead, so we then wait longer.
     given.node.peer_timeout = std::chrono::milliseconds{given.node.replicas > 1 ? 120 : 500};
   }

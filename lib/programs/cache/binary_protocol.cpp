@@ -60,7 +60,7 @@ struct reply_fields {
 };
 
 /// The status code and the text with which memcached reports a failure.
-reply_fields failure_fields(const answer& response) {
+reply_fields failure_fields(const command_result& response) {
   const std::initializer_list<std::pair<outcome, reply_fields>> failures{
       {outcome::not_found, {.status = 0x01, .value = "Not found"}},
       {outcome::exists, {.status = 0x02, .value = "Data exists for key."}},
@@ -108,7 +108,7 @@ class binary_protocol final : public protocol {
 
     const opcode_entry* entry = find_opcode(request.opcode);
     if (entry == nullptr) {
-      request.refusal = outcome::unknown_command;
+      request.rejection = outcome::unknown_command;
       input = rest;
       return request;
     }
@@ -122,7 +122,7 @@ class binary_protocol final : public protocol {
     if (!has_right_extras || !has_right_key || !has_right_size || key_size > max_key_size) {
       // The lengths in the header can't be trusted, so we close the connection, as memcached does.
       request.name = verb::quit;
-      request.refusal = outcome::bad_format;
+      request.rejection = outcome::bad_format;
       return request;
     }
     if (rest.size() < parsed_size) return std::nullopt;
@@ -140,7 +140,8 @@ class binary_protocol final : public protocol {
 
   std::string_view data_end() const override { return {}; }
 
-  void reply(const command& request, const answer& response, std::string& output) const override {
+  void reply(const command& request, const command_result& response,
+             std::string& output) const override {
     // A quiet retrieval gets no reply for a miss. Any other quiet command gets none for a success.
     const outcome omitted = request.retrieves() ? outcome::not_found : outcome::done;
     if (request.quiet && response.result == omitted) return;

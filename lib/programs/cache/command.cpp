@@ -78,7 +78,7 @@ command take_command(std::string_view& body) {
   return request;
 }
 
-std::string encode(const answer& response) {
+std::string encode(const command_result& response) {
   std::string bytes;
   bytes.reserve(2 + sizeof response.flags + sizeof response.cas_id +
                 (response.details ? sizeof *response.details : 0) + response.data.size());
@@ -97,8 +97,8 @@ std::string encode(const answer& response) {
   return bytes;
 }
 
-answer decode_answer(std::string_view bytes) {
-  answer response;
+command_result decode_result(std::string_view bytes) {
+  command_result response;
   bool has_details = false;
   response.result = take_big_endian<outcome>(bytes);
   if (response.result > outcome::last)

@@ -1,4 +1,4 @@
-// memcached's commands and their answers, whichever protocol the client speaks, and the form in
+// memcached's commands and their results, whichever protocol the client uses, and the form in
 // which they travel between members.
 #pragma once
 
@@ -62,7 +62,7 @@ enum class outcome : std::uint8_t {
 struct meta_options {
   bool sets_expiry = false;  ///< Flag T: `command::expiry` also applies to an existing entry.
   /// Flag I: a delete marks the entry as stale instead of erasing it. A set whose CAS id is too old
-  /// isn't refused, but stores its value marked as stale.
+  /// isn't rejected, but stores its value marked as stale.
   bool invalidates = false;
   /// Flag C of a delete: the entry's CAS id must be `command::cas_id`, even if that is 0.
   bool checks_cas_id = false;
@@ -72,7 +72,7 @@ struct meta_options {
   bool drops_value = false;  ///< Flag x: a delete keeps the entry, with an empty value.
   /// Flag u: the retrieval doesn't count as a use of the entry.
   bool keeps_lru_position = false;
-  bool wants_value = false;         ///< Flag v: the answer has the value, and not only its size.
+  bool wants_value = false;         ///< Flag v: the result has the value, and not only its size.
   std::int64_t created_expiry = 0;  ///< Flag N: the expiry of an entry that the command creates.
   /// Flag R: if the entry expires sooner than this, the client is told to reload the value from its
   /// database. 0 means that the flag wasn't given.
@@ -80,14 +80,14 @@ struct meta_options {
 
   // The remaining fields concern only the client's connection, and aren't sent to the key's owner.
   bool has_encoded_key = false;  ///< The client has sent the key in base64.
-  /// The client's flags that ask for something in the reply, separated by spaces.
+  /// The client's flags that request a field in the reply, separated by spaces.
   std::string reply_flags{};
 };
 
 /// One parsed command of a memcached client.
 struct command {
   verb name = verb::noop;
-  std::string key{};  ///< For `stats`, the group of statistics that the client asks for.
+  std::string key{};  ///< For `stats`, the group of statistics that the client requests.
   /// memcached's client flags: an opaque number that is stored with the value.
   std::uint32_t flags = 0;
   /// In memcached's format: 0 means never, a number up to 30 days means seconds from now, and a
@@ -108,8 +108,8 @@ struct command {
   /// The size of the value that follows the command on the connection. In the text protocol it
   /// includes the final CRLF.
   std::uint64_t data_size = 0;
-  /// If this isn't `done`, the command is refused with that error.
-  outcome refusal = outcome::done;
+  /// If this isn't `done`, the command is rejected with that error.
+  outcome rejection = outcome::done;
   /// The client wants no reply for the expected outcome, as with memcached's "noreply".
   bool quiet = false;
   bool shows_cas_id = false;  ///< Text protocol: the command is gets or gats.
@@ -131,7 +131,7 @@ struct recache_marks {
   bool is_being_recached = false;  ///< A client has been told to reload the value.
 };
 
-/// The facts about an entry that only the meta commands can ask for.
+/// The facts about an entry that only the meta commands can request.
 struct entry_details {
   std::int64_t seconds_left = -1;  ///< The time to live, or -1 if the entry doesn't expire.
   std::uint32_t seconds_idle = 0;  ///< The time since the entry was last used.
@@ -143,7 +143,7 @@ struct entry_details {
 };
 
 /// The result of a command, before it is formatted as a reply in the client's protocol.
-struct answer {
+struct command_result {
   outcome result = outcome::done;
   std::uint32_t flags = 0;  ///< The opaque number that the client has stored with the value.
   std::uint64_t cas_id = 0;
@@ -161,9 +161,9 @@ std::string encode(const command& request);
 /// command. All expiries of the result are seconds from now.
 command take_command(std::string_view& body);
 
-std::string encode(const answer& response);
+std::string encode(const command_result& response);
 /// The `data` of the result points into `bytes`.
-answer decode_answer(std::string_view bytes);
+command_result decode_result(std::string_view bytes);
 
 /// Converts an expiry in memcached's format to seconds from now. Negative for a time in the past.
 std::int64_t seconds_until(std::int64_t expiry);

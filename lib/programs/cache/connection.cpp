@@ -47,14 +47,14 @@ bool concerns_all_keys(verb name) {
   return name == verb::flush || name == verb::stats;
 }
 
-/// The answer to a command that the cluster couldn't execute.
+/// The encoded result of a command that the cluster couldn't execute.
 std::string cluster_failure(const command& request, std::error_code error) {
   // A failed retrieval is reported as a miss. After an error, a client would consider this server
   // broken, although the fault lies with another member.
-  if (request.retrieves()) return encode(answer{outcome::not_found});
+  if (request.retrieves()) return encode(command_result{outcome::not_found});
   const std::string reason =
       error == lifering::errc::unreachable ? "a cache member is not responding" : error.message();
-  return encode(answer{.result = outcome::failed, .data = reason});
+  return encode(command_result{.result = outcome::failed, .data = reason});
 }
 
 }  // namespace
@@ -70,7 +70,7 @@ connection::connection(client_socket socket, server& owning_server, worker& owni
 
 connection::~connection() {
   worker_.connections.erase(this);
-  worker_.give_back(borrowed_);
+  worker_.release(borrowed_);
   --worker_.clients;
 }
 
@@ -170,17 +170,17 @@ void connection::start(operation& current) {
   request.value_budget = small_value_size;
   if (request.name == verb::quit) closing_ = true;
   if (request.data_size > max_value_size + protocol_->data_end().size() && request.stores()) {
-    request.refusal = outcome::too_large;
+    request.rejection = outcome::too_large;
   }
-  if (request.refusal != outcome::done) return refuse(current);
+  if (request.rejection != outcome::done) return reject(current);
   if (!request.has_key()) return run_keyless_command(current);
   if (request.retrieves()) try_reserve_value(current, usual_value_size_);
   reserve_and_execute(current, static_cast<std::size_t>(request.data_size));
 }
 
-void connection::refuse(operation& current) {
+void connection::reject(operation& current) {
   to_skip_ += current.request.data_size;
-  // As in memcached, a refused set erases the old value, which is now out of date.
+  // As in memcached, a rejected set erases the old value, which is now out of date.
   if (current.request.name == verb::set)
     return submit(current, encode(command{.name = verb::erase}));
   complete(current, {});
@@ -189,26 +189,26 @@ void connection::refuse(operation& current) {
 void connection::run_keyless_command(operation& current) {
   const command& request = current.request;
   if (request.name == verb::version)
-    return complete(current, encode(answer{.data = protocol_version}));
+    return complete(current, encode(command_result{.data = protocol_version}));
   if (request.name == verb::stats) {
     const auto stats = server_.stats(request.key);
     work_done_ += work_before_yield;
-    return complete(current,
-                    encode(stats ? answer{.data = *stats} : answer{outcome::unknown_command}));
+    return complete(current, encode(stats ? command_result{.data = *stats}
+                                          : command_result{outcome::unknown_command}));
   }
   if (request.name == verb::flush) {
     const auto delay = std::max<std::int64_t>(seconds_until(request.expiry), 0);
     server_.schedule_flush(std::chrono::seconds{delay});
     if (delay == 0) {
       auto done = [self = shared_from_this(), &current](const lifering::result<>& cleared) {
-        self->complete(
-            current, cleared ? encode(answer{}) : cluster_failure(current.request, cleared.error));
+        self->complete(current, cleared ? encode(command_result{})
+                                        : cluster_failure(current.request, cleared.error));
         self->resume();
       };
       return server_.node().clear({}, posted_to(socket_.get_executor(), std::move(done)));
     }
   }
-  complete(current, encode(answer{}));
+  complete(current, encode(command_result{}));
 }
 
 void connection::execute(operation& current) {
@@ -233,7 +233,7 @@ connection::step connection::receive_data() {
     current.bytes.resize(current.bytes.size() - end.size());
     submit(current, std::move(current.bytes));
   } else {
-    complete(current, encode(answer{outcome::bad_data}));
+    complete(current, encode(command_result{outcome::bad_data}));
   }
   return step::made_progress;
 }
@@ -269,11 +269,11 @@ void connection::send_reads() {
                              posted_to(socket_.get_executor(), std::move(done)));
 }
 
-// Records the encoded answer of an operation, and writes the replies that are now due to `output_`.
+// Records the encoded result of an operation, and writes the replies that are now due to `output_`.
 // That may destroy `current`.
 void connection::complete(operation& current, std::string bytes) {
   work_done_ += bytes.size() + operation_overhead;
-  const answer response = decode_answer(bytes);
+  const command_result response = decode_result(bytes);
   if (std::size_t size = 0;
       response.result == outcome::over_budget && parse_number(response.data, size)) {
     // The value was too large for the reserved memory, so reserve more and repeat the get. Rounding
@@ -287,14 +287,14 @@ void connection::complete(operation& current, std::string bytes) {
   if (current.request.retrieves() && response.result == outcome::done) {
     usual_value_size_ = std::max(std::bit_ceil(response.data.size()), usual_value_size_ / 2);
   }
-  const outcome refusal = current.request.refusal;
-  current.bytes = refusal == outcome::done ? std::move(bytes) : encode(answer{refusal});
+  const outcome rejection = current.request.rejection;
+  current.bytes = rejection == outcome::done ? std::move(bytes) : encode(command_result{rejection});
   current.state = stage::done;
 
   for (; !operations_.empty() && operations_.front().state == stage::done;
        operations_.pop_front()) {
     const operation& first = operations_.front();
-    const answer reply = decode_answer(first.bytes);
+    const command_result reply = decode_result(first.bytes);
     worker_.count(first.request.name, reply.result);
     const std::size_t size_before = output_.size();
     protocol_->reply(first.request, reply, output_);
@@ -360,9 +360,9 @@ void connection::wait_for_memory() {
                    borrowing_ = false;
                    if (!granted) {
                      if (first.request.stores()) receiving_since_ = time_point::max();
-                     first.request.refusal =
+                     first.request.rejection =
                          first.request.stores() ? outcome::no_memory : outcome::not_found;
-                     refuse(first);
+                     reject(first);
                      return proceed();
                    }
                    borrowing_deadline_ = time_point::max();
@@ -379,7 +379,7 @@ void connection::wait_for_memory() {
 void connection::release(std::size_t bytes) {
   reserved_ -= bytes;
   const std::size_t needed = reserved_ - std::min(reserved_, small_operation_size);
-  if (borrowed_ > needed) worker_.give_back(std::exchange(borrowed_, needed) - needed);
+  if (borrowed_ > needed) worker_.release(std::exchange(borrowed_, needed) - needed);
 }
 
 void connection::read() {

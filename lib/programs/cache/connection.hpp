@@ -1,10 +1,10 @@
 // One client's connection. Pipelined commands run concurrently unless they have the same key, and
-// are answered in order.
+// their replies are sent in order.
 //
-// A connection has memory of its own for one command with a small value, so such a command never
+// A connection has dedicated memory for one command with a small value, so such a command never
 // waits for other clients. Everything beyond that is borrowed from the worker before it is used.
 // Since the size of a value isn't known beforehand, a retrieval carries a budget. If the value is
-// larger, the key's owner answers with its size, and the retrieval is repeated with a larger
+// larger, the key's owner responds with its size, and the retrieval is repeated with a larger
 // budget.
 #pragma once
 
@@ -36,8 +36,8 @@ class connection : public std::enable_shared_from_this<connection> {
   connection(client_socket socket, server& owning_server, worker& owning_worker);
   ~connection();
 
-  /// Parses, starts and answers as many commands as possible, and then waits asynchronously for the
-  /// socket or for memory.
+  /// Parses, starts and replies to as many commands as possible, and then waits asynchronously for
+  /// the socket or for memory.
   void proceed();
   /// Accepts no further command, and stops waiting for the client to read or send.
   void shut_down();
@@ -48,7 +48,7 @@ class connection : public std::enable_shared_from_this<connection> {
 
  private:
   /// The progress of a command: it waits for memory, receives its value from the client, is being
-  /// executed, or has its answer.
+  /// executed, or has its result.
   enum class stage : std::uint8_t { needs_memory, receiving, running, done };
   /// Why next_command() has returned. `must_yield` means that other connections get the thread now.
   enum class step : std::uint8_t { made_progress, needs_input, blocked, must_yield };
@@ -58,7 +58,7 @@ class connection : public std::enable_shared_from_this<connection> {
     command request;
     stage state = stage::running;
     std::size_t reserved = 0;  ///< This operation's part of the connection's `reserved_` bytes.
-    /// The encoded command while its value is received, and later the encoded answer.
+    /// The encoded command while its value is received, and later the encoded result.
     std::string bytes{};
   };
 
@@ -70,21 +70,21 @@ class connection : public std::enable_shared_from_this<connection> {
   bool may_start(const command& request) const;
   /// The key's index in `keys_in_use_`.
   std::size_t key_bit(const std::string& key) const;
-  /// Checks a newly parsed command, and then refuses or executes it.
+  /// Checks a newly parsed command, and then rejects or executes it.
   void start(operation& current);
-  /// Answers the command with its `refusal` error, and discards any value that follows it.
-  void refuse(operation& current);
+  /// Completes the command with its `rejection` error, and discards any value that follows it.
+  void reject(operation& current);
   void run_keyless_command(operation& current);
   /// Submits a command that has its memory. A storage command first has to receive its value.
   void execute(operation& current);
-  /// Sends the encoded command to its key's owner. A get is answered locally, or else queued.
+  /// Sends the encoded command to its key's owner. A get is served locally, or else queued.
   void submit(operation& current, std::string body);
   /// Submits the gets in `unsent_reads_` to the cache node.
   void send_reads();
 
-  // Turning answers into replies.
+  // Turning results into replies.
   void complete(operation& current, std::string bytes);
-  /// Completes the operation with the cache node's response, or with an answer for its error.
+  /// Completes the operation with the cache node's response, or with a result for its error.
   void take_response(operation& current, lifering::result<std::string>&& encoded);
   /// Continues after a response from the cache node, unless the oldest command is still running.
   void resume();
@@ -111,18 +111,18 @@ class connection : public std::enable_shared_from_this<connection> {
 
   std::array<char, max_command_size> buffer_;  ///< Receives the bytes from the socket.
   std::string_view input_;                     ///< The part of `buffer_` that is not yet consumed.
-  /// The bytes of a refused command's value that are yet to be discarded.
+  /// The bytes of a rejected command's value that are yet to be discarded.
   std::uint64_t to_skip_ = 0;
   /// The bytes of the newest operation's value that are yet to be received.
   std::size_t to_receive_ = 0;
   std::optional<command> parsed_;  ///< A command that has been parsed, but can't start yet.
-  /// The commands in progress, in the order in which they must be answered. The first one is never
-  /// `done`, since it is removed as soon as it is.
+  /// The commands in progress, in the order in which their replies must be sent. The first one is
+  /// never `done`, since it is removed as soon as it is.
   std::deque<operation> operations_;
   /// A filter with one bit for the hash of each operation's key. If a new command's bit is clear,
   /// no search of `operations_` for the same key is needed.
   std::bitset<2048> keys_in_use_;
-  /// The gets that other members must answer, as pairs of key and encoded command. send_reads()
+  /// The gets that other members must serve, as pairs of key and encoded command. send_reads()
   /// sends them together. The second vector has the operation of each get.
   std::vector<std::pair<std::string, std::string>> unsent_reads_;
   std::vector<operation*> unsent_read_operations_;
@@ -137,8 +137,8 @@ class connection : public std::enable_shared_from_this<connection> {
   /// The work done since the connection last yielded the thread, measured roughly in bytes of
   /// replies.
   std::size_t work_done_ = 0;
-  /// The time at which we stop waiting for memory, and refuse the command. It isn't renewed after a
-  /// refusal, so that many pipelined commands don't each wait for the full time.
+  /// The time at which we stop waiting for memory, and reject the command. It isn't renewed after a
+  /// rejection, so that many pipelined commands don't each wait for the full time.
   time_point borrowing_deadline_ = time_point::max();
   /// Since when we have been waiting for the client to send a value (`receiving_since_`), or to
   /// read its replies (`writing_since_`). Each is max() while we aren't waiting for that.

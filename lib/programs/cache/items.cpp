@@ -23,8 +23,8 @@ time_point deadline_after_change(const command& request, time_point old_expiry) 
   return request.meta && request.meta->sets_expiry ? deadline_of(request.expiry) : old_expiry;
 }
 
-/// The facts about an entry that a meta command can ask for.
-entry_details details_of(const answer& item, time_point expires) {
+/// The facts about an entry that a meta command can request.
+entry_details details_of(const command_result& item, time_point expires) {
   entry_details details{.size = static_cast<std::uint32_t>(item.data.size())};
   if (expires != item_store::never) {
     const auto time_left =
@@ -34,9 +34,9 @@ entry_details details_of(const answer& item, time_point expires) {
   return details;
 }
 
-/// The encoded answer to a command that has failed with `result`.
+/// The encoded result of a command that has failed with `result`.
 std::string failure(outcome result, std::string_view detail = {}) {
-  return encode(answer{.result = result, .data = detail});
+  return encode(command_result{.result = result, .data = detail});
 }
 
 std::size_t resident_bytes() {
@@ -58,7 +58,7 @@ std::string item_store::read(shard_id shard, std::string_view key, std::string_v
   if (request.meta) return meta_get(shard, key, request, false);
   const auto found = find(shard, key);
   if (!found) return failure(outcome::not_found);
-  const std::size_t size = decode_answer(found->value).data.size();
+  const std::size_t size = decode_result(found->value).data.size();
   if (size > request.value_budget) return failure(outcome::over_budget, std::to_string(size));
   return std::string(found->value);
 }
@@ -70,7 +70,7 @@ std::string item_store::write(shard_id shard, std::string_view key, std::string_
   if (request.name == verb::gat) {
     if (request.meta) return meta_get(shard, key, request, true);
     std::string encoded = read(shard, key, body);
-    if (decode_answer(encoded).result == outcome::done) {
+    if (decode_result(encoded).result == outcome::done) {
       put(shard, key, encoded, deadline_of(request.expiry));
     }
     return encoded;
@@ -87,13 +87,13 @@ void item_store::restore(shard_id shard, std::string_view key,
 
 // Executes the meta command `mg`. Of all clients that find an entry missing, stale or about to
 // expire, only the first is told to reload its value. Marking the entry for that is a write. If
-// `may_write` is false, we answer `needs_write`, and the connection repeats the get as a write.
+// `may_write` is false, we return `needs_write`, and the connection repeats the get as a write.
 std::string item_store::meta_get(shard_id shard, std::string_view key, const command& request,
                                  bool may_write) {
   const meta_options& meta = *request.meta;
   const auto found = peek(shard, key);  // Unlike find(), this doesn't mark the entry as used.
   if (!found && !request.creates) return failure(outcome::not_found);
-  answer item = found ? decode_answer(found->value) : answer{};
+  command_result item = found ? decode_result(found->value) : command_result{};
   if (meta.wants_value && item.data.size() > request.value_budget)
     return failure(outcome::over_budget, std::to_string(item.data.size()));
 
@@ -112,11 +112,11 @@ std::string item_store::meta_get(shard_id shard, std::string_view key, const com
     item.cas_id = ++last_cas_id_;
     limit_fragmentation(key.size());
   }
-  std::string encoded = encode(answer{.flags = item.flags,
-                                      .cas_id = item.cas_id,
-                                      .marks = item.marks,
-                                      .details = details,
-                                      .data = meta.wants_value ? item.data : ""});
+  std::string encoded = encode(command_result{.flags = item.flags,
+                                              .cas_id = item.cas_id,
+                                              .marks = item.marks,
+                                              .details = details,
+                                              .data = meta.wants_value ? item.data : ""});
   if (details.must_recache || meta.sets_expiry) {
     item.marks.is_being_recached = item.marks.is_being_recached || details.must_recache;
     put(shard, key, encode(item), expires);
@@ -128,7 +128,7 @@ std::string item_store::meta_get(shard_id shard, std::string_view key, const com
 }
 
 std::string item_store::invalidate(shard_id shard, const command& request, entry old) {
-  answer item = request.meta->drops_value ? answer{} : decode_answer(old.value);
+  command_result item = request.meta->drops_value ? command_result{} : decode_result(old.value);
   item.marks = {.is_stale = request.meta->invalidates};
   // Copy the value, since put_item() may evict the old entry to which it points.
   const std::string value(item.data);
@@ -150,14 +150,14 @@ std::string item_store::create(shard_id shard, const command& request, std::stri
   const std::string encoded =
       put_item(shard, request, {.data = std::to_string(request.initial)},
                deadline_of(uses_created_expiry ? request.meta->created_expiry : request.expiry));
-  answer created = decode_answer(encoded);
+  command_result created = decode_result(encoded);
   if (created.details) created.details->must_recache = true;
   return encode(created);
 }
 
 std::string item_store::change(shard_id shard, const command& request, std::string_view data,
                                entry old) {
-  answer item = decode_answer(old.value);
+  command_result item = decode_result(old.value);
   const bool checks_cas_id = request.name == verb::cas || request.cas_id != 0 ||
                              (request.meta && request.meta->checks_cas_id);
   if (request.name == verb::cas && request.meta && request.meta->invalidates &&
@@ -178,10 +178,10 @@ std::string item_store::change(shard_id shard, const command& request, std::stri
       if (request.meta && (request.meta->invalidates || request.meta->drops_value))
         return invalidate(shard, request, old);
       erase(shard, request.key);
-      return encode(answer{});
+      return encode(command_result{});
     case verb::touch:
       put(shard, request.key, std::string(old.value), deadline_of(request.expiry));
-      return encode(answer{.flags = item.flags, .cas_id = item.cas_id});
+      return encode(command_result{.flags = item.flags, .cas_id = item.cas_id});
     case verb::append:
     case verb::prepend:
       if (item.data.size() + data.size() > max_value_size) return failure(outcome::not_stored);
@@ -203,7 +203,7 @@ std::string item_store::change(shard_id shard, const command& request, std::stri
   }
 }
 
-std::string item_store::put_item(shard_id shard, const command& request, answer item,
+std::string item_store::put_item(shard_id shard, const command& request, command_result item,
                                  clock::time_point expires) {
   limit_fragmentation(request.key.size() + item.data.size());
   item.cas_id = ++last_cas_id_;

@@ -8,7 +8,7 @@
 namespace memcache {
 
 /// The store of the cache node. read() and write() take an encoded `command`, and return an encoded
-/// `answer`. Each entry is stored as the encoded answer to a get, so a get only copies it.
+/// `command_result`. Each entry is stored as the encoded result of a get, so a get only copies it.
 class item_store final : public lifering::cache_detail::memory_store {
  public:
   using shard_id = lifering::cache_detail::shard_id;
@@ -29,8 +29,8 @@ class item_store final : public lifering::cache_detail::memory_store {
   std::string create(shard_id shard, const command& request, std::string_view data);
   /// Executes a write command for a key that has the entry `old`.
   std::string change(shard_id shard, const command& request, std::string_view data, entry old);
-  /// Stores the item with a new CAS id, and returns the encoded answer.
-  std::string put_item(shard_id shard, const command& request, answer item,
+  /// Stores the item with a new CAS id, and returns the encoded result.
+  std::string put_item(shard_id shard, const command& request, command_result item,
                        clock::time_point expires);
   /// Called before a value is stored. Lowers the store's limit while fragmentation bloats the
   /// process.

@@ -20,7 +20,7 @@ using namespace std::chrono_literals;
 
 constexpr auto join_timeout = 3s;
 /// How long a leaving member may take to move its entries to the other members.
-constexpr auto hand_over_timeout = 60s;
+constexpr auto handoff_timeout = 60s;
 
 /// Blocks the signals that we handle, and returns them. Threads that start later inherit the mask.
 sigset_t block_signals() {
@@ -52,8 +52,8 @@ bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
 void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
   const auto joined = cluster.join(member.seeds, join_timeout);
-  // If no seed answers, we may be the first member, so we go on alone. Any other error, such as a
-  // seed that refuses us, points to a wrong configuration and ends the program.
+  // If no seed responds, we may be the first member, so we continue alone. Any other error, such as
+  // a seed that rejects us, points to a wrong configuration and ends the program.
   if (joined.error != lifering::errc::no_seed_responded) joined.or_throw();
 }
 
@@ -71,7 +71,7 @@ void publish_clients_address(lifering::cluster& cluster, const memcache::argumen
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
   // A placeholder component that makes the member report "not ready" until clients can connect.
-  lifering::part client_port_readiness;
+  lifering::component client_port_readiness;
   lifering::cluster cluster(given.member.options);
   lifering::extension(cluster).attach(client_port_readiness, "clients");
   lifering::extension(cluster).report(client_port_readiness,
@@ -79,7 +79,7 @@ int run(const memcache::arguments& given) {
   cluster.start();
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.node.memory);
-  lifering::cache_detail::node_shell node(cluster, items, given.node);
+  lifering::cache_detail::node_driver node(cluster, items, given.node);
   memcache::server clients(given.clients, given.threads, cluster, node);
   join(cluster, given.member);
   // With --bootstrap-expect or --no-serve-alone, the member stays in the phase `joining` until it
@@ -99,14 +99,14 @@ int run(const memcache::arguments& given) {
     ready = true;
   }
   programs::notify_service_manager("STOPPING=1");
-  programs::exit_at_the_latest_in(hand_over_timeout + 10s);
-  const auto handed_over = clients.leave(hand_over_timeout);
-  if (!handed_over)
+  programs::force_exit_after(handoff_timeout + 10s);
+  const auto handed_off = clients.leave(handoff_timeout);
+  if (!handed_off)
     programs::write_line(STDERR_FILENO,
                          "lifering-cache: failed to hand off all entries before shutdown");
   // An error is harmless here: peers that miss the leave notice that the gossip port is closed.
   static_cast<void>(cluster.leave(2s));
-  return handed_over ? programs::exit_ok : programs::exit_failed;
+  return handed_off ? programs::exit_ok : programs::exit_failed;
 }
 
 int exit_code_for(const std::error_code& error) {

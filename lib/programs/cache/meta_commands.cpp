@@ -22,7 +22,7 @@ struct meta_syntax {
 
 /// The flags that all meta commands allow. P and L are hints for proxies, which a server ignores.
 constexpr std::string_view common_flags = "bkqOPL";
-/// The flags that ask for something in the reply.
+/// The flags that request a field in the reply.
 constexpr std::string_view reply_flags = "cfhklstO";
 constexpr auto meta_syntaxes = std::to_array<meta_syntax>({{"mg", verb::get, "cfhlstuvNRT"},
                                                            {"ms", verb::set, "cCFIMT"},
@@ -155,7 +155,7 @@ std::string_view status_code(const command& request, outcome result) {
 /// The text that follows a flag's letter in the reply. Returns nothing if the reply omits that
 /// flag.
 std::optional<std::string> reply_flag_value(std::string_view flag, const command& request,
-                                            const answer& response) {
+                                            const command_result& response) {
   if (flag[0] == 'O') return std::string(flag.substr(1));
   if (flag[0] == 'k')
     return request.meta->has_encoded_key ? to_base64(request.key) + " b" : request.key;
@@ -188,16 +188,17 @@ std::optional<command> parse_meta_command(std::string_view name, std::string_vie
   if (request.stores()) {
     std::uint32_t size = 0;
     if (!parse_number(take_word(rest), size))
-      return command{.name = verb::quit, .refusal = outcome::bad_format};
+      return command{.name = verb::quit, .rejection = outcome::bad_format};
     request.data_size = std::uint64_t{size} + 2;
   }
   const bool has_key = !request.key.empty() && request.key.size() <= max_key_size;
   const outcome result = has_key ? read_flags(rest, syntax->flags, request) : outcome::bad_format;
-  if (result != outcome::done) return command{.data_size = request.data_size, .refusal = result};
+  if (result != outcome::done) return command{.data_size = request.data_size, .rejection = result};
   return request;
 }
 
-bool append_meta_reply(const command& request, const answer& response, std::string& output) {
+bool append_meta_reply(const command& request, const command_result& response,
+                       std::string& output) {
   const std::string_view code = status_code(request, response.result);
   if (code.empty()) return false;
   // A command with the flag q (quiet) gets no reply for its expected outcome: a miss for a
@@ -220,7 +221,7 @@ bool append_meta_reply(const command& request, const answer& response, std::stri
     if (response.details->must_recache) output.append(" W");
   }
   if (code == "VA") {
-    // Reserve the room at once. Otherwise appending the final CRLF could double the capacity of a
+    // Reserve the room up front. Otherwise appending the final CRLF could double the capacity of a
     // large string.
     output.reserve(output.size() + response.data.size() + 16);
     output.append("\r\n").append(response.data);

@@ -1,4 +1,4 @@
-// memcached's two protocols. The first byte of a connection says which one the client speaks.
+// memcached's two protocols. The first byte of a connection identifies which one the client uses.
 #pragma once
 
 #include <memory>
@@ -27,7 +27,8 @@ class protocol {
   virtual std::string_view data_end() const = 0;
 
   /// Appends the reply to `output`, unless the command is to have none.
-  virtual void reply(const command& request, const answer& response, std::string& output) const = 0;
+  virtual void reply(const command& request, const command_result& response,
+                     std::string& output) const = 0;
 };
 
 inline constexpr char binary_request_magic = '\x80';
@@ -43,7 +44,7 @@ std::unique_ptr<protocol> make_binary_protocol();
 std::optional<command> parse_meta_command(std::string_view name, std::string_view rest);
 
 /// Appends the reply to a meta command, unless the command is to have none. Returns false, and
-/// appends nothing, if the answer is an error.
-bool append_meta_reply(const command& request, const answer& response, std::string& output);
+/// appends nothing, if the response is an error.
+bool append_meta_reply(const command& request, const command_result& response, std::string& output);
 
 }  // namespace memcache

@@ -18,8 +18,8 @@ namespace {
 /// The limits for the number of clients and for their buffers are fractions of --memory. If
 /// --memory is less than this, they are fractions of this value instead.
 constexpr std::size_t memory_floor = 16 * worker::min_memory;
-/// The cache node's thread serves at most this many clients, so that it answers other members in
-/// time however busy those clients are.
+/// The cache node's thread serves at most this many clients, so that it responds to other members
+/// in time however busy those clients are.
 constexpr std::size_t max_node_thread_clients = 128;
 
 /// Raises the process's limit of descriptors, and returns how many of them clients may use. The
@@ -36,7 +36,7 @@ void add_stat(std::string& text, std::string_view name, auto value) {
 }  // namespace
 
 server::server(const lifering::endpoint& address, unsigned threads,
-               const lifering::cluster& cluster, lifering::cache_detail::node_shell& node)
+               const lifering::cluster& cluster, lifering::cache_detail::node_driver& node)
     : node_(node),
       memory_(node.settings().memory),
       port_(address.port),

@@ -24,27 +24,28 @@ namespace memcache {
 /// version has the meta commands. Some clients accept nothing but three numbers here.
 inline constexpr std::string_view protocol_version = "1.6.18";
 
-class server : lifering::part {
+class server : lifering::component {
  public:
-  /// Binds the port, but refuses clients until start(). Throws if the port can't be bound.
+  /// Binds the port, but doesn't listen for clients until start(). Throws if the port can't be
+  /// bound.
   ///
   /// The cache node's `memory` is the limit for entries. The limits for clients are derived from
   /// it: their connections may take a quarter as much, and values in transit an eighth. The number
   /// of threads is reduced if that eighth doesn't give each of them `worker::min_memory`.
   server(const lifering::endpoint& address, unsigned threads, const lifering::cluster& cluster,
-         lifering::cache_detail::node_shell& node);
+         lifering::cache_detail::node_driver& node);
   /// Stops the cache node, unless leave() has done so.
   ~server();
 
   /// Begins to accept clients.
   void start();
-  /// Answers the commands that are under way, closes all connections, and calls
-  /// node_shell::leave().
+  /// Completes the commands that are in progress, closes all connections, and calls
+  /// node_driver::leave().
   lifering::result<> leave(std::chrono::milliseconds timeout);
 
   // Connections call the next three functions, from any thread.
-  lifering::cache_detail::node_shell& node() const { return node_; }
-  /// The answer to memcached's `stats GROUP`, as lines of the form "NAME NUMBER". Returns nothing
+  lifering::cache_detail::node_driver& node() const { return node_; }
+  /// The response to memcached's `stats GROUP`, as lines of the form "NAME NUMBER". Returns nothing
   /// for an unknown group.
   std::optional<std::string> stats(std::string_view group) const;
   /// Schedules memcached's flush_all, which erases all entries after the delay. It replaces any
@@ -60,20 +61,21 @@ class server : lifering::part {
 
   void accept();
   std::size_t client_count() const;
-  /// How many commands of these kinds all workers have answered with `result`, or with any outcome.
+  /// How many commands of these kinds all workers have completed with `result`, or with any
+  /// outcome.
   std::uint64_t count_commands(std::initializer_list<verb> verbs,
                                std::optional<outcome> result = {}) const;
-  /// The answer to memcached's `stats` command without an argument.
+  /// The response to memcached's `stats` command without an argument.
   std::string general_stats() const;
   void add_metrics(std::vector<lifering::metric>& all) override;
 
-  lifering::cache_detail::node_shell& node_;
+  lifering::cache_detail::node_driver& node_;
   const std::size_t memory_;  ///< The limit for the cache's entries, in bytes.
   const std::uint16_t port_;
   const std::size_t max_clients_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
   std::atomic<std::uint64_t> accepted_clients_ = 0;
-  /// How many clients were turned away because of `max_clients_`.
+  /// How many clients were rejected because of `max_clients_`.
   std::atomic<std::uint64_t> rejected_clients_ = 0;
   const std::size_t thread_count_;  ///< The threads that serve clients, including the cache node's.
   std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.

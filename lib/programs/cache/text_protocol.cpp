@@ -19,12 +19,13 @@ constexpr auto verbs_by_word = std::to_array<std::pair<std::string_view, verb>>(
 // clang-format on
 
 /// Removes the next word from `rest`, and returns it as a number. If it is not a number, the
-/// command `parsed` is marked as refused.
+/// command `parsed` is marked as rejected.
 template <class Number>
 Number take_argument(std::string_view& rest, command& parsed, outcome error = outcome::bad_format) {
   const std::string_view word = take_word(rest);
   Number value = 0;
-  if (!parse_number(word, value)) parsed.refusal = word.empty() ? outcome::unknown_command : error;
+  if (!parse_number(word, value))
+    parsed.rejection = word.empty() ? outcome::unknown_command : error;
   return value;
 }
 
@@ -57,9 +58,9 @@ void parse_arguments(std::string_view rest, command& parsed) {
     // memcached ignores the arguments of `version`, and the obsolete hold time in "delete KEY 0".
     rest = {};
   }
-  if (parsed.key.size() > max_key_size) parsed.refusal = outcome::bad_format;
+  if (parsed.key.size() > max_key_size) parsed.rejection = outcome::bad_format;
   if (!take_word(rest).empty() || (parsed.has_key() && parsed.key.empty())) {
-    parsed.refusal = outcome::unknown_command;
+    parsed.rejection = outcome::unknown_command;
   }
 }
 
@@ -143,7 +144,7 @@ class text_protocol final : public protocol {
     }
     if (known == verbs_by_word.end()) {
       if (is_web_request(word, rest)) return command{.name = verb::quit};
-      request.refusal = outcome::unknown_command;
+      request.rejection = outcome::unknown_command;
     } else if (request.name = known->second; !request.retrieves()) {
       parse_arguments(rest, request);
     } else {
@@ -151,23 +152,24 @@ class text_protocol final : public protocol {
       if (request.name == verb::gat) {
         request.expiry = take_argument<std::int32_t>(rest, request, outcome::bad_expiry);
       }
-      if (rest.empty()) request.refusal = outcome::unknown_command;
-      if (request.refusal == outcome::done) {
+      if (rest.empty()) request.rejection = outcome::unknown_command;
+      if (request.rejection == outcome::done) {
         input.remove_prefix(static_cast<std::size_t>(rest.data() - input.data()));
         retrieval_ = request;
         return next_key(input);
       }
     }
-    if (!is_whole_line) return command{.name = verb::quit, .refusal = outcome::line_too_long};
+    if (!is_whole_line) return command{.name = verb::quit, .rejection = outcome::line_too_long};
     input.remove_prefix(line_end + 1);
-    if (request.refusal == outcome::done) return request;
+    if (request.rejection == outcome::done) return request;
     return command{
-        .data_size = request.data_size, .refusal = request.refusal, .quiet = request.quiet};
+        .data_size = request.data_size, .rejection = request.rejection, .quiet = request.quiet};
   }
 
   std::string_view data_end() const override { return "\r\n"; }
 
-  void reply(const command& request, const answer& response, std::string& output) const override {
+  void reply(const command& request, const command_result& response,
+             std::string& output) const override {
     if (request.meta && append_meta_reply(request, response, output)) return;
     // A classic command with "noreply" gets no reply, not even an error. A quiet meta command does
     // get its errors, which have the same text as those of classic commands.
@@ -182,8 +184,8 @@ class text_protocol final : public protocol {
           .append(std::to_string(response.flags));
       output.append(" ").append(std::to_string(response.data.size()));
       if (request.shows_cas_id) output.append(" ").append(std::to_string(response.cas_id));
-      // Reserve the room at once. Otherwise appending the final CRLF could double the capacity of a
-      // large string.
+      // Reserve the room up front. Otherwise appending the final CRLF could double the capacity of
+      // a large string.
       output.reserve(output.size() + response.data.size() + 16);
       output.append("\r\n").append(response.data);
     } else if (request.is_arithmetic()) {
@@ -202,19 +204,19 @@ class text_protocol final : public protocol {
 
  private:
   std::optional<command> next_key(std::string_view& input) {
-    if (retrieval_->refusal != outcome::done) {  // The rest of the line is ignored.
+    if (retrieval_->rejection != outcome::done) {  // The rest of the line is ignored.
       input.remove_prefix(std::min(input.find('\n'), input.size()));
     }
     input.remove_prefix(std::min(input.find_first_not_of(" \r"), input.size()));
     if (input.starts_with('\n')) {
       input.remove_prefix(1);
-      return command{.name = verb::noop, .refusal = std::exchange(retrieval_, {})->refusal};
+      return command{.name = verb::noop, .rejection = std::exchange(retrieval_, {})->rejection};
     }
     const auto key_end =
         std::ranges::find_if(input, [](char c) { return c == ' ' || c == '\r' || c == '\n'; });
     const std::string_view key(input.begin(), key_end);
     if (key.size() > max_key_size) {
-      retrieval_->refusal = outcome::bad_format;
+      retrieval_->rejection = outcome::bad_format;
       return next_key(input);
     }
     if (key_end == input.end()) return std::nullopt;

@@ -30,11 +30,11 @@ bool worker::try_borrow(std::size_t bytes) {
 void worker::borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
                     std::function<void(bool)> done) {
   waiters_.push_back({bytes, deadline, std::move(done)});
-  give_back(0);  // Grants the memory at once if there is enough.
+  release(0);  // Grants the memory immediately if there is enough.
   check_waiters();
 }
 
-void worker::give_back(std::size_t bytes) {
+void worker::release(std::size_t bytes) {
   lent_ -= bytes;
   waiters_.remove_if([this](waiter& each) {
     if (lent_ + each.bytes > memory_) return false;

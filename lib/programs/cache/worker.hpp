@@ -35,7 +35,7 @@ auto posted_to(executor target, auto handler) {
 /// Lends a fixed amount of memory to the connections of one thread, in two ways:
 /// - try_borrow() never waits, and succeeds only while half of the memory stays free.
 /// - borrow() waits, and may use all of the memory. A connection calls it only for its oldest
-///   command, which can then finish and give the memory back.
+///   command, which can then finish and release the memory.
 ///
 /// So connections that wait hold at most half of the memory, and can't deadlock. When memory is
 /// short, the worker disconnects clients that block memory without reading or sending.
@@ -53,8 +53,8 @@ class alignas(64) worker {
   void borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
               std::function<void(bool)> done);
   /// Returns borrowed memory, and lends it to the connections that are waiting for it.
-  void give_back(std::size_t bytes);
-  /// Counts an answered command for the statistics.
+  void release(std::size_t bytes);
+  /// Counts a completed command for the statistics.
   void count(verb name, outcome result);
 
   /// How many commands of a kind have ended with `result`, or with any outcome. Any thread may call
@@ -76,7 +76,7 @@ class alignas(64) worker {
 
   /// Schedules a check that disconnects the clients which tie up memory without making progress.
   void schedule_stall_check();
-  /// Refuses the waiters whose deadline has passed, and schedules a stall check if others remain.
+  /// Rejects the waiters whose deadline has passed, and schedules a stall check if others remain.
   void check_waiters();
 
   const std::size_t memory_;  ///< The bytes that this worker can lend in total.
@@ -88,7 +88,7 @@ class alignas(64) worker {
 
   static constexpr auto verb_count = static_cast<std::size_t>(verb::quit) + 1;
   static constexpr auto outcome_count = static_cast<std::size_t>(outcome::last) + 1;
-  /// The number of answered commands, by kind and by outcome.
+  /// The number of completed commands, by kind and by outcome.
   std::array<std::array<std::atomic<std::uint64_t>, outcome_count>, verb_count> counts_{};
 };
 

@@ -12,9 +12,9 @@ json post_with_timeout(const invocation& call, const std::string& path, client::
   return call.member.post(path, query);
 }
 
-/// Says why the named member has not yet finished draining or returning to serving, or returns an
-/// empty string if it has. Other faults of the cluster are ignored, since members are often drained
-/// because of a fault.
+/// Explains why the named member has not yet finished draining or returning to serving, or returns
+/// an empty string if it has. Other faults of the cluster are ignored, since members are often
+/// drained because of a fault.
 std::string reason_to_wait(const invocation& call, const std::string& name,
                            const std::string& phase) {
   const json status = call.member.get("/status");
@@ -33,16 +33,16 @@ std::string reason_to_wait(const invocation& call, const std::string& name,
 int change_phase_of_named(const invocation& call, const std::string& phase) {
   const auto& name = call.words[0];
   const auto deadline = std::chrono::steady_clock::now() + call.timeout;
-  const auto answer = call.member.post("/phase", {{"name", name}, {"phase", phase}});
+  const auto response = call.member.post("/phase", {{"name", name}, {"phase", phase}});
   if (!call.switches.contains("--wait"))
     return print(
-        call, answer,
+        call, response,
         (phase == "draining" ? "Sent the drain request to " : "Sent the uncordon request to ") +
             name + '.');
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     const auto reason = reason_to_wait(call, name, phase);
     if (reason.empty())
-      return print(call, answer,
+      return print(call, response,
                    name + " is " + phase + ". All members have updated their hash ring.");
     if (std::chrono::steady_clock::now() >= deadline)
       throw failure(exit_try_again,
@@ -55,17 +55,17 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
 int change_phase(const invocation& call, const std::string& path, const std::string& phase) {
   if (!call.words.empty()) return change_phase_of_named(call, phase);
   const bool wait = call.switches.contains("--wait");
-  const auto answer = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
+  const auto response = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
   const char* ending = wait ? ". All members have updated their hash ring." : ".";
-  return print(call, answer,
-               answer.value("name", "") + " is " + answer.value("phase", "") + ending);
+  return print(call, response,
+               response.value("name", "") + " is " + response.value("phase", "") + ending);
 }
 
-int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
-  const std::string owner = answer.at("owner").is_null()
+int print_new_owner(const invocation& call, const json& response, const std::string& change) {
+  const std::string owner = response.at("owner").is_null()
                                 ? "The key currently has no owner."
-                                : "The key is now owned by " + answer.value("owner", "") + '.';
-  return print(call, answer, call.words[0] + change + ". " + owner);
+                                : "The key is now owned by " + response.value("owner", "") + '.';
+  return print(call, response, call.words[0] + change + ". " + owner);
 }
 
 }  // namespace
@@ -75,7 +75,7 @@ int run_drain(const invocation& call) {
   return change_phase(call, "/drain", "draining");
 }
 
-/// `lifering uncordon`: lets a drained member take its keys back.
+/// `lifering uncordon`: lets a drained member acquire its keys again.
 int run_uncordon(const invocation& call) {
   return change_phase(call, "/uncordon", "serving");
 }
@@ -83,32 +83,32 @@ int run_uncordon(const invocation& call) {
 /// `lifering pin`: gives a key to a chosen member, overriding the hash ring.
 int run_pin(const invocation& call) {
   const auto& name = call.words[1];
-  const auto answer = post_with_timeout(
+  const auto response = post_with_timeout(
       call, "/pin", {{"key", call.words[0]}, {"member", name}, {"ring", call.ring}});
-  print_new_owner(call, answer, " is pinned to " + name);
+  print_new_owner(call, response, " is pinned to " + name);
   if (call.as_json) return 0;
-  if (answer.at("owner") != name)
-    print(call, answer,
+  if (response.at("owner") != name)
+    print(call, response,
           "The pin is in effect only when " + name + " is serving and has a nonzero weight.");
-  return print(call, answer,
+  return print(call, response,
                "The pin survives a restart of " + name + " only if that member uses --pins-file.");
 }
 
 /// `lifering unpin`: lets the hash ring choose a pinned key's owner again.
 int run_unpin(const invocation& call) {
-  const auto answer =
+  const auto response =
       post_with_timeout(call, "/unpin", {{"key", call.words[0]}, {"ring", call.ring}});
   return print_new_owner(
-      call, answer,
-      answer.value("was_pinned", true) ? " is no longer pinned" : " was not pinned on this ring");
+      call, response,
+      response.value("was_pinned", true) ? " is no longer pinned" : " was not pinned on this ring");
 }
 
 /// `lifering dedicate`: lets a member take only the keys that are pinned to it.
 int run_dedicate(const invocation& call) {
   const bool off = call.switches.contains("--off");
-  const auto answer =
+  const auto response =
       post_with_timeout(call, "/dedicate", {{"member", call.words[0]}, {"off", off ? "1" : "0"}});
-  return print(call, answer,
+  return print(call, response,
                call.words[0] + (off ? " now owns its normal share of keys."
                                     : " now owns only the keys that are pinned to it."));
 }
@@ -119,18 +119,18 @@ int run_balancer(const invocation& call) {
   if (action != "pause" && action != "resume")
     throw failure(exit_usage,
                   "invalid balancer action \"" + action + "\": expected pause or resume");
-  const auto answer = call.member.post("/balancer/" + action);
-  return print(call, answer,
+  const auto response = call.member.post("/balancer/" + action);
+  return print(call, response,
                std::string(action == "pause" ? "Paused" : "Resumed") + " load balancing on all " +
-                   answer.at("members").dump() + " members that have it enabled.");
+                   response.at("members").dump() + " members that have it enabled.");
 }
 
 int run_leave(const invocation& call) {
-  const auto answer = post_with_timeout(call, "/leave");
-  const auto lagging = joined(answer.at("lagging"));
+  const auto response = post_with_timeout(call, "/leave");
+  const auto lagging = joined(response.at("lagging"));
   return print(
-      call, answer,
-      answer.value("name", "") + " has left" +
+      call, response,
+      response.value("name", "") + " has left" +
           (lagging.empty()
                ? "."
                : ". The following members did not confirm its removal from the hash ring: " +
@@ -138,12 +138,13 @@ int run_leave(const invocation& call) {
 }
 
 int run_join(const invocation& call) {
-  const auto answer = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
-  if (answer.at("responded") == 0)
+  const auto response = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
+  if (response.at("responded") == 0)
     return print(
-        call, answer,
+        call, response,
         "The member did not join a cluster because the specified seed is its own address.");
-  return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
+  return print(call, response,
+               "Joined a cluster of " + response.at("members").dump() + " members.");
 }
 
 /// `lifering force-leave`: declares that a failed member won't return.

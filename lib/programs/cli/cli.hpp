@@ -21,19 +21,19 @@ using programs::json;
 
 /// Thrown to end the program with an exit code and an error message.
 struct failure : std::runtime_error {
-  failure(int code, const std::string& explanation, json answer = json::object())
-      : runtime_error(explanation), exit_code(code), details(std::move(answer)) {}
+  failure(int code, const std::string& explanation, json response = json::object())
+      : runtime_error(explanation), exit_code(code), details(std::move(response)) {}
   int exit_code;
-  json details;  ///< The member's whole answer, which --json prints.
+  json details;  ///< The member's whole response, which --json prints.
 };
 
-/// An HTTP client for one member's control address. Anything but a successful answer is thrown as a
-/// failure.
+/// An HTTP client for one member's control address. Anything but a successful response is thrown as
+/// a failure.
 class client {
  public:
   using query = std::multimap<std::string, std::string>;
 
-  /// `address` is a socket's path or HOST:PORT. A request fails if the member is silent for
+  /// `address` is a socket's path or HOST:PORT. A request fails if the member is unresponsive for
   /// `timeout`.
   client(std::string address, std::string bearer_token, std::chrono::milliseconds timeout)
       : address_(std::move(address)), bearer_token_(std::move(bearer_token)), timeout_(timeout) {}
@@ -48,14 +48,14 @@ class client {
   /// Calls `on_event` with each new event of the member. Throws a failure when the member stops.
   [[noreturn]] void watch(const std::function<void(const json&)>& on_event) const;
 
-  /// The failure for an answer that lacks a field or has one of another type. Asks the member for
-  /// its version.
-  failure unknown_answer(const json::exception& error) const;
+  /// The failure for a response that lacks a field or has one of another type. Queries the member's
+  /// version.
+  failure unexpected_response(const json::exception& error) const;
 
  private:
   json request_json(const char* method, const std::string& path, const query& values) const;
 
-  /// Sends a request and returns the body of the answer. Whenever more of the body has arrived,
+  /// Sends a request and returns the body of the response. Whenever more of the body has arrived,
   /// `consume` is called with it, and may erase the part that it has handled.
   std::string send(const char* method, const std::string& target,
                    const std::function<void(std::string&)>& consume) const;
@@ -83,7 +83,7 @@ struct invocation {
   client member{"", "", {}};
 };
 
-// Helpers for the output, and for reading the answer of /status.
+// Helpers for the output, and for reading the response from /status.
 
 using text_table = std::vector<std::vector<std::string>>;
 
@@ -91,8 +91,8 @@ using text_table = std::vector<std::vector<std::string>>;
 /// is left out, so nothing is printed if there are only headings.
 void print_table(const text_table& rows);
 
-/// Prints `answer` if --json was given, and otherwise `explanation`. Returns the exit code 0.
-int print(const invocation& call, const json& answer, const std::string& explanation);
+/// Prints `response` if --json was given, and otherwise `explanation`. Returns the exit code 0.
+int print(const invocation& call, const json& response, const std::string& explanation);
 
 /// Joins the strings of a JSON array, with the separator between them.
 std::string joined(const json& names, const char* separator = ", ");
@@ -100,10 +100,10 @@ std::string joined(const json& names, const char* separator = ", ");
 /// The command `lifering why TARGET`, in a form that is safe to paste into a shell.
 std::string why_command(const std::string& target);
 
-/// The member of that name in an answer of /status, or null if it is not present.
+/// The member of that name in a response from /status, or null if it is not present.
 json member_in(const json& status, const std::string& name);
 
-/// The problems in an answer of /status, as one text.
+/// The problems in a response from /status, as one text.
 std::string problems_of(const json& status);
 /// Waits until all members have applied the named member's latest change to their rings, and checks
 /// that the member is then in `phase`. Returns an empty string on success, and otherwise the
@@ -114,13 +114,13 @@ std::string await_confirmation(const invocation& call, const std::string& name,
 // The commands. Each returns the exit code.
 int run_members(const invocation& call);
 int run_status(const invocation& call);
-/// `lifering why`: says why a process is not a healthy member.
+/// `lifering why`: reports why a process is not a healthy member.
 int run_why(const invocation& call);
 /// `lifering keys`: lists or rotates the encryption keys.
 int run_keys(const invocation& call);
 /// `lifering rolling`: restarts the members one by one.
 int run_rolling(const invocation& call);
-/// `lifering owner`: says which member owns a key.
+/// `lifering owner`: reports which member owns a key.
 int run_owner(const invocation& call);
 /// `lifering pins`: lists the keys that are pinned to a member.
 int run_pins(const invocation& call);
@@ -138,7 +138,7 @@ int run_balancer(const invocation& call);
 int run_watch(const invocation& call);
 /// `lifering drain`: moves a member's keys to the other members.
 int run_drain(const invocation& call);
-/// `lifering uncordon`: lets a drained member take its keys back.
+/// `lifering uncordon`: lets a drained member acquire its keys again.
 int run_uncordon(const invocation& call);
 int run_leave(const invocation& call);
 int run_join(const invocation& call);

@@ -1,4 +1,4 @@
-// Finding a member's control address, and speaking HTTP to it.
+// Finding a member's control address, and sending HTTP requests to it.
 #include <httplib.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -13,8 +13,9 @@
 namespace cli {
 namespace {
 
-constexpr std::size_t max_answer_bytes = 64 << 20;
-constexpr int max_answer_depth = 16;  ///< How deeply the JSON in a member's answer may be nested.
+constexpr std::size_t max_response_bytes = 64 << 20;
+constexpr int max_response_depth =
+    16;  ///< How deeply the JSON in a member's response may be nested.
 
 httplib::Client connect_to(std::string address) {
   if (constexpr std::string_view scheme = "http://"; address.starts_with(scheme)) {
@@ -45,21 +46,21 @@ bool is_stale_socket(const std::string& path) {
   sockaddr_un address{AF_UNIX, {}};
   path.copy(address.sun_path, sizeof address.sun_path - 1);
   const int probe = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
-  const bool refused =
+  const bool connection_refused =
       ::connect(probe, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0 &&
       errno == ECONNREFUSED;
   ::close(probe);
-  return refused;
+  return connection_refused;
 }
 
-json parse_answer(const std::string& body, const std::string& address) {
+json parse_response(const std::string& body, const std::string& address) {
   // Copying or printing a JSON value is recursive, so a deep one would overflow the stack.
   const auto limit_depth = [&](int depth, json::parse_event_t, json&) {
-    if (depth <= max_answer_depth) return true;
+    if (depth <= max_response_depth) return true;
     throw failure(exit_failed, "the response from " + address + " is nested too deeply");
   };
-  auto answer = json::parse(body, limit_depth, false);
-  if (answer.is_object()) return answer;
+  auto response = json::parse(body, limit_depth, false);
+  if (response.is_object()) return response;
   throw failure(exit_failed,
                 "unexpected response from " + address +
                     ": expected a JSON object; check that this is a member's control address");
@@ -79,13 +80,13 @@ void disable_url_encoding(auto& http) {
 
 std::string default_address() {
   if (const char* value = std::getenv("LIFERING_CONTROL"); value && *value) return value;
-  std::set<std::string> folders{"/run/lifering"};
-  if (const char* runtime_folder = std::getenv("XDG_RUNTIME_DIR"))
-    folders.insert(runtime_folder + std::string("/lifering"));
+  std::set<std::string> directories{"/run/lifering"};
+  if (const char* runtime_directory = std::getenv("XDG_RUNTIME_DIR"))
+    directories.insert(runtime_directory + std::string("/lifering"));
   std::set<std::string> sockets;
   std::error_code ignored;
-  for (const auto& folder : folders) {
-    for (const auto& file : std::filesystem::directory_iterator(folder, ignored))
+  for (const auto& directory : directories) {
+    for (const auto& file : std::filesystem::directory_iterator(directory, ignored))
       if (file.is_socket(ignored)) sockets.insert(file.path());
   }
   if (sockets.size() > 1) std::erase_if(sockets, is_stale_socket);
@@ -94,7 +95,7 @@ std::string default_address() {
     throw failure(exit_usage,
                   "found multiple control sockets; select one with --at: " + joined(sockets));
   throw failure(exit_try_again,
-                "no control socket found in " + joined(folders) +
+                "no control socket found in " + joined(directories) +
                     "; specify the member's control address with --at or LIFERING_CONTROL");
 }
 
@@ -111,10 +112,10 @@ std::string client::send(const char* method, const std::string& target,
   request.path = target;
   request.content_receiver = [&](const char* data, std::size_t size, auto, auto) {
     consume(body.append(data, size));
-    return body.size() <= max_answer_bytes;
+    return body.size() <= max_response_bytes;
   };
   const auto result = http.send(request);
-  if (body.size() > max_answer_bytes)
+  if (body.size() > max_response_bytes)
     throw failure(exit_failed, "the response from " + address_ + " is too large");
   if (!result && result.error() == httplib::Error::Read)
     throw failure(exit_try_again, "no response from " + address_ +
@@ -122,8 +123,8 @@ std::string client::send(const char* method, const std::string& target,
   if (!result)
     throw failure(exit_try_again, "failed to connect to " + address_ + "; is the member running?");
   if (result->status == 200) return body;
-  // The server may repeat our request in its answer, and our error message must not show the bearer
-  // token.
+  // The server may repeat our request in its response, and our error message must not show the
+  // bearer token.
   for (std::size_t at = 0;
        !bearer_token_.empty() && (at = body.find(bearer_token_, at)) != body.npos; at += 7)
     body.replace(at, bearer_token_.size(), "[token]");
@@ -134,19 +135,19 @@ std::string client::send(const char* method, const std::string& target,
             (bearer_token_.empty() ? " requires a bearer token" : " rejected the bearer token") +
             "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN");
   }
-  const auto answer = parse_answer(body, address_);
+  const auto response = parse_response(body, address_);
   throw failure(result->status == 503   ? exit_try_again
                 : result->status == 400 ? exit_usage
                                         : exit_failed,
-                answer.value("error", "status " + std::to_string(result->status)), answer);
+                response.value("error", "status " + std::to_string(result->status)), response);
 }
 
 json client::request_json(const char* method, const std::string& path, const query& values) const {
   const auto target = httplib::append_query_params(path.c_str(), {values.begin(), values.end()});
-  return parse_answer(send(method, target, [](std::string&) {}), address_);
+  return parse_response(send(method, target, [](std::string&) {}), address_);
 }
 
-failure client::unknown_answer(const json::exception& error) const {
+failure client::unexpected_response(const json::exception& error) const {
   const std::string ours = lifering::detail::build_version();
   std::string theirs;
   try {
@@ -171,7 +172,7 @@ void client::watch(const std::function<void(const json&)>& on_event) const {
     constexpr std::string_view field = "data: ";
     for (auto end = body.find("\n\n"); end != body.npos; end = body.find("\n\n")) {
       if (body.starts_with(field))
-        on_event(parse_answer(body.substr(field.size(), end - field.size()), address_));
+        on_event(parse_response(body.substr(field.size(), end - field.size()), address_));
       body.erase(0, end + 2);
     }
   });

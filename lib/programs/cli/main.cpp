@@ -207,7 +207,7 @@ int run(std::span<const char* const> arguments, invocation& call) {
     if (!std::cout.flush()) throw failure(exit_failed, "failed to write to stdout");
     return exit_code;
   } catch (const json::exception& error) {
-    throw call.member.unknown_answer(error);
+    throw call.member.unexpected_response(error);
   }
 }
 

@@ -230,8 +230,8 @@ class rolling_restart {
     execute(command_for(target, call_.after_dashes), call_.timeout);
     await_step(target, true);
     report(name, "restarted");
-  } catch (const json::exception& error) {  // The member that we ask may have just been upgraded.
-    throw call_.member.unknown_answer(error);
+  } catch (const json::exception& error) {  // The member that we query may have just been upgraded.
+    throw call_.member.unexpected_response(error);
   }
 
   /// Called after a failed step. If the member that we drained is still the old process, this lets
@@ -255,8 +255,8 @@ class rolling_restart {
   }
 
   const invocation& call_;
-  const json initial_status_;  ///< The answer of /status before the first restart.
-  json latest_status_;         ///< The most recent answer of /status.
+  const json initial_status_;  ///< The response from /status before the first restart.
+  json latest_status_;         ///< The most recent response from /status.
 };
 
 }  // namespace

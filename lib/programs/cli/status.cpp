@@ -1,4 +1,4 @@
-// lifering status, why and keys: questions that the member passes on to the whole cluster.
+// lifering status, why and keys: queries that the member passes on to the whole cluster.
 #include <algorithm>
 
 #include "cli.hpp"
@@ -7,10 +7,10 @@ namespace cli {
 namespace {
 
 int list_keys(const invocation& call) {
-  const auto answer = call.member.get("/keys");
+  const auto response = call.member.get("/keys");
   text_table rows{{"NAME", "ENCRYPTION", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
   bool has_no_problem = true;
-  for (const auto& each : answer.at("members")) {
+  for (const auto& each : response.at("members")) {
     auto others = each.at("keys");
     const std::string primary = others.empty() ? "" : others.front().get<std::string>();
     if (!others.empty()) others.erase(0);
@@ -19,7 +19,7 @@ int list_keys(const invocation& call) {
     has_no_problem = has_no_problem && rows.back().back().empty();
   }
   if (call.as_json) {
-    print(call, answer, "");
+    print(call, response, "");
   } else {
     print_table(rows);
   }
@@ -27,16 +27,16 @@ int list_keys(const invocation& call) {
 }
 
 int rotate_keys(const invocation& call) {
-  const auto answer = call.switches.contains("--force")
-                          ? call.member.post("/keys/rotate", {{"force", "true"}})
-                          : call.member.post("/keys/rotate", {});
-  auto explanation = "Rotated the encryption key on all " + answer.at("members").dump() +
+  const auto response = call.switches.contains("--force")
+                            ? call.member.post("/keys/rotate", {{"force", "true"}})
+                            : call.member.post("/keys/rotate", {});
+  auto explanation = "Rotated the encryption key on all " + response.at("members").dump() +
                      " members. Their key files now contain only the new key (ID " +
-                     answer.value("key", "") + ").";
-  if (const auto left = joined(answer.at("left")); !left.empty())
+                     response.value("key", "") + ").";
+  if (const auto left = joined(response.at("left")); !left.empty())
     explanation +=
         " Copy the new key file to the following absent members before they rejoin: " + left + '.';
-  return print(call, answer, explanation);
+  return print(call, response, explanation);
 }
 
 }  // namespace
@@ -77,16 +77,16 @@ int run_status(const invocation& call) {
   return status.at("well") ? 0 : exit_try_again;
 }
 
-/// `lifering why`: says why a process is not a healthy member.
+/// `lifering why`: reports why a process is not a healthy member.
 int run_why(const invocation& call) {
-  const auto answer = call.member.get("/why", {{"target", call.words[0]}});
+  const auto response = call.member.get("/why", {{"target", call.words[0]}});
   if (call.as_json) {
-    print(call, answer, "");
+    print(call, response, "");
   } else {
-    for (const auto& finding : answer.at("findings"))
+    for (const auto& finding : response.at("findings"))
       print(call, finding, finding.value("explanation", ""));
   }
-  return answer.value("well", false) ? 0 : exit_failed;
+  return response.value("well", false) ? 0 : exit_failed;
 }
 
 /// `lifering keys`: lists or rotates the encryption keys.

@@ -30,8 +30,8 @@ void print_table(const text_table& rows) {
     if (!line.empty()) std::cout << line << '\n';
 }
 
-int print(const invocation& call, const json& answer, const std::string& explanation) {
-  std::cout << (call.as_json ? answer.dump() : programs::escape(explanation)) << std::endl;
+int print(const invocation& call, const json& response, const std::string& explanation) {
+  std::cout << (call.as_json ? response.dump() : programs::escape(explanation)) << std::endl;
   return 0;
 }
 

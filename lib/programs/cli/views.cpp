@@ -72,20 +72,20 @@ int run_members(const invocation& call) {
 
 int run_owner(const invocation& call) {
   if (call.words[0].empty()) throw failure(exit_usage, "the key must not be empty");
-  const auto answer = call.member.get("/owner", {{"key", call.words[0]}, {"ring", call.ring}});
-  if (answer.at("owner").is_null())
-    throw failure(exit_try_again, "no member currently owns keys", answer);
-  return print(call, answer, answer.at("owner"));
+  const auto response = call.member.get("/owner", {{"key", call.words[0]}, {"ring", call.ring}});
+  if (response.at("owner").is_null())
+    throw failure(exit_try_again, "no member currently owns keys", response);
+  return print(call, response, response.at("owner"));
 }
 
 /// `lifering held`: lists the keys that the member holds by a lease.
 int run_held(const invocation& call) {
-  const auto answer =
+  const auto response =
       call.member.get("/held", {{"limit", call.switches.contains("--all") ? "1000000" : "100"}});
-  if (call.as_json) return print(call, answer, "");
+  if (call.as_json) return print(call, response, "");
   text_table rows{{"KEY", "GROUP", "STAGE", "AGE", "GUARDS"}};
   std::size_t total = 0;
-  for (const auto& group : answer.at("groups")) {
+  for (const auto& group : response.at("groups")) {
     total += group.at("total").get<std::size_t>();
     for (const auto& each : group.at("keys")) {
       rows.push_back({each.value("key", ""), group.value("name", ""),
@@ -93,38 +93,38 @@ int run_held(const invocation& call) {
                       age_text(each.value("age", 0.0)), each.at("guards").dump()});
     }
   }
-  if (total == 0) return print(call, answer, "This member holds no keys.");
+  if (total == 0) return print(call, response, "This member holds no keys.");
   print_table(rows);
   const std::size_t unlisted = total - (rows.size() - 1);
   if (unlisted > 0)
-    print(call, answer,
+    print(call, response,
           "Keys not shown: " + std::to_string(unlisted) + ". Use --all to list them.");
   return 0;
 }
 
 /// `lifering pins`: lists the keys that are pinned to a member.
 int run_pins(const invocation& call) {
-  const auto answer = call.member.get(
+  const auto response = call.member.get(
       "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
-  if (call.as_json) return print(call, answer, "");
+  if (call.as_json) return print(call, response, "");
   text_table rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
   bool all_pins_apply = true;
-  for (const auto& each : answer.at("pins")) {
+  for (const auto& each : response.at("pins")) {
     all_pins_apply = all_pins_apply && each.at("owner") == each.at("member");
     rows.push_back({each.value("key", ""), each.value("member", ""), each.value("ring", ""),
                     each.at("segment").dump(),
                     each.at("owner").is_null() ? "" : each.value("owner", "")});
   }
   print_table(rows);
-  if (rows.size() == 1) print(call, answer, "No keys are pinned.");
+  if (rows.size() == 1) print(call, response, "No keys are pinned.");
   if (!all_pins_apply) {
-    print(call, answer,
+    print(call, response,
           "Pins with different values in the MEMBER and OWNER columns are not in effect. This "
           "happens when the pinned member cannot currently own keys, or when another pin takes "
           "precedence.");
   }
-  const auto dedicated = joined(answer.at("dedicated"));
-  return dedicated.empty() ? 0 : print(call, answer, "Dedicated members: " + dedicated);
+  const auto dedicated = joined(response.at("dedicated"));
+  return dedicated.empty() ? 0 : print(call, response, "Dedicated members: " + dedicated);
 }
 
 /// `lifering watch`: prints the member's events as they happen.

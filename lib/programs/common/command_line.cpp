@@ -26,7 +26,7 @@ std::string in_quotes(std::string_view text) {
   return '"' + std::string(text) + '"';
 }
 
-[[noreturn]] void refuse_unknown(const syntax& rules, const std::string& option) {
+[[noreturn]] void reject_unknown(const syntax& rules, const std::string& option) {
   throw usage_error("unknown option " + option + "; run '" + std::string(rules.program) +
                     " --help' for usage");
 }
@@ -93,8 +93,8 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
   return app.remaining();
 }
 
-// Reading the environment and the file. CLI11 can apply both by itself, but then the file would win
-// over the environment, and an error message couldn't say where a wrong value came from.
+// Reading the environment and the file. CLI11 can apply both automatically, but then the file would
+// win over the environment, and an error message couldn't say where a wrong value came from.
 
 /// Adds the value of the flag's environment variable to `values`, unless the flag was given on the
 /// command line.
@@ -129,7 +129,7 @@ std::vector<CLI::ConfigItem> read_config_items(const flag_value& path) {
   std::ifstream file(path.text);
   std::stringstream text;
   for (std::string line; std::getline(file, line);) {
-    // CLI11 would take `[::1]:7946` for the start of a list that goes on in the next lines.
+    // CLI11 would take `[::1]:7946` for the start of a list that continues in the next lines.
     if (line.find("]:") < line.find_first_of("\"'#;")) {
       throw usage_error("the IPv6 address in " + in_quotes(line) + " in " + path.text +
                         " must be quoted");
@@ -153,7 +153,7 @@ void read_config_file(const syntax& rules, const flag_value& path, value_map& va
     std::string name = item.fullname();
     std::replace(name.begin(), name.end(), '_', '-');
     const flag* row = find_flag(rules.flags, name);
-    if (row == nullptr) refuse_unknown(rules, in_quotes(item.fullname()) + " in " + path.text);
+    if (row == nullptr) reject_unknown(rules, in_quotes(item.fullname()) + " in " + path.text);
     for (std::string text : item.inputs) {
       std::replace(text.begin(), text.end(), quoted_hash, '#');
       std::replace(text.begin(), text.end(), quoted_bracket, '[');
@@ -166,7 +166,7 @@ void read_config_file(const syntax& rules, const flag_value& path, value_map& va
   }
 }
 
-/// Prints the help or the version if the words ask for it, and returns whether they did.
+/// Prints the help or the version if the words request it, and returns whether they did.
 bool print_help_or_version(const syntax& rules, const word_list& words) {
   for (const std::string& word : words) {
     if (word == "--help" || (word == "-h" && &word == &words.front())) {
@@ -221,7 +221,7 @@ std::optional<operands> parse(const syntax& rules, std::span<const char* const> 
   if (values.contains(config_flag.name))
     read_config_file(rules, values[config_flag.name].back(), values);
 
-  // Run the flags' actions before we refuse unknown flags, so that --json is already in effect when
+  // Run the flags' actions before we reject unknown flags, so that --json is already in effect when
   // that error is printed.
   for (const flag& row : rules.flags) {
     for (const flag_value& given : values[row.name])
@@ -229,9 +229,9 @@ std::optional<operands> parse(const syntax& rules, std::span<const char* const> 
   }
   for (const std::string& word : result.words) {
     if (rules.takes_words && !word.starts_with("--")) continue;
-    refuse_unknown(rules, in_quotes(word.substr(0, word.find('='))));
+    reject_unknown(rules, in_quotes(word.substr(0, word.find('='))));
   }
-  if (!rules.takes_words && !result.rest.empty()) refuse_unknown(rules, in_quotes(result.rest[0]));
+  if (!rules.takes_words && !result.rest.empty()) reject_unknown(rules, in_quotes(result.rest[0]));
   for (const std::string_view name : rules.required) {
     if (!values[name].empty()) continue;
     throw usage_error("--" + std::string(name) + " is required; run '" +

@@ -44,7 +44,7 @@ struct operands {
 };
 
 /// Reads `arguments`, which don't include the program's name, and runs the actions of the flags.
-/// After --help or --version it prints the answer on stdout instead, and returns nothing. Throws
+/// After --help or --version it prints that text on stdout instead, and returns nothing. Throws
 /// usage_error.
 std::optional<operands> parse(const syntax& rules, std::span<const char* const> arguments);
 

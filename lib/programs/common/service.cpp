@@ -46,7 +46,7 @@ watchdog::watchdog(const lifering::cluster& member) {
   });
 }
 
-void exit_at_the_latest_in(std::chrono::seconds time) noexcept {
+void force_exit_after(std::chrono::seconds time) noexcept {
   // SIGALRM needs a handler, because the first process of a container ignores signals that have
   // none.
   std::signal(SIGALRM, [](int) { ::_exit(exit_failed); });

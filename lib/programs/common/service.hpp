@@ -26,7 +26,7 @@ class watchdog {
 
 /// Ends the process with `exit_failed` after this time, whatever its threads are waiting for. A
 /// program calls this when it begins to shut down. Safe in a signal handler.
-void exit_at_the_latest_in(std::chrono::seconds time) noexcept;
+void force_exit_after(std::chrono::seconds time) noexcept;
 
 /// Raises the process's limit of open file descriptors as far as allowed, and returns that limit.
 std::size_t raise_descriptor_limit();

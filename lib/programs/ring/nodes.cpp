@@ -115,7 +115,7 @@ lifering::placement_options with_servers_of(const lifering::placement_options& p
 
 lifering::hash_ring make_ring(const lifering::placement_options& placement,
                               const std::vector<lifering::ring_node>& nodes) {
-  if (const auto refused = placement.validate(nodes)) throw usage_error(refused->text);
+  if (const auto invalid = placement.validate(nodes)) throw usage_error(invalid->text);
   lifering::hash_ring ring{placement};
   try {
     ring.assign(nodes);

@@ -16,13 +16,13 @@
 local Table = require("lifering.table")
 
 local HEARTBEAT = 5  -- How long a member may hold a request. All times are in seconds.
-local TIMEOUT = 2  -- For connecting, and for an answer after its waiting time.
+local TIMEOUT = 2  -- For connecting, and for a response after its waiting time.
 -- The least time between two requests, so that a faulty server can't make us spin.
 local REQUEST_INTERVAL = 0.02
 local ROUND_INTERVAL = 0.5  -- The least time between two rounds through all members.
 local WARNING_INTERVAL = 60
--- After this many answers from members in a minority, we conclude that no majority can be reached.
-local MAX_MINORITY_ANSWERS = 16
+-- After this many responses from members in a minority, we conclude that no majority can be reached.
+local MAX_MINORITY_RESPONSES = 16
 local MAX_HEADER_BYTES, MAX_BODY_BYTES = 4096, 16 * 1024 * 1024
 local SMALL_BODY_BYTES = 8192
 
@@ -56,7 +56,7 @@ end
 
 -- `settings` may have `ring`, `cluster` and `token`, which mean the same as in
 -- lifering::ring_client_options. Callers may read the fields `table`, `confirmed_at`, `last_error`
--- and `has_asked_all` of the result.
+-- and `has_tried_all` of the result.
 function Follower.new(host, settings)
   local bearer_token = (settings.token or os.getenv("LIFERING_READ_TOKEN") or ""):match("^%s*(.-)%s*$")
   if bearer_token:find("[^!-~]") then error("invalid read token: expected only printable ASCII characters, without spaces or line breaks", 0) end
@@ -99,7 +99,7 @@ local function read_response(host, socket, deadline)
   return status, cluster, table.concat(parts)
 end
 
--- Requests the table, and returns the status, the body and the cluster id of the answer. The member
+-- Requests the table, and returns the status, the body and the cluster id of the response. The member
 -- may hold the request open for `wait` seconds.
 function Follower:exchange(address, wait)
   local name, port = Follower.split_address(address)
@@ -111,48 +111,48 @@ function Follower:exchange(address, wait)
   -- The result of send() is ignored, because if sending fails, reading fails too.
   socket:send(("GET %s%d HTTP/1.0\r\nHost: %s\r\n%s\r\n"):format(
     target, 1000 * wait, address, authorization and "Authorization: " .. authorization .. "\r\n" or ""))
-  local has_answer, status, cluster, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
+  local has_response, status, cluster, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
   socket:close()
-  if not has_answer then error(status, 0) end
+  if not has_response then error(status, 0) end
   if not body then status, body = self.host.download(address, target .. "0", authorization, TIMEOUT) end
   return status, body, cluster
 end
 
-function Follower:warn_rate_limited(subject, message)
-  if self.host.now() < (self.warned_at[subject] or -math.huge) + WARNING_INTERVAL then return end
-  self.warned_at[subject] = self.host.now()
+function Follower:warn_rate_limited(kind, message)
+  if self.host.now() < (self.warned_at[kind] or -math.huge) + WARNING_INTERVAL then return end
+  self.warned_at[kind] = self.host.now()
   self.host.warn(message)
 end
 
 -- Returns the member's table, or nil after an error. The second result says whether the member has
--- answered at all.
+-- responded at all.
 function Follower:request_table(address, wait)
-  local has_answer, status, body, cluster = pcall(self.exchange, self, address, wait)
+  local has_response, status, body, cluster = pcall(self.exchange, self, address, wait)
   local has_table, result = false, status
   if status == 200 then
     has_table, result = pcall(Table.parse, body, self.ring, self.last_received, self.host.crc32)
     if has_table then result.cluster = cluster end
   elseif status == 204 and self.last_received then
     has_table, result = true, self.last_received
-  elseif has_answer then
+  elseif has_response then
     result = "HTTP status " .. status .. " " .. body:sub(1, 4096)
   end
   if has_table then
     self.last_received = result
     return result, true
   end
-  -- A server may repeat our request in its answer, so the bearer token is removed from the message.
+  -- A server may repeat our request in its response, so the bearer token is removed from the message.
   local message = tostring(result)
   if self.bearer_token ~= "" then message = message:gsub(self.bearer_token:gsub("%W", "%%%0"), "[token]") end
   self.last_error = "failed to fetch the ring table from " .. address .. ": " .. Follower.printable(message)
   -- A member of another cluster is reported even if the next address works.
-  if status == 409 then self:warn_rate_limited("refusal", self.last_error) end
-  return nil, has_answer
+  if status == 409 then self:warn_rate_limited("wrong_cluster", self.last_error) end
+  return nil, has_response
 end
 
 function Follower:accept(found, time)
   -- From now on we send this cluster id, so that a member of another cluster that takes over an
-  -- address refuses our requests.
+  -- address rejects our requests.
   if self.cluster == "" then self.cluster = found.cluster end
   if not self.table or found.tag ~= self.table.tag then self.host.use(found) end
   self.table, self.last_received, self.confirmed_at, self.last_error = found, found, time, nil
@@ -166,7 +166,7 @@ local function is_smaller_side(side, other)
 end
 
 function Follower:end_round(round)
-  self.has_asked_all = true
+  self.has_tried_all = true
   if round.best_minority and not round.has_majority_table then
     self:accept(round.best_minority, round.best_minority_at)
   elseif not round.has_majority_table then
@@ -189,9 +189,9 @@ function Follower:step()
 
   local is_current = self.table and self.last_received == self.table and not round.best_minority
   -- A sidecar accepts connections even for a dead member. So we allow an address to hold a request
-  -- open only after it has answered once.
-  local found, has_answered = self:request_table(address, is_current and round.answered_address == address and HEARTBEAT or 0)
-  round.answered_address = has_answered and address
+  -- open only after it has responded once.
+  local found, has_responded = self:request_table(address, is_current and round.responsive_address == address and HEARTBEAT or 0)
+  round.responsive_address = has_responded and address
   if found and not found.minority then
     self:accept(found, self.host.now())
     round.has_majority_table, round.best_minority, round.attempts = true, nil, 0
@@ -201,10 +201,10 @@ function Follower:step()
     round.best_minority, round.best_minority_at = found, self.host.now()
   end
   -- The address may be a load balancer in front of many members, so after a minority table the same
-  -- address is asked again.
-  local should_retry = found or (has_answered and round.attempts > 0)
+  -- address is tried again.
+  local should_retry = found or (has_responded and round.attempts > 0)
   round.attempts = round.attempts + 1
-  if not should_retry or round.attempts * #round.addresses >= MAX_MINORITY_ANSWERS then
+  if not should_retry or round.attempts * #round.addresses >= MAX_MINORITY_RESPONSES then
     round.index, round.attempts = round.index + 1, 0
   end
   return REQUEST_INTERVAL

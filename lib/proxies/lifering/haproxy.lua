@@ -49,7 +49,7 @@ local function connect(host, port, seconds)
   return nil, "the connection was refused or timed out"
 end
 
--- HAProxy's sockets can't return what has arrived so far, so we ask for a single byte.
+-- HAProxy's sockets can't return what has arrived so far, so we read a single byte.
 local function receive(socket, _, seconds)
   socket:settimeout(seconds)
   return socket:receive(1)
@@ -225,7 +225,7 @@ end)
 core.register_action("lifering_wait", { "http-req" }, function(_, backend)
   local follower = followers[backend]
   while follower and not follower.table do
-    if follower.has_asked_all and now() >= started_at + FIRST_TABLE_SECONDS then return end
+    if follower.has_tried_all and now() >= started_at + FIRST_TABLE_SECONDS then return end
     core.msleep(10)
   end
 end, 1)

@@ -13,7 +13,7 @@ local bxor, rshift, tobit = bit.bxor, bit.rshift, bit.tobit
 
 local RETRIES = 2
 local POLL_INTERVAL = 0.01  -- How often a worker looks for a new table, in seconds.
-local NGX_BUSY = -3  -- Makes nginx log "no live upstreams", and answer 502.
+local NGX_BUSY = -3  -- Makes nginx log "no live upstreams", and respond with 502.
 
 local shared = ngx.shared.lifering or error("missing shared dictionary; add this directive to the http block: lua_shared_dict lifering 8m;", 0)
 local upstreams = {}  -- By the name that was given to follow().
@@ -72,7 +72,7 @@ local function run_step(is_exiting, name, keys, follower)
   if ngx.worker.exiting() then return end
   if follower.confirmed_at then shared:safe_set(keys.confirmed_at, follower.confirmed_at) end
   shared:safe_set(keys.last_error, follower.last_error)
-  -- nginx refuses a timer if the application has too many of its own.
+  -- nginx rejects a timer if the application has too many of its own.
   while not ngx.timer.at(succeeded and pause or 1, run_step, name, keys, follower) and not ngx.worker.exiting() do
     ngx.sleep(1)
   end
@@ -83,7 +83,7 @@ end
 --
 --   members  control addresses, as a list of IP:PORT. Host names need nginx's `resolver`.
 --   ring     the name of a service ring. Default: the members' default ring.
---   cluster  the id of the cluster, to refuse members of any other. Default: that of the first
+--   cluster  the id of the cluster, to reject members of any other. Default: that of the first
 --            table after a start or a reload.
 --   token    the members' read token. Default: the variable LIFERING_READ_TOKEN.
 function lifering.follow(name, settings)
@@ -177,7 +177,7 @@ function lifering.balance(name, key)
   assert(balancer.set_current_peer(member.host, member.port))
 end
 
--- Answers with the age and the size of each table. Call it in content_by_lua_block.
+-- Responds with the age and the size of each table. Call it in content_by_lua_block.
 function lifering.metrics()
   local states = {}
   for name, upstream in pairs(upstreams) do

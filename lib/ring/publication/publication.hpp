@@ -1,9 +1,9 @@
 // Lets one writer replace an immutable state while any number of threads read it without a lock.
 //
 // The difficulty is to know when a replaced state may be freed. We use hazard pointers (Michael
-// 2004). A reader "pins" a state: it writes the state's address to a hazard pointer of its own, and
+// 2004). A reader "pins" a state: it writes the state's address to its own hazard pointer, and
 // then checks that this state is still the current one. The writer first replaces the current
-// state, and then frees only those old states that no hazard pointer names.
+// state, and then frees only those old states that no hazard pointer points to.
 //
 //     reader                                   writer
 //     hazard = state                           current = newer         (1)
@@ -102,7 +102,7 @@ class publication {
 
   /// Whether a reader's hazard pointer still protects the current state or an earlier one.
   ///
-  /// The answer can be true for a moment although nobody uses our states. That happens if a reader
+  /// The result can briefly be true although no reader uses our states. That happens if a reader
   /// of another publication is about to retry: its hazard pointer still holds the address of a
   /// freed state, and one of our states has since been allocated at that address.
   bool is_pinned() noexcept {

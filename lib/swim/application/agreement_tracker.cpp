@@ -14,7 +14,7 @@ void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
   restart_idle_rounds();
 }
 
-void agreement_tracker::on_new_epoch(row_id id) noexcept {
+void agreement_tracker::on_new_epoch(member_index id) noexcept {
   if (id < confirmed_.size()) confirmed_[id] = 0;
   restart_idle_rounds();
 }
@@ -23,21 +23,22 @@ void agreement_tracker::restart_idle_rounds() noexcept {
   pings_left_ = shared_.peer_count() <= max_idle_peers ? 3 * shared_.peer_count() : 0;
 }
 
-peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
-  const row& peer = shared_.table.at(id);
+peer_agreement agreement_tracker::agreement_of(member_index id) const noexcept {
+  const member_entry& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
   if (peer.fingerprint != shared_.ring_fingerprint()) return peer_agreement::differs;
   // Equal ring checksums are not enough if the peer says that we are not a member. The checksum
   // covers only names, so the peer's ring may still have our previous process at another address.
-  return peer.denies_us && !shared_.is_refused() ? peer_agreement::unknown : peer_agreement::agrees;
+  return peer.rejects_us && !shared_.is_rejected() ? peer_agreement::unknown
+                                                   : peer_agreement::agrees;
 }
 
 std::vector<peer_observation> agreement_tracker::peers() const {
   std::vector<peer_observation> all;
   all.reserve(shared_.peer_count());
-  for (const row_id id : shared_.table.others()) {
-    const row& peer = shared_.table.at(id);
-    all.push_back({peer.subject, {}, {}, peer.fingerprint, agreement_of(id)});
+  for (const member_index id : shared_.table.others()) {
+    const member_entry& peer = shared_.table.at(id);
+    all.push_back({peer.record, {}, {}, peer.fingerprint, agreement_of(id)});
     if (peer.ever_heard) all.back().heard = peer.heard;
     if (peer.round_trip != 0) all.back().round_trip = std::chrono::microseconds(peer.round_trip);
   }
@@ -54,8 +55,8 @@ void agreement_tracker::reset_if_our_epoch_changed() {
     waiting.incarnation = shared_.self()->incarnation;
 }
 
-void agreement_tracker::on_packet(row_id peer, const packet& content) {
-  if (waiters_.empty() || peer == no_row) return;
+void agreement_tracker::on_packet(member_index peer, const packet& content) {
+  if (waiters_.empty() || peer == no_member) return;
   const auto* request = std::get_if<ping>(&content.body);
   if (request != nullptr && request->target_epoch != epoch_) return;
   // A peer whose member list differs may know a newcomer that has us in its ring, and whose
@@ -66,22 +67,22 @@ void agreement_tracker::on_packet(row_id peer, const packet& content) {
       5 * std::chrono::microseconds(shared_.table.at(peer).round_trip);
   if (shared_.self()->phase == member_phase::draining &&
       content.from.view_digest != shared_.table.digest() &&
-      shared_.now() - record_asked_at_ < convergence_time)
+      shared_.now() - record_awaited_since_ < convergence_time)
     return;
-  confirmed_.resize(shared_.table.id_limit());
+  confirmed_.resize(shared_.table.index_limit());
   confirmed_[peer] = std::max(confirmed_[peer], content.from.ring_incarnation);
 }
 
-bool agreement_tracker::has_confirmed(row_id id, const waiter& waiting) const noexcept {
+bool agreement_tracker::has_confirmed(member_index id, const waiter& waiting) const noexcept {
   const bool agrees = agreement_of(id) == peer_agreement::agrees;
   // While we are out of the ring, no peer's ring contains our record, so peers can't confirm it.
   // Equal ring checksums are then enough.
-  if (shared_.is_refused()) return agrees;
+  if (shared_.is_rejected()) return agrees;
   return id < confirmed_.size() && confirmed_[id] >= waiting.incarnation &&
          (agrees || waiting.wanted == confirmation::own_record);
 }
 
-bool agreement_tracker::needs_ping(row_id id) const noexcept {
+bool agreement_tracker::needs_ping(member_index id) const noexcept {
   if (waiters_.empty()) return agreement_of(id) != peer_agreement::agrees;
   return std::ranges::any_of(waiters_,
                              [&](const waiter& waiting) { return !has_confirmed(id, waiting); });
@@ -92,7 +93,7 @@ void agreement_tracker::complete_if(std::error_code error, Predicate should_comp
   for (const waiter& waiting : waiters_) {
     if (!should_complete(waiting)) continue;
     completed result{waiting.id, error};
-    for (const row_id id : shared_.table.others()) {
+    for (const member_index id : shared_.table.others()) {
       if (has_confirmed(id, waiting)) {
         ++result.count;
       } else {
@@ -108,7 +109,7 @@ void agreement_tracker::complete_if(std::error_code error, Predicate should_comp
 void agreement_tracker::wait(const agree_command& command) {
   reset_if_our_epoch_changed();
   if (waiters_.empty() || waiters_.back().incarnation != shared_.self()->incarnation)
-    record_asked_at_ = shared_.now();
+    record_awaited_since_ = shared_.now();
   waiters_.push_back(
       {command.id, shared_.now() + command.deadline, command.wanted, shared_.self()->incarnation});
   if (!shared_.active()) return stop();
@@ -130,7 +131,7 @@ void agreement_tracker::complete_confirmed() {
   reset_if_our_epoch_changed();
   complete_if({}, [this](const waiter& waiting) {
     return std::ranges::all_of(shared_.table.others(),
-                               [&](row_id id) { return has_confirmed(id, waiting); });
+                               [&](member_index id) { return has_confirmed(id, waiting); });
   });
 }
 
@@ -140,30 +141,31 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
   last_round_ = shared_.now();
   sequence_ = shared_.next_sequence();
   // We start at a random position in the member table, so that the members don't all ping the same
-  // peer at once.
-  const std::size_t rows = shared_.table.id_limit();
-  const auto first = shared_.random_index(rows);
+  // peer at the same time.
+  const std::size_t table_size = shared_.table.index_limit();
+  const auto first = shared_.random_index(table_size);
   const bool is_overdue =
       !waiters_.empty() && shared_.now() - waiting_since_ >= shared_.probe_timeout();
   std::size_t sent = 0;
-  for (std::size_t i = 0; i < rows && sent < limit; ++i) {
-    const auto id = static_cast<row_id>((first + i) % rows);
-    const row& peer = shared_.table.at(id);
-    if (id == shared_.self_row() || !peer.present() || !needs_ping(id)) continue;
+  for (std::size_t i = 0; i < table_size && sent < limit; ++i) {
+    const auto id = static_cast<member_index>((first + i) % table_size);
+    const member_entry& peer = shared_.table.at(id);
+    if (id == shared_.self_index() || !peer.present() || !needs_ping(id)) continue;
     ++sent;
-    packet& outgoing = shared_.send_ping(*peer.subject, sequence_);
+    packet& outgoing = shared_.send_ping(*peer.record, sequence_);
     // We attach our record to the ping. A waiting command usually needs the peers to learn of a
     // change of that record, and gossip would take longer.
     if (!waiters_.empty()) shared_.attach(outgoing, shared_.own_update());
-    // If the peer stays silent we start a full probe, which also tries TCP or finds the peer dead.
+    // If the peer stays unresponsive we start a full probe, which also tries TCP or finds the peer
+    // dead.
     if (is_overdue && shared_.now() - peer.heard >= shared_.probe_timeout())
       shared_.request_probe(id);
   }
   return sent;
 }
 
-bool agreement_tracker::on_ack(std::uint64_t sequence, row_id peer) noexcept {
-  if (sequence != sequence_ || peer == no_row) return false;
+bool agreement_tracker::on_ack(std::uint64_t sequence, member_index peer) noexcept {
+  if (sequence != sequence_ || peer == no_member) return false;
   shared_.table.mark_round_trip(peer, shared_.now() - last_round_);
   return true;
 }

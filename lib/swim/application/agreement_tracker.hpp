@@ -35,10 +35,10 @@ class agreement_tracker {
 
   /// Called when the member `id` is new or has restarted. What its earlier process has confirmed no
   /// longer counts, so we start pinging unconfirmed peers again, even if the ring is unchanged.
-  void on_new_epoch(row_id id) noexcept;
+  void on_new_epoch(member_index id) noexcept;
 
   /// Notes which incarnation (version) of our own record the sender has built into its rings.
-  void on_packet(row_id peer, const packet& content);
+  void on_packet(member_index peer, const packet& content);
 
   /// Starts a command that completes once all peers have confirmed our record or our rings.
   void wait(const agree_command& command);
@@ -46,9 +46,9 @@ class agreement_tracker {
   void cancel(command_id target);
   void stop();
 
-  /// Returns true if the ack answers one of the pings that this class has sent to get
+  /// Returns true if the ack matches one of the pings that this class has sent to get
   /// confirmations.
-  bool on_ack(std::uint64_t sequence, row_id peer) noexcept;
+  bool on_ack(std::uint64_t sequence, member_index peer) noexcept;
 
   /// Completes each waiting agree_command that all peers have confirmed. Called after each input.
   void complete_confirmed();
@@ -66,13 +66,13 @@ class agreement_tracker {
     std::uint64_t incarnation;  ///< The incarnation of our record when the command began to wait.
   };
 
-  /// Whether the rings of peer `id` equal ours, judging by the checksum in its last packet.
-  peer_agreement agreement_of(row_id id) const noexcept;
+  /// Whether the rings of peer `id` equal ours, according to the checksum in its last packet.
+  peer_agreement agreement_of(member_index id) const noexcept;
   /// Whether peer `id` has confirmed what this command waits for.
-  bool has_confirmed(row_id id, const waiter& waiting) const noexcept;
+  bool has_confirmed(member_index id, const waiter& waiting) const noexcept;
   /// Whether we still lack a confirmation from peer `id`, which an extra ping could fetch.
-  bool needs_ping(row_id id) const noexcept;
-  /// Forgets what peers have confirmed if our epoch has changed. They confirm version numbers
+  bool needs_ping(member_index id) const noexcept;
+  /// Discards what peers have confirmed if our epoch has changed. They confirm version numbers
   /// (incarnations) of our record, and those start at 1 again in each epoch.
   void reset_if_our_epoch_changed();
   /// Allows a new series of pings to the peers whose rings are not known to equal ours. These pings
@@ -87,17 +87,18 @@ class agreement_tracker {
 
   shared_state& shared_;
   std::vector<waiter> waiters_;  ///< The commands that still lack confirmations from peers.
-  /// For each peer, indexed by row_id: the highest incarnation (version) of our own record that the
-  /// peer's rings are known to contain. It is valid only for our epoch `epoch_`.
+  /// For each peer, indexed by member_index: the highest incarnation (version) of our own record
+  /// that the peer's rings are known to contain. It is valid only for our epoch `epoch_`.
   std::vector<std::uint64_t> confirmed_;
   std::uint64_t epoch_ = 0;  ///< Our own epoch when the entries of `confirmed_` were collected.
   base::time_point ring_changed_ = shared_.now();  ///< When the checksum of our rings last changed.
-  base::time_point waiting_since_{};    ///< When the first of the current commands began to wait.
-  base::time_point record_asked_at_{};  ///< When a command began to wait for our latest record.
-  base::time_point last_round_{};       ///< When we last sent a round of extra pings.
-  std::uint64_t sequence_ = 0;  ///< The sequence number that all pings of the last round share.
-  /// How many more background pings may ask peers whether their rings equal ours. The limit exists
-  /// because a peer may never answer. It doesn't apply while the application waits for agreement.
+  base::time_point waiting_since_{};  ///< When the first of the current commands began to wait.
+  base::time_point
+      record_awaited_since_{};     ///< When a command began to wait for our latest record.
+  base::time_point last_round_{};  ///< When we last sent a round of extra pings.
+  std::uint64_t sequence_ = 0;     ///< The sequence number that all pings of the last round share.
+  /// How many more background pings may check whether the peers' rings equal ours. The limit exists
+  /// because a peer may never respond. It doesn't apply while the application waits for agreement.
   std::size_t pings_left_ = 0;
 
   /// With more peers than this, we ping for ring checksums only while a command waits. Doing so

@@ -32,43 +32,42 @@ completed broadcaster::send(const send_command& command) {
   return {command.id, {}};
 }
 
-broadcaster::delivery_state& broadcaster::delivery_state_of(row_id id) {
-  const record& subject = shared_.record_of(id);
+broadcaster::delivery_state& broadcaster::delivery_state_of(member_index id) {
+  const swim::record& record = shared_.record_of(id);
   delivery_state& delivery = deliveries_[id];
-  const std::uint64_t name = hash_bytes(subject.name());
-  if (delivery.name_hash != name || delivery.epoch != subject.epoch) {
+  const std::uint64_t name = hash_bytes(record.name());
+  if (delivery.name_hash != name || delivery.epoch != record.epoch) {
     give_up_to(delivery, delivery.latest);
-    delivery = {.name_hash = name, .epoch = subject.epoch};
+    delivery = {.name_hash = name, .epoch = record.epoch};
   }
   return delivery;
 }
 
-void broadcaster::on_record(row_id id, bool unknown) {
-  const record& subject = shared_.record_of(id);
-  if (subject.broadcasts == 0 && !deliveries_.contains(id)) return;
+void broadcaster::on_record(member_index id, bool unknown) {
+  const swim::record& record = shared_.record_of(id);
+  if (record.broadcasts == 0 && !deliveries_.contains(id)) return;
   delivery_state& delivery = delivery_state_of(id);
   // The member's count of broadcasts has fallen, so its previous record was forged. We lower our
   // own count too. Otherwise we would drop the member's next broadcasts as duplicates.
-  if (subject.broadcasts < delivery.latest) {
-    delivery.delivered = std::min(delivery.delivered, subject.broadcasts);
+  if (record.broadcasts < delivery.latest) {
+    delivery.delivered = std::min(delivery.delivered, record.broadcasts);
     delivery.delivered_ahead.reset();
   }
-  delivery.latest = subject.broadcasts;
+  delivery.latest = record.broadcasts;
   // Nobody keeps the broadcasts before the window. Those of a member that we have only just met
   // were probably sent before our start, so they don't count as missed.
-  const std::uint64_t forgotten =
-      delivery.latest - std::min<std::uint64_t>(delivery.latest, window);
-  unknown ? delivery.skip_to(forgotten) : give_up_to(delivery, forgotten);
+  const std::uint64_t expired = delivery.latest - std::min<std::uint64_t>(delivery.latest, window);
+  unknown ? delivery.skip_to(expired) : give_up_to(delivery, expired);
   schedule_pull(delivery);
 }
 
 void broadcaster::on_broadcast(const broadcast& received) {
   if (shared_.is_self(received.origin)) return;
-  const row_id id = shared_.find_epoch(received.origin, received.origin_epoch);
+  const member_index id = shared_.find_epoch(received.origin, received.origin_epoch);
   // Drop a broadcast whose number is higher than its sender's record has announced. It may be
   // forged, and the real one with that number would then be ignored as a duplicate. If it is
-  // genuine, we ask for it again once the newer record has arrived.
-  if (id == no_row || received.sequence > shared_.record_of(id).broadcasts)
+  // genuine, we request it again once the newer record has arrived.
+  if (id == no_member || received.sequence > shared_.record_of(id).broadcasts)
     return drop(shared_.counters.broadcasts_early);
   delivery_state& delivery = delivery_state_of(id);
   if (received.sequence <= delivery.delivered || received.sequence - delivery.delivered > window)
@@ -139,25 +138,25 @@ void broadcaster::advance() {
   }
 }
 
-void broadcaster::pull(row_id id, delivery_state& delivery) {
-  const row& stored = shared_.table.at(id);
-  const bool stale = !stored.subject || stored.subject->epoch != delivery.epoch;
+void broadcaster::pull(member_index id, delivery_state& delivery) {
+  const member_entry& stored = shared_.table.at(id);
+  const bool stale = !stored.record || stored.record->epoch != delivery.epoch;
   if (stale || delivery.pulls >= max_pulls) {
     give_up_to(delivery, delivery.latest);
     return schedule_pull(delivery);
   }
-  // We ask for a missed broadcast alternately from the member that sent it and from a random
+  // We request a missed broadcast alternately from the member that sent it and from a random
   // member, because the sender may be unreachable.
   const bool from_origin = delivery.pulls++ % 2 == 0 && stored.present();
-  const row_id peer = from_origin ? id : shared_.random_peer();
+  const member_index peer = from_origin ? id : shared_.random_peer();
   delivery.pull_at = shared_.now() + shared_.gossip_interval() * std::min(delivery.pulls, 5u);
-  if (peer == no_row) return;
+  if (peer == no_member) return;
   shared_.datagram(peer).body =
-      broadcast_pull{std::string(stored.subject->name()), delivery.epoch, delivery.delivered,
+      broadcast_pull{std::string(stored.record->name()), delivery.epoch, delivery.delivered,
                      base::to_milliseconds(shared_.uptime())};
 }
 
-void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_proven) {
+void broadcaster::on_pull(member_index peer, const broadcast_pull& request, bool is_proven) {
   const auto is_requested = [&request](const broadcast_queue::entry& kept) {
     return kept.content.origin == request.origin && kept.content.origin_epoch == request.epoch;
   };
@@ -168,15 +167,15 @@ void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_pr
     if (is_requested(kept) && kept.age_ms(shared_.now()) > request.uptime_ms)
       first = std::max(first, kept.content.sequence);
   }
-  packet* answer = nullptr;
+  packet* response = nullptr;
   std::size_t datagrams = 0;
   for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
     if (!is_requested(kept) || kept.content.sequence < first) continue;
-    if (!answer || size_bound(*answer) + kept.bytes > shared_.settings.datagram_budget) {
-      if (datagrams++ == max_answer_datagrams) return;
-      answer = &shared_.datagram(peer);
+    if (!response || size_bound(*response) + kept.bytes > shared_.settings.datagram_budget) {
+      if (datagrams++ == max_response_datagrams) return;
+      response = &shared_.datagram(peer);
     }
-    answer->broadcasts.push_back(kept.as_of(shared_.now()));
+    response->broadcasts.push_back(kept.as_of(shared_.now()));
     if (!is_proven) return;
   }
 }

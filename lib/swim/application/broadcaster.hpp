@@ -1,6 +1,6 @@
 // Broadcasts: messages from the application to all members. They are gossiped like updates, and
 // delivered once. Gossip can miss a member, so each member numbers its broadcasts and publishes the
-// latest number in its record. A member that finds a number missing asks for it (pulls it).
+// latest number in its record. A member that finds a number missing requests it (pulls it).
 // Each broadcast carries its age, and a member delivers none that was sent before it started.
 #pragma once
 
@@ -30,13 +30,13 @@ class broadcaster {
   void on_broadcast(const broadcast& received);
   /// Resends the broadcasts that a peer has missed. If the request may be forged (`is_proven` is
   /// false), only one broadcast is sent, so that an attacker can't use us to flood that peer.
-  void on_pull(row_id peer, const broadcast_pull& request, bool is_proven);
+  void on_pull(member_index peer, const broadcast_pull& request, bool is_proven);
 
   /// Called when a member's record was stored, which may reveal broadcasts that we have missed.
   /// `unknown` is true if the member's name was not in the table before.
-  void on_record(row_id id, bool unknown);
+  void on_record(member_index id, bool unknown);
 
-  /// Asks peers to resend missing broadcasts, where that is due.
+  /// Requests missing broadcasts from peers, where that is due.
   void advance();
   base::time_point next_deadline() const noexcept { return next_pull_; }
 
@@ -46,8 +46,8 @@ class broadcaster {
 
   /// Which broadcasts of one member and epoch (their origin) we have delivered to the application.
   struct delivery_state {
-    /// The hash of the broadcasting member's name. It shows when the row_id has been reused for
-    /// another member, so that this state must be reset.
+    /// The hash of the broadcasting member's name. It shows when the member_index has been reused
+    /// for another member, so that this state must be reset.
     std::uint64_t name_hash = 0;
     /// The broadcasting member's epoch, to which the numbers below belong.
     std::uint64_t epoch = 0;
@@ -56,26 +56,26 @@ class broadcaster {
     std::bitset<window> delivered_ahead{};
     /// The number of the member's latest broadcast, according to its record.
     std::uint64_t latest = 0;
-    unsigned pulls = 0;  ///< How often we have asked peers for the missing broadcasts.
-    /// When we next ask a peer for the missing broadcasts.
+    unsigned pulls = 0;  ///< How often we have requested the missing broadcasts.
+    /// When we next request the missing broadcasts.
     base::time_point pull_at = base::never;
 
     /// Counts all broadcasts up to this number as delivered.
     void skip_to(std::uint64_t sequence) noexcept;
   };
 
-  delivery_state& delivery_state_of(row_id id);
+  delivery_state& delivery_state_of(member_index id);
   /// Stops waiting for the broadcasts up to this number, and counts the missing ones as missed.
   void give_up_to(delivery_state& delivery, std::uint64_t sequence) noexcept;
-  /// Sets the time to ask for missing broadcasts, or cancels it if none is missing.
+  /// Sets the time to request missing broadcasts, or cancels it if none is missing.
   void schedule_pull(delivery_state& delivery);
-  /// Asks a peer to resend the broadcasts of member `id` that we have missed.
-  void pull(row_id id, delivery_state& delivery);
+  /// Requests from a peer the broadcasts of member `id` that we have missed.
+  void pull(member_index id, delivery_state& delivery);
 
   shared_state& shared_;
   local_member& local_;
   /// Has an entry for each member that has broadcast anything.
-  std::map<row_id, delivery_state> deliveries_;
+  std::map<member_index, delivery_state> deliveries_;
   base::time_point next_pull_ = base::never;  ///< The earliest `pull_at` in `deliveries_`.
 
   /// For how many probe intervals an origin keeps each broadcast at least, so that peers can pull
@@ -83,10 +83,10 @@ class broadcaster {
   static constexpr int retention_intervals = 20;
   /// The most origins that we pull from at a time. A newcomer pulls once from every origin.
   static constexpr std::size_t pulls_per_round = 32;
-  /// We give up on a missing broadcast after asking peers for it this many times.
+  /// We give up on a missing broadcast after requesting it this many times.
   static constexpr unsigned max_pulls = 16;
-  /// The most datagrams that we send in answer to one request for missed broadcasts.
-  static constexpr std::size_t max_answer_datagrams = 8;
+  /// The most datagrams that we send in response to one request for missed broadcasts.
+  static constexpr std::size_t max_response_datagrams = 8;
 };
 
 }  // namespace lifering::swim

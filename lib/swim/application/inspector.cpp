@@ -120,7 +120,7 @@ void inspector::report_finished_inspections() {
     auto& [sequence, pending] = *current;
     if (pending.stream_is_open || pending.next_try != base::never) continue;
     if (!pending.found.tcp && !pending.found.udp_arrived &&
-        !std::exchange(pending.asked_again, true))
+        !std::exchange(pending.opened_second_stream, true))
       open_stream(sequence, pending);
     if (pending.stream_is_open) continue;
     shared_.emit(inspection_ended{pending.id, std::move(pending.found)});

@@ -2,8 +2,8 @@
 // diagnostic for processes that have failed to become members, so it needs no admission and changes
 // no view.
 //
-// If only TCP is answered, we ask on a second stream whether our datagrams have arrived. That tells
-// in which direction UDP is blocked.
+// If only TCP gets a response, we query on a second stream whether our datagrams have arrived. That
+// tells in which direction UDP is blocked.
 #pragma once
 
 #include <array>
@@ -16,7 +16,8 @@
 
 namespace lifering::swim {
 
-/// Asks an address over UDP and TCP who listens there, and answers such requests of others.
+/// Queries an address over UDP and TCP to find out who listens there, and responds to such
+/// requests.
 class inspector {
  public:
   inspector(shared_state& shared, stream_handler& streams, const seed_list& seeds)
@@ -29,12 +30,12 @@ class inspector {
   bool on_datagram(const endpoint& from, const packet& content);
   bool on_frame(stream_id stream, const packet& content);
 
-  /// Repeats unanswered UDP requests, and reports the inspections that have finished.
+  /// Retries the UDP requests that got no response, and reports the inspections that have finished.
   void advance();
   base::time_point next_deadline() const noexcept;
   void stop();
 
-  /// The most inspections that may be under way at once.
+  /// The most inspections that may be in progress concurrently.
   static constexpr std::size_t max_inspections = 16;
 
  private:
@@ -46,8 +47,8 @@ class inspector {
     base::time_point next_try{};  ///< When the next datagram is due; `never` once UDP has a result.
     unsigned tries = 0;           ///< How many requests we have sent by UDP.
     bool stream_is_open = false;
-    /// We have opened the second stream, which asks whether our datagrams arrived.
-    bool asked_again = false;
+    /// We have opened the second stream, which checks whether our datagrams arrived.
+    bool opened_second_stream = false;
   };
 
   void send_datagram(std::uint64_t sequence, attempt& pending);

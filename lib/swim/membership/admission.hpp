@@ -1,23 +1,24 @@
 // Admission is the one place that decides whether a sender is trusted, and which processes become
 // members. SWIM trusts every update. We don't, because one misconfigured or invented member would
-// get a share of the keys. So every packet is judged here first, and every record passes through
-// here on its way to the member table. The rules are:
+// get a share of the keys. So every packet is classified here first, and every record passes
+// through here on its way to the member table. The rules are:
 //
 //   1. A member has one address, the one in its record. Replies go to a packet's source address,
 //      but the source address never changes a record.
-//   2. A process becomes a member only after it has answered at its address, by UDP or TCP. It must
-//      have answered either us or a sender that has the right to vouch for it. The same holds for a
-//      failed member that returns. Anybody can write a member's name into a packet, so a sender
-//      vouches only from its own address. A sender that we don't know never vouches, even with the
-//      encryption key: a member that it names could leave without ever learning of us.
-//   3. A name belongs to the process that answers. A new process at another address replaces an
+//   2. A process becomes a member only after it has responded at its address, by UDP or TCP. It
+//   must
+//      have responded either to us or to a sender that has the right to vouch for it. The same
+//      holds for a failed member that returns. Anybody can write a member's name into a packet, so
+//      a sender vouches only from its own address. A sender that we don't know never vouches, even
+//      with the encryption key: a member that it names could leave without ever learning of us.
+//   3. A name belongs to the process that responds. A new process at another address replaces an
 //      alive member only after our own probe of that member has failed, whoever vouches for it.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address. While the view is not changing, an address that
 //      an unencrypted datagram merely names gets one ping for that datagram, or four if the sender
 //      gives it as its own.
-//   6. Every sender whose packets can be read may ask who we are (see inspector.hpp).
+//   6. Every sender whose packets can be read may query our identity (see inspector.hpp).
 //   7. An address is no identity. A packet to a member names the process that it is meant for, and
 //      every other process ignores it. That other process may belong to another installation, which
 //      has been given the address of a dead member.
@@ -52,7 +53,7 @@ enum class sender_state : std::uint8_t {
 
 /// What a sender is allowed to cause. rights_of() is the table of who has which right.
 struct sender_rights {
-  bool is_answered;  ///< We acknowledge the sender's pings, and its acks count for our probes.
+  bool may_ping;  ///< We acknowledge the sender's pings, and its acks count for our probes.
   /// We apply the sender's updates about known members. New members that it names are pinged first.
   bool may_gossip;
   bool may_vouch;  ///< We admit the new members that the sender names without pinging them first.
@@ -64,7 +65,7 @@ struct sender_rights {
 /// What a sender in this state is allowed to cause.
 constexpr sender_rights rights_of(sender_state state) noexcept {
   // clang-format off
-  switch (state) {                          // is_answered may_gossip may_vouch is_served
+  switch (state) {                          // may_ping    may_gossip may_vouch is_served
     case sender_state::invalid:        return {false,      false,     false,    false};
     case sender_state::misdirected:    return {true,       false,     false,    false};
     case sender_state::replaced:       return {false,      false,     false,    false};
@@ -78,44 +79,45 @@ constexpr sender_rights rights_of(sender_state state) noexcept {
 }
 
 /// The sender of the packet that is being handled.
-struct judged_sender {
+struct classified_sender {
   std::string_view name;
   std::uint64_t epoch = 0;
   sender_state state = sender_state::invalid;
   sender_rights rights{};
-  row_id row = no_row;  ///< The sender's row in the table; set only for `tombstone` and `member`.
+  member_index index = no_member;  ///< The sender's index in the member table; set only for
+                                   ///< `tombstone` and `member`.
 
   /// The sender's identity is credible: the packet came from the address in its record, was
   /// encrypted, or came on a connection that we opened. Otherwise the sender is behind a NAT, or
   /// only claims this name.
   bool is_proven = false;
-  bool is_fetched = false;  ///< The packet is part of a view that we have asked for over TCP.
+  bool is_fetched = false;  ///< The packet is part of a view that we have requested over TCP.
   std::uint64_t ring_incarnation = 0;  ///< See sender::ring_incarnation.
 
   /// Whether the record describes the sender itself.
-  bool is(const record& subject) const noexcept {
-    return subject.epoch == epoch && subject.name() == name;
+  bool is(const record& other) const noexcept {
+    return other.epoch == epoch && other.name() == name;
   }
 };
 
 /// A process that we have heard of, and that is being checked before it enters the member table.
 struct candidate {
   enum class step : std::uint8_t {
-    pinging,  ///< The candidate has not answered at its address yet.
-    /// The candidate has answered, but an alive member (the incumbent) has the same name. We probe
+    pinging,  ///< The candidate has not responded at its address yet.
+    /// The candidate has responded, but an alive member (the incumbent) has the same name. We probe
     /// that member, and admit the candidate only if the probe fails.
     probing_incumbent,
     admitted,
-    refused,
+    rejected,
   };
 
-  record_ptr subject;  ///< The candidate's member record.
+  record_ptr record;  ///< The candidate's member record.
   /// If the candidate joins over TCP, its stream, which waits for our decision.
   std::optional<stream_id> stream{};
   /// We have only heard of the candidate from a third party, so it gets fewer pings.
   bool is_third_party = false;
-  /// The member that last told us of the candidate. If our direct ping gets no answer, we ask this
-  /// member to ping the candidate for us.
+  /// The member that last told us of the candidate. If our direct ping gets no ack, we request
+  /// an indirect probe from this member.
   record_ptr reported_by{};
   /// The candidate has restarted with an epoch (process number) below the one that we remember for
   /// its name. We verify its address now, but store its record only after it has raised its epoch.
@@ -131,10 +133,10 @@ struct candidate {
   unsigned pings_allowed = ~0u;
   /// When `pings_allowed` was last raised. It keeps one datagram from raising the limit twice.
   base::time_point last_reported{};
-  unsigned closed_ports = 0;  ///< Pings that were answered by "port unreachable".
-  swim::refusal refusal{};    ///< Why the candidate was refused.
+  unsigned closed_ports = 0;    ///< Pings that caused a "port unreachable" error.
+  swim::rejection rejection{};  ///< Why the candidate was rejected.
 
-  /// Whether the candidate is still being checked, and so is neither admitted nor refused.
+  /// Whether the candidate is still being checked, and so is neither admitted nor rejected.
   bool pending() const noexcept {
     return stage == step::pinging || stage == step::probing_incumbent;
   }
@@ -156,16 +158,16 @@ class admission {
 
   // Senders.
 
-  /// Judges the sender of a datagram, and applies those piggybacked updates that the sender has the
-  /// right to make. `is_reply` says that the datagram answers one that we sent to its source
-  /// address, which shows that the sender can be reached there.
-  judged_sender receive(const packet_received& datagram, bool is_reply);
-  /// Judges the sender of a stream frame and applies its updates, as for a datagram.
-  judged_sender receive(const stream_received& frame);
+  /// Classifies the sender of a datagram, and applies those piggybacked updates that the sender has
+  /// the right to make. `is_reply` says that the datagram is a response to one that we sent to its
+  /// source address, which shows that the sender can be reached there.
+  classified_sender receive(const packet_received& datagram, bool is_reply);
+  /// Classifies the sender of a stream frame and applies its updates, as for a datagram.
+  classified_sender receive(const stream_received& frame);
 
-  /// Merges one row of the sender's member table into ours, if the sender has the right to. Returns
-  /// true if our row is newer, in which case the caller should send ours back.
-  bool merge_row(const view_row& incoming, const judged_sender& sent_by);
+  /// Merges one entry of the sender's member table into ours, if the sender has the right to.
+  /// Returns true if our entry is newer, in which case the caller should send ours back.
+  bool merge_entry(const view_entry& incoming, const classified_sender& sent_by);
 
   /// Marks the outgoing datagrams that go to unverified addresses, among the queued effects from
   /// index `first` on. The I/O driver limits the bytes that are sent to such addresses, so that we
@@ -180,8 +182,9 @@ class admission {
   /// a faulty key rotation a healthy member does that, and the operator needs time to repair the
   /// keys. Such packets can be forged, so they count only for one minute after the last readable
   /// one.
-  /// Evidence: the test "A member whose packets can't be decrypted any more stays for a while".
-  bool try_presume_ack(row_id id) noexcept;
+  /// Evidence: the test "a member whose packets can no longer be decrypted is not immediately
+  /// declared failed".
+  bool try_presume_ack(member_index id) noexcept;
 
   /// A peer's member list differs from ours, so it may name members that we don't know yet.
   void on_view_differs() noexcept { view_differed_at_ = shared_.now(); }
@@ -197,106 +200,106 @@ class admission {
 
   // View exchanges.
 
-  /// The reason to refuse a peer's request to exchange views, or nothing if we accept it.
-  std::optional<refusal> check_request(const sender& from, const sync_request& request) const;
+  /// The reason to reject a peer's request to exchange views, or nothing if we accept it.
+  std::optional<rejection> check_request(const sender& from, const sync_request& request) const;
 
   /// Merges a peer's member table, received on a stream, into ours. If the sender is new, it
   /// becomes a candidate, once per stream. `peer` is the address at the other end of the
   /// connection. `request` is the one with which the sender has opened it, if it has.
   void merge_view(stream_id stream, const endpoint& peer, const sender& from,
-                  const sync_request& request, const view_rows& view);
+                  const sync_request& request, const view_entries& view);
 
   /// The candidate at the other end of a stream, or null.
   const candidate* candidate_on(stream_id stream) const noexcept;
-  /// Forgets the candidate that was joining over this stream, if there is one.
+  /// Removes the candidate that was joining over this stream, if there is one.
   void on_stream_closed(stream_id stream);
 
   // Verifying candidates.
 
-  /// If the ack answers our ping to a candidate, counts that candidate's address as verified and
+  /// If the ack matches our ping to a candidate, counts that candidate's address as verified and
   /// returns the candidate. Otherwise returns null.
   const candidate* on_ack(std::uint64_t sequence, const sender& from);
   void on_port_closed(const endpoint& address) noexcept;
   /// Called when our probe of a member has ended. Candidates that want this member's name are
-  /// refused if it has answered, and admitted otherwise. Returns true if there was such a
+  /// rejected if it has responded, and admitted otherwise. Returns true if there was such a
   /// candidate.
-  bool on_probe_ended(row_id id, bool answered);
-  /// Called when a record has been stored in row `id` of the member table.
-  void on_record(row_id id);
+  bool on_probe_ended(member_index id, bool was_acked);
+  /// Called when a record has been stored at index `id` of the member table.
+  void on_record(member_index id);
 
-  /// Returns whether any candidate was admitted or refused since the last call, and forgets the
+  /// Returns whether any candidate was admitted or rejected since the last call, and removes the
   /// decided candidates that no stream is waiting for.
   bool collect_decisions();
 
-  /// Repeats the pings that are due, and refuses the candidates that never answered.
+  /// Repeats the pings that are due, and rejects the candidates that never responded.
   void advance();
   base::time_point next_deadline() const noexcept;
   void stop() noexcept { candidates_.clear(); }
 
-  /// How often a candidate is pinged before it is refused. At 40 % packet loss a ping or its ack is
-  /// lost with probability 0.64, and 0.64^28 is below 10^-5.
+  /// How often a candidate is pinged before it is rejected. At 40 % packet loss a ping or its ack
+  /// is lost with probability 0.64, and 0.64^28 is below 10^-5.
   static constexpr unsigned max_tries = 28;
   /// How often we ping a candidate that has not contacted us itself, but was named by another
   /// sender.
   static constexpr unsigned max_third_party_tries = 6;
-  /// After this many unanswered UDP pings, about a second, a candidate that is joining over TCP is
-  /// pinged over TCP as well.
+  /// After this many unacknowledged UDP pings, about a second, a candidate that is joining over TCP
+  /// is pinged over TCP as well.
   static constexpr unsigned tries_before_stream = 12;
-  /// A candidate gets only this many pings once `closed_ports_needed` of them were answered by
-  /// "port unreachable". A single report may be an accident, such as a port that opens late.
+  /// A candidate gets only this many pings once `closed_ports_needed` of them caused a "port
+  /// unreachable" error. A single report may be an accident, such as a port that opens late.
   static constexpr unsigned max_closed_port_tries = 14;
   /// How many "port unreachable" errors convince us that a candidate's port is closed.
   static constexpr unsigned closed_ports_needed = 4;
 
  private:
   /// Looks the sender up in the member table to find its rights.
-  judged_sender judge(const sender& from) const noexcept;
-  /// The part that both public receive() functions share: judges the sender and applies its
+  classified_sender classify(const sender& from) const noexcept;
+  /// The part that both public receive() functions share: classifies the sender and applies its
   /// updates.
-  judged_sender receive(const packet& content, bool has_key, bool is_reply, const endpoint& source);
-  /// Returns true if a received record may go into the member table at once. If its address has to
-  /// be verified first, this starts pinging the address and returns false.
-  bool screen_record(const record_ptr& subject, const judged_sender& sent_by);
+  classified_sender receive(const packet& content, bool has_key, bool is_reply,
+                            const endpoint& source);
+  /// Returns true if a received record may go into the member table immediately. If its address has
+  /// to be verified first, this starts pinging the address and returns false.
+  bool screen_record(const record_ptr& incoming, const classified_sender& sent_by);
   /// Returns true if the record could be that of a real member. Otherwise counts it as dropped.
-  bool validate(const record& subject, bool is_fetched = false);
+  bool validate(const record& incoming, bool is_fetched = false);
   /// Whether the record would add a member: an unknown name, a higher epoch, or a failed member's
   /// refutation.
-  bool adds_member(const record& subject) const noexcept;
+  bool adds_member(const record& incoming) const noexcept;
   /// Whether we distrust the current packet even if it comes from a member's address, and so ping
   /// the new members that it names. That applies to unencrypted datagrams while the member list is
   /// stable. It does not apply while members are joining, since all those pings would slow the
   /// joins down.
   bool may_be_forged() const noexcept;
   /// Whether the record gives a present member another address.
-  bool has_moved(const record& subject) const noexcept;
+  bool has_moved(const record& incoming) const noexcept;
   /// The reason why no member of this cluster can have that address, or an empty text if one can.
   std::string_view address_problem(const endpoint& address) const;
-  /// Handles the row in which the peer on a stream describes itself as a new member.
-  void merge_peer_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
-                      bool is_provisional);
+  /// Handles the entry in which the peer on a stream describes itself as a new member.
+  void merge_peer_entry(stream_id stream, const endpoint& peer, const record_ptr& incoming,
+                        bool is_provisional);
 
   /// Starts to verify a process that we have learned of by gossip, or updates its entry in
-  /// `candidates_`. `has_answered` says that the process has answered at its address already.
-  void add_candidate(const record_ptr& subject, const judged_sender& sent_by,
-                     bool has_answered = false);
+  /// `candidates_`. `has_responded` says that the process has responded at its address already.
+  void add_candidate(const record_ptr& incoming, const classified_sender& sent_by,
+                     bool has_responded = false);
   /// Starts to ping the candidate, with a new sequence number, so that an ack from an earlier
   /// address does not count.
   void start_pinging(candidate& waiting);
   void send_ping(candidate& waiting);
-  /// Called when the candidate has answered at its address. Admits it, or first probes the member
+  /// Called when the candidate has responded at its address. Admits it, or first probes the member
   /// that has its name.
   void on_verified(candidate& waiting);
-  /// The row of the alive member whose name this record's process wants to take, or no_row. There
-  /// is no such conflict if both have the same address, since the old process must then be gone, or
-  /// if both epochs belong to the same process.
-  /// Evidence: the test "a copied configuration is refused at each restart, until the member with
-  /// that name is gone".
-  row_id incumbent_of(const record& subject) const noexcept;
+  /// The index of the alive member whose name this record's process wants to take, or no_member.
+  /// There is no such conflict if both have the same address, since the old process must then be
+  /// gone, or if both epochs belong to the same process. Evidence: the test "a process with a
+  /// duplicate name is rejected at each restart, until the original is gone".
+  member_index incumbent_of(const record& incoming) const noexcept;
   void admit(candidate& waiting);
-  void refuse(candidate& waiting, refusal reason);
-  /// Refuses the candidate because its address is unusable; `problem` says why.
-  void refuse_address(candidate& waiting, std::string_view problem);
-  refusal cluster_full_refusal() const;
+  void reject_candidate(candidate& waiting, rejection reason);
+  /// Rejects the candidate because its address is unusable; `problem` says why.
+  void reject_address(candidate& waiting, std::string_view problem);
+  rejection cluster_full_rejection() const;
 
   shared_state& shared_;
   membership& members_;
@@ -312,7 +315,7 @@ class admission {
   std::optional<endpoint> unverified_source_;
   bool is_forgeable_ = false;  ///< The packet that is being handled is an unencrypted datagram.
   bool spans_hosts_ = false;   ///< A member on another host has been admitted.
-  /// A candidate was admitted or refused since the last collect_decisions().
+  /// A candidate was admitted or rejected since the last collect_decisions().
   bool has_decided_ = false;
   base::time_point view_differed_at_ = shared_.now();
 
@@ -324,7 +327,7 @@ class admission {
   /// The latest senders of admission pings. A join contacts several seeds concurrently.
   std::array<admitter, 8> admitters_;
 
-  /// The most processes that we check at once before admitting them as members.
+  /// The most processes that we check concurrently before admitting them as members.
   static constexpr std::size_t max_candidates = 1024;
   /// A member that an unknown sender tells us of becomes a candidate only while there are fewer
   /// candidates than this. Otherwise invented members could crowd out real ones.

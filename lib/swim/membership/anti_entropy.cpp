@@ -29,10 +29,10 @@ std::size_t anti_entropy::body_budget() const {
   return budget - std::min(budget, shared_.sender_size() + framing);
 }
 
-void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
+void anti_entropy::digest_differs(member_index peer, std::uint64_t peer_members) {
   // We compare member lists only after a member has accepted us. The exception is when the cluster
-  // refuses us: we then get no gossip, and can learn of changes only by comparing.
-  if (!shared_.is_epoch_confirmed() && !shared_.is_refused()) return;
+  // rejects us: we then get no gossip, and can learn of changes only by comparing.
+  if (!shared_.is_epoch_confirmed() && !shared_.is_rejected()) return;
   ++shared_.counters.digest_mismatches;
   if (shared_.now() < next_compare_) return;
   const base::duration gossip = shared_.gossip_interval();
@@ -40,16 +40,16 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   const std::uint64_t own_members = shared_.table.present();
   // Whole views are exchanged if one side knows at most half as many members as the other.
   const bool far_apart =
-      2 * peer_members <= own_members || 2 * own_members <= peer_members || shared_.is_refused();
+      2 * peer_members <= own_members || 2 * own_members <= peer_members || shared_.is_rejected();
   if (far_apart && exchange_or_introduce(peer)) return;
   tries_ = 0;
   compare_with(peer);
 }
 
-bool anti_entropy::exchange_or_introduce(row_id peer) {
-  // Only one exchange of member lists runs at a time. While the cluster refuses us we allow two, so
+bool anti_entropy::exchange_or_introduce(member_index peer) {
+  // Only one exchange of member lists runs at a time. While the cluster rejects us we allow two, so
   // that our repeated requests to join don't keep us from fetching a list.
-  if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return false;
+  if (streams_.exchanges() > (shared_.is_rejected() ? 1 : 0)) return false;
   const endpoint address = shared_.address_of(peer);
   const std::uint32_t addressee = shared_.addressee_of(peer);
   // If TCP fails, we compare by datagrams, which a firewall may still let through. We do so even if
@@ -61,13 +61,13 @@ bool anti_entropy::exchange_or_introduce(row_id peer) {
   return streams_.exchange(address, addressee, done);
 }
 
-void anti_entropy::send_compare(row_id peer) {
+void anti_entropy::send_compare(member_index peer) {
   shared_.datagram(peer).body = make_compare(body_budget());
   ++shared_.counters.compares_started;
 }
 
-void anti_entropy::compare_with(row_id peer) {
-  // A retry carries our record: the peer may be silent because it does not know our epoch.
+void anti_entropy::compare_with(member_index peer) {
+  // A retry carries our record: the peer may be unresponsive because it does not know our epoch.
   if (tries_ == 0)
     send_compare(peer);
   else
@@ -87,12 +87,12 @@ base::duration anti_entropy::push_pull_period() noexcept {
 }
 
 void anti_entropy::advance() {
-  if (awaited_peer_ != no_row && shared_.now() >= retry_at_) {
-    const row_id peer = std::exchange(awaited_peer_, no_row);
-    const bool can_ask = shared_.is_present(peer);
-    if (can_ask && tries_ < max_tries) {
+  if (awaited_peer_ != no_member && shared_.now() >= retry_at_) {
+    const member_index peer = std::exchange(awaited_peer_, no_member);
+    const bool is_present = shared_.is_present(peer);
+    if (is_present && tries_ < max_tries) {
       compare_with(peer);
-    } else if (can_ask) {  // No datagram was answered, so we try TCP.
+    } else if (is_present) {  // No datagram got a response, so we try TCP.
       exchange_whole_views(peer);
     }
   }
@@ -102,13 +102,13 @@ void anti_entropy::advance() {
     send_compare(shared_.random_peer());
 }
 
-void anti_entropy::exchange_whole_views(row_id peer) {
+void anti_entropy::exchange_whole_views(member_index peer) {
   if (streams_.exchanges() == 0)
     streams_.exchange(shared_.address_of(peer), shared_.addressee_of(peer));
 }
 
 base::time_point anti_entropy::next_deadline() const noexcept {
-  return std::min(awaited_peer_ != no_row ? retry_at_ : base::never,
+  return std::min(awaited_peer_ != no_member ? retry_at_ : base::never,
                   is_periodic() ? next_push_pull_ : base::never);
 }
 
@@ -130,34 +130,36 @@ void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee
   ++shared_.counters.compares_started;
 }
 
-void anti_entropy::send_summary_to_new_member(row_id peer, std::uint64_t peer_members) {
-  // We ignored any request that the peer sent before we admitted it. So we now send it a summary of
-  // all our members unasked, by handling a made-up request from a peer that knows nobody.
+void anti_entropy::send_summary_to_new_member(member_index peer, std::uint64_t peer_members) {
+  // We ignored any request that the peer sent before we admitted it. So we now send it an
+  // unsolicited summary of all our members, by handling a made-up request from a peer that knows
+  // nobody.
   if (peer_members == 0 || 2 * peer_members > shared_.table.present()) return;
   on_compare(peer, peer_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
-void anti_entropy::check_tombstone(row_id tombstone) {
-  const row_id peer = shared_.random_peer();
-  if (peer != no_row) send_delta(peer, {tombstone}, {});
+void anti_entropy::check_tombstone(member_index tombstone) {
+  const member_index peer = shared_.random_peer();
+  if (peer != no_member) send_delta(peer, {tombstone}, {});
 }
 
-bool anti_entropy::take_answer_quota() {
+bool anti_entropy::take_response_quota() {
   if (shared_.now() >= quota_period_end_) {
     quota_period_end_ = shared_.now() + shared_.probe_interval();
-    rows_scanned_ = 0;
-    answers_given_ = 0;
+    entries_scanned_ = 0;
+    responses_sent_ = 0;
   }
-  rows_scanned_ += 1 + shared_.table.id_limit();
-  return rows_scanned_ <= max_rows_scanned && ++answers_given_ <= max_answers;
+  entries_scanned_ += 1 + shared_.table.index_limit();
+  return entries_scanned_ <= max_entries_scanned && ++responses_sent_ <= max_responses;
 }
 
-std::vector<std::vector<row_id>> anti_entropy::members_in(const std::vector<bool>& wanted) const {
-  std::vector<std::vector<row_id>> found(wanted.size());
-  for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
-    const row& stored = shared_.table.at(id);
+std::vector<std::vector<member_index>> anti_entropy::members_in(
+    const std::vector<bool>& wanted) const {
+  std::vector<std::vector<member_index>> found(wanted.size());
+  for (member_index id = 0; id < shared_.table.index_limit(); ++id) {
+    const member_entry& stored = shared_.table.at(id);
     if (!stored.present()) continue;
-    const std::size_t bucket = hash_bytes(stored.subject->name()) % wanted.size();
+    const std::size_t bucket = hash_bytes(stored.record->name()) % wanted.size();
     if (wanted[bucket]) found[bucket].push_back(id);
   }
   return found;
@@ -176,15 +178,15 @@ std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) 
   return differs;
 }
 
-void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
+void anti_entropy::on_compare(member_index peer, std::uint64_t peer_members,
                               const view_compare& received) {
   const std::size_t peer_buckets = received.buckets.size();
   if (!std::has_single_bit(peer_buckets) || peer_buckets > max_view_buckets) return;
   const std::vector<bool> differs = differing_buckets(received);
   const std::size_t count = differs.size();
-  // We send an empty summary if nothing differs or we are too busy. Without an answer, the peer
+  // We send an empty summary if nothing differs or we are too busy. Without a response, the peer
   // would assume packet loss and start an expensive exchange over TCP.
-  if (std::find(differs.begin(), differs.end(), true) == differs.end() || !take_answer_quota()) {
+  if (std::find(differs.begin(), differs.end(), true) == differs.end() || !take_response_quota()) {
     shared_.datagram(peer).body = view_summary{1, {}, {}, {}};
     return;
   }
@@ -213,7 +215,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
     view_summary& content = datagrams.back();
     content.bucket_count = static_cast<std::uint32_t>(count);
     content.buckets.push_back(static_cast<std::uint32_t>(bucket));
-    for (const row_id id : members[bucket]) {
+    for (const member_index id : members[bucket]) {
       content.names.push_back(hash_bytes(shared_.record_of(id).name()));
       content.digests.push_back(shared_.table.at(id).digest());
     }
@@ -227,11 +229,11 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
   }
 }
 
-void anti_entropy::on_summary(row_id peer, const view_summary& received) {
-  if (peer == awaited_peer_) awaited_peer_ = no_row;
+void anti_entropy::on_summary(member_index peer, const view_summary& received) {
+  if (peer == awaited_peer_) awaited_peer_ = no_member;
   const std::size_t count = received.bucket_count;
   if (!std::has_single_bit(count) || count > max_summary_buckets || received.buckets.empty() ||
-      received.names.size() != received.digests.size() || !take_answer_quota()) {
+      received.names.size() != received.digests.size() || !take_response_quota()) {
     return;
   }
   std::vector<bool> covered(count);
@@ -243,19 +245,19 @@ void anti_entropy::on_summary(row_id peer, const view_summary& received) {
     if (covered[received.names[i] % count]) listed.emplace(received.names[i], received.digests[i]);
   }
 
-  // `lacking` are our rows that the peer needs, and `wanted` the names whose rows we need. Where
-  // both have a member but the hashes differ, we cannot tell whose row is newer, so the member goes
-  // into both lists.
-  std::vector<row_id> lacking;
+  // `lacking` are our entries that the peer needs, and `wanted` the names whose entries we need.
+  // Where both have a member but the hashes differ, we cannot tell whose entry is newer, so the
+  // member goes into both lists.
+  std::vector<member_index> lacking;
   std::vector<std::uint64_t> wanted;
   for (const auto& [name, digest] : listed) {
-    const row_id id = shared_.table.find_hash(name);
+    const member_index id = shared_.table.find_hash(name);
     if (shared_.is_present(id) && shared_.table.at(id).digest() == digest) continue;
     wanted.push_back(name);
-    if (id != no_row) lacking.push_back(id);
+    if (id != no_member) lacking.push_back(id);
   }
   for (const auto& bucket : members_in(covered)) {
-    for (const row_id id : bucket) {
+    for (const member_index id : bucket) {
       const std::uint64_t name = hash_bytes(shared_.record_of(id).name());
       if (!listed.contains(name)) lacking.push_back(id);
     }
@@ -263,21 +265,22 @@ void anti_entropy::on_summary(row_id peer, const view_summary& received) {
   if (!lacking.empty() || !wanted.empty()) send_delta(peer, lacking, wanted);
 }
 
-void anti_entropy::on_delta(const judged_sender& sent_by, const view_delta& received) {
-  if (!take_answer_quota()) return;
-  std::set<row_id> answer;
-  for (const view_row& row : received.rows) {
-    if (admission_.merge_row(row, sent_by)) answer.insert(shared_.table.find(row.subject->name()));
+void anti_entropy::on_delta(const classified_sender& sent_by, const view_delta& received) {
+  if (!take_response_quota()) return;
+  std::set<member_index> response;
+  for (const view_entry& entry : received.entries) {
+    if (admission_.merge_entry(entry, sent_by))
+      response.insert(shared_.table.find(entry.record->name()));
     if (!shared_.running()) return;
   }
   for (const std::uint64_t name : received.wanted) {
-    const row_id id = shared_.table.find_hash(name);
-    if (id != no_row) answer.insert(id);
+    const member_index id = shared_.table.find_hash(name);
+    if (id != no_member) response.insert(id);
   }
-  if (!answer.empty()) send_delta(sent_by.row, {answer.begin(), answer.end()}, {});
+  if (!response.empty()) send_delta(sent_by.index, {response.begin(), response.end()}, {});
 }
 
-void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
+void anti_entropy::send_delta(member_index peer, const std::vector<member_index>& entries,
                               const std::vector<std::uint64_t>& wanted) {
   std::vector<view_delta> datagrams(1);
   std::size_t used = 0;
@@ -292,15 +295,15 @@ void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
     make_room(bytes_per_hash);
     datagrams.back().wanted.push_back(name);
   }
-  for (const row_id id : rows) {
-    view_row row = shared_.row_of(id);
-    if (size_bound(row) > body_budget()) return exchange_whole_views(peer);
-    make_room(size_bound(row));
-    datagrams.back().rows.push_back(std::move(row));
+  for (const member_index id : entries) {
+    view_entry entry = shared_.view_entry_of(id);
+    if (size_bound(entry) > body_budget()) return exchange_whole_views(peer);
+    make_room(size_bound(entry));
+    datagrams.back().entries.push_back(std::move(entry));
   }
   if (datagrams.size() > max_datagrams) return exchange_whole_views(peer);
   for (view_delta& content : datagrams) {
-    shared_.counters.delta_rows_sent += content.rows.size();
+    shared_.counters.delta_entries_sent += content.entries.size();
     shared_.datagram(peer).body = std::move(content);
   }
 }

@@ -20,7 +20,7 @@ bool resolves_to(const seed_lookups& all, const endpoint& address) noexcept {
 
 }  // namespace
 
-bool is_refusal(const stream_outcome& outcome) noexcept {
+bool is_rejection(const stream_outcome& outcome) noexcept {
   const std::error_code error = outcome.error;
   return !outcome.met_ourselves &&
          (is_conflict(error) || error == errc::wrong_version || error == errc::too_many_members ||
@@ -44,14 +44,14 @@ void bootstrapper::on_join(const std::vector<std::string>& seeds) {
   if (seeds.empty() || std::exchange(has_seeds_, true) || !own.is_established()) return;
   deadline_ = shared_.now() + max_wait;
   // A process that has long served without seeds is a cluster of its own. Evidence: the test "a
-  // mistaken join doesn't make a serving member unready".
+  // join that is rejected doesn't make a long-serving member unready".
   if (shared_.now() - own.claimed_at() >= max_wait) own.confirm(shared_.now());
 }
 
 void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
   unresolved_.erase(seed);
   if (shared_.seniority.is_confirmed()) return;
-  has_news_ = true;
+  needs_evaluation_ = true;
   std::erase_if(seeds_, [&all](const seed_state& each) { return !resolves_to(all, each.address); });
   for (const auto& [name, addresses] : all) {
     for (const endpoint& address : addresses) {
@@ -64,7 +64,7 @@ void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
 
 conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_outcome& outcome) {
   conflict_result result = conflict_result::won;
-  if (is_refusal(outcome)) {
+  if (is_rejection(outcome)) {
     // Any process can tell that our address is unreachable, whether or not it has ever served.
     const rank peer{outcome.peer_rank.is_starting && is_conflict(outcome.error),
                     outcome.peer_rank.age_ms};
@@ -78,13 +78,13 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
     deadline_ = base::never;
   } else if (address == rejection_.seed) {
     rejection_.is_current = false;
-    if (!outcome.is_silence() || outcome.ended_unanswered()) doubt_rejection();
+    if (!outcome.is_inconclusive() || outcome.closed_without_response()) count_seed_absence();
   }
   const auto seed = std::ranges::find(seeds_, address, &seed_state::address);
   if (seed == seeds_.end()) return result;
-  has_news_ = true;
+  needs_evaluation_ = true;
   seed->is_contested = result == conflict_result::undecided;
-  if (result == conflict_result::won && !outcome.is_silence())
+  if (result == conflict_result::won && !outcome.is_inconclusive())
     seed->cleared_at = outcome.met_ourselves ? base::never : outcome.opened;
   return result;
 }
@@ -98,12 +98,12 @@ void bootstrapper::on_seed_absent(const endpoint& address) {
 std::optional<endpoint> bootstrapper::check_rejecting_seed(const seed_lookups& all) noexcept {
   if (!rejection_.error) return std::nullopt;
   if (resolves_to(all, rejection_.seed)) return rejection_.seed;
-  doubt_rejection();
+  count_seed_absence();
   return std::nullopt;
 }
 
-void bootstrapper::doubt_rejection() noexcept {
-  if (++rejection_.doubts == doubts_needed) rejection_ = {};
+void bootstrapper::count_seed_absence() noexcept {
+  if (++rejection_.absences == absences_needed) rejection_ = {};
 }
 
 void bootstrapper::overrule_rejection() noexcept {
@@ -122,17 +122,17 @@ bool bootstrapper::awaits_bootstrap() const noexcept {
 bool bootstrapper::awaits_seed() const noexcept {
   if (!shared_.seniority.is_established()) return true;
   return shared_.now() < deadline_ &&
-         std::ranges::any_of(seeds_, [this](const seed_state& seed) { return is_unheard(seed); });
+         std::ranges::any_of(seeds_, [this](const seed_state& seed) { return is_awaited(seed); });
 }
 
-bool bootstrapper::is_unheard(const seed_state& seed) const noexcept {
+bool bootstrapper::is_awaited(const seed_state& seed) const noexcept {
   return seed.cleared_at < shared_.seniority.claimed_at() &&
-         shared_.table.find_address(seed.address) == no_row;
+         shared_.table.find_address(seed.address) == no_member;
 }
 
 bool bootstrapper::has_serving_peer() const noexcept {
   return shared_.seniority.has_met_established_peer() &&
-         std::ranges::any_of(shared_.table.others(), [this](row_id id) {
+         std::ranges::any_of(shared_.table.others(), [this](member_index id) {
            const record& peer = shared_.record_of(id);
            return !peer.weight.owns_nothing() && peer.phase != member_phase::joining;
          });
@@ -145,7 +145,7 @@ bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
   // Members with weight 0 (observers) do not count towards the option `bootstrap_expect`.
   std::size_t counted = shared_.self()->weight.owns_nothing() ? 0 : 1;
   if (has_joined) {
-    for (const row_id id : shared_.table.others())
+    for (const member_index id : shared_.table.others())
       if (!shared_.record_of(id).weight.owns_nothing()) ++counted;
   }
   return counted >= expected || (has_joined && has_serving_peer());
@@ -175,27 +175,27 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
 
 void bootstrapper::advance_claim(bool is_joining) {
   const bool is_overdue = shared_.now() >= deadline_;
-  if (is_joining && !is_overdue) {  // The joiner is asking the seeds.
+  if (is_joining && !is_overdue) {  // The joiner is contacting the seeds.
     next_request_ = deadline_;
-    has_news_ = true;
+    needs_evaluation_ = true;
     return;
   }
   const bool is_request_due = shared_.now() >= next_request_;
-  if (!std::exchange(has_news_, false) && !is_request_due) return;
-  std::vector<endpoint> unheard;
+  if (!std::exchange(needs_evaluation_, false) && !is_request_due) return;
+  std::vector<endpoint> awaited;
   bool is_contested = false;
   for (const seed_state& seed : seeds_) {
-    if (!is_unheard(seed)) continue;
-    unheard.push_back(seed.address);
+    if (!is_awaited(seed)) continue;
+    awaited.push_back(seed.address);
     is_contested = is_contested || seed.is_contested;
   }
-  const bool is_complete = unheard.empty() && unresolved_.empty() && !expects_join_;
+  const bool is_complete = awaited.empty() && unresolved_.empty() && !expects_join_;
   if (is_complete || (is_overdue && !is_contested)) return shared_.seniority.establish();
   const base::time_point next = shared_.now() + shared_.paced(shared_.probe_interval());
   next_request_ = is_request_due ? next : std::min(next_request_, next);
   if (!is_overdue) next_request_ = std::min(next_request_, deadline_);
   if (!is_request_due) return;
-  for (const endpoint& address : unheard) {
+  for (const endpoint& address : awaited) {
     if (streams_.has_exchange_with(address)) continue;
     streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
       on_exchange(address, outcome);

@@ -1,16 +1,16 @@
 // Decides when a new process may serve, and whether its seeds have rejected it. It takes the
 // process through the stages of state/seniority.hpp.
 //
-// A process that joins an established cluster serves at once. Any other process is about to found
-// (bootstrap) a cluster, which is harmful if one is running already. So it first makes a claim,
-// when one of these conditions holds:
+// A process that joins an established cluster serves immediately. Any other process is about to
+// found (bootstrap) a cluster, which is harmful if one is running already. So it first makes a
+// claim, when one of these conditions holds:
 //
 //   - `serve_alone` is set, and `bootstrap_expect` is not.
 //   - With `bootstrap_expect`: that many members with a weight are present.
 //   - Without it: we have met another member, or the joiner has found that we are the only seed.
 //
-// It then asks every seed that is not a peer. The claim stands unless a seed with more seniority
-// rejects it. A seed that is unresponsive for `max_wait` has no say.
+// It then contacts every seed that is not a peer. The claim stands unless a seed with more
+// seniority rejects it. A seed that is unresponsive for `max_wait` is ignored.
 #pragma once
 
 #include <chrono>
@@ -26,7 +26,7 @@
 namespace lifering::swim {
 
 /// Whether a member of our own cluster, as far as we can tell, has decided not to admit us.
-bool is_refusal(const stream_outcome& outcome) noexcept;
+bool is_rejection(const stream_outcome& outcome) noexcept;
 
 class bootstrapper {
  public:
@@ -39,7 +39,8 @@ class bootstrapper {
   void on_join(const std::vector<std::string>& seeds);
   /// The lookup of `seed` has ended, and `all` has the addresses of all seeds.
   void on_lookup(const std::string& seed, const seed_lookups& all);
-  /// An exchange with a seed has ended. If the seed has refused us, returns who wins that conflict.
+  /// An exchange with a seed has ended. If the seed has rejected us, returns who wins that
+  /// conflict.
   conflict_result on_exchange(const endpoint& address, const stream_outcome& outcome);
   /// Nothing listens at this seed address.
   void on_seed_absent(const endpoint& address);
@@ -55,14 +56,14 @@ class bootstrapper {
   /// Whether this member owns no keys yet because it has neither joined nor bootstrapped a cluster.
   bool awaits_bootstrap() const noexcept;
   /// Whether a seed may still tell us of a running cluster. A process that started without seeds is
-  /// established at once, so it waits up to `max_wait` for those that it is given later.
+  /// established immediately, so it waits up to `max_wait` for those that it is given later.
   bool awaits_seed() const noexcept;
   /// Whether we are in an established cluster in which another member has started to own keys.
   bool has_serving_peer() const noexcept;
 
-  /// The error with which a seed has rejected us, such as wrong_key. Neither silence nor a restart
-  /// of that seed ends a rejection. It ends when five attempts in a row show that the seed is gone
-  /// or no longer serves, or when we join an established cluster.
+  /// The error with which a seed has rejected us, such as wrong_key. A rejection persists even if
+  /// that seed is unresponsive or restarts. It ends when five attempts in a row show that the seed
+  /// is gone or no longer serves, or when we join an established cluster.
   ///
   /// Evidence: the scenarios wrong-key-outage and good-member-restarts.
   std::error_code rejection() const noexcept { return rejection_.error; }
@@ -72,11 +73,11 @@ class bootstrapper {
   /// Returns the rejecting seed, which is due for another attempt. If no seed name resolves to it
   /// any more, that counts as the attempt.
   std::optional<endpoint> check_rejecting_seed(const seed_lookups& all) noexcept;
-  /// Forgets a rejection, unless the last attempt at that seed has repeated it.
+  /// Clears a rejection, unless the last attempt at that seed has repeated it.
   void overrule_rejection() noexcept;
 
  private:
-  /// A seed address that must have its say before our claim stands.
+  /// A seed address that must get a chance to reject us before our claim stands.
   struct seed_state {
     endpoint address;
     /// When we sent the latest request to which the address has responded without an objection.
@@ -88,16 +89,17 @@ class bootstrapper {
     std::error_code error{};
     endpoint seed{};
     bool is_current = true;  ///< The last attempt at `seed` was rejected.
-    unsigned doubts = 0;     ///< How many attempts since then have found `seed` gone.
+    unsigned absences = 0;   ///< How many attempts since then have found `seed` gone.
   };
 
   /// Whether this seed is not a peer, and has not responded since our claim.
-  bool is_unheard(const seed_state& seed) const noexcept;
+  bool is_awaited(const seed_state& seed) const noexcept;
   /// Whether the options allow this member to own keys; see the top of this file.
   bool may_own_keys(bool is_searching) const noexcept;
-  /// Establishes this member if no seed can object any more, and otherwise asks the seeds again.
+  /// Establishes this member if no seed can object any more, and otherwise contacts the seeds
+  /// again.
   void advance_claim(bool is_joining);
-  void doubt_rejection() noexcept;
+  void count_seed_absence() noexcept;
 
   shared_state& shared_;
   stream_handler& streams_;
@@ -110,13 +112,14 @@ class bootstrapper {
   bool is_bootstrapped_ = false;  ///< We have emitted `bootstrapped`.
   /// Until when our claim waits for unresponsive seeds. `never` before it has a deadline.
   base::time_point deadline_ = base::never;
-  base::time_point next_request_{};  ///< When we next ask the seeds that have not had their say.
-  bool has_news_ = false;            ///< Something has happened that may decide our claim.
+  base::time_point
+      next_request_{};  ///< When we next contact the seeds that have not responded to our claim.
+  bool needs_evaluation_ = false;  ///< Something has happened that may decide our claim.
   seed_rejection rejection_;
 
-  /// The most seed addresses that are asked. In a larger cluster, they are a sample.
+  /// The most seed addresses that are contacted. In a larger cluster, they are a sample.
   static constexpr std::size_t max_seeds = 32;
-  static constexpr unsigned doubts_needed = 5;  ///< See rejection().
+  static constexpr unsigned absences_needed = 5;  ///< See rejection().
 };
 
 }  // namespace lifering::swim

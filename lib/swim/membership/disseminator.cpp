@@ -44,18 +44,18 @@ void disseminator::gossip_round() {
   targets_.clear();
   updates_per_packet_ = 0;
   for (std::size_t draws = 0; targets_.size() < wanted && draws < 8 * wanted; ++draws) {
-    const row_id drawn = shared_.random_peer();
+    const member_index drawn = shared_.random_peer();
     if (std::ranges::find(targets_, drawn) == targets_.end()) {
       targets_.push_back(drawn);
     }
   }
-  for (const row_id target : targets_) {
+  for (const member_index target : targets_) {
     if (!waiting()) return;
     send_to(target);
   }
 }
 
-void disseminator::send_to(row_id id) {
+void disseminator::send_to(member_index id) {
   packet& outgoing = shared_.datagram(id);
   shared_.piggyback(outgoing, id);
   updates_per_packet_ = std::max(updates_per_packet_, outgoing.updates.size());

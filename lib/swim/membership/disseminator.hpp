@@ -26,11 +26,11 @@ class disseminator {
  private:
   void gossip_round();
   /// Sends this member one datagram with queued updates and broadcasts.
-  void send_to(row_id id);
+  void send_to(member_index id);
 
   /// The time until the next round. If the queue holds more than fits into one packet, rounds come
   /// more often, so that each update still reaches gossip_peers members per interval.
-  /// Evidence: the test "updates that overflow a packet each spread as fast as a single one".
+  /// Evidence: the test "a burst of 200 updates is gossiped about as fast as a single update".
   base::duration next_round_pause(base::duration interval) const noexcept;
 
   /// The number of queued updates and broadcasts that have not been sent to anybody yet.
@@ -59,7 +59,7 @@ class disseminator {
   /// The value of generation() when an extra gossip round last found nothing that it could send. No
   /// further extra round starts until something new is queued.
   std::uint64_t unsendable_generation_ = 0;
-  std::vector<row_id> targets_;         ///< The members that the current gossip round is sent to.
+  std::vector<member_index> targets_;   ///< The members that the current gossip round is sent to.
   std::size_t updates_per_packet_ = 0;  ///< The most updates in a packet of the last round.
 };
 

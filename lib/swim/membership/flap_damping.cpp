@@ -38,7 +38,7 @@ bool flap_damping::can_be_spared() const {
   std::map<std::string, ring_size> rings{{"", {}}};  // The cluster ring has the empty name.
   for (const auto& [service, address] : to_member(*shared_.self()).services)
     rings.try_emplace(service);
-  for (const row_id id : shared_.table.others()) {
+  for (const member_index id : shared_.table.others()) {
     const member peer = to_member(shared_.record_of(id));
     for (auto& [name, size] : rings) {
       const bool is_on_ring = name.empty() || peer.services.contains(name);

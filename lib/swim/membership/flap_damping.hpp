@@ -36,7 +36,7 @@ class flap_damping {
   /// Evidence: the scenarios damped-and-last and damped-and-isolated.
   void update(base::time_point last_accepted);
 
-  /// Ends the damping, and forgets our failures.
+  /// Ends the damping, and clears our failure history.
   void reset() noexcept;
 
  private:

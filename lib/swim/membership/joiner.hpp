@@ -100,7 +100,7 @@ class joiner {
   void start_background_join();
   /// Cancels the pending join, if the command `target` has started it.
   void cancel(command_id target);
-  /// Completes a pending join with this error, and forgets the seeds.
+  /// Completes a pending join with this error, and clears the seed list.
   void stop(std::error_code error, const std::string& detail = {});
 
   /// Whether a join is pending, including a background join.

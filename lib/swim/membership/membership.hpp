@@ -1,6 +1,6 @@
-// Applies updates and rows of peers' views to the member table (SWIM 4.2), and expires tombstones.
-// Everything that arrives here has passed admission. Accusations go on to the failure detector,
-// and updates about our own name to local_member.
+// Applies updates and entries of peers' views to the member table (SWIM 4.2), and expires
+// tombstones. Everything that arrives here has passed admission. Accusations are passed to the
+// failure detector, and updates about our own name to local_member.
 #pragma once
 
 #include <array>
@@ -20,34 +20,34 @@ class membership {
  public:
   /// Called for each record that is stored. `unknown` says that its name was not in the table
   /// before.
-  using record_handler = std::function<void(row_id, bool unknown)>;
+  using record_handler = std::function<void(member_index, bool unknown)>;
 
   membership(shared_state& shared, local_member& local, failure_detector& detector,
              record_handler on_record)
       : shared_(shared), local_(local), detector_(detector), on_record_(std::move(on_record)) {}
 
-  /// Applies a gossiped update. `from` is the sender's row, or no_row.
-  void apply(const update& item, row_id from);
+  /// Applies a gossiped update. `from` is the sender's index, or no_member.
+  void apply(const update& item, member_index from);
 
   /// Stores another member's record if it is newer than the stored one.
   void apply_alive(const record_ptr& incoming);
 
-  /// Merges one row of a peer's view. True if our row is newer, so that the peer should get it.
-  bool merge(const view_row& incoming, row_id from);
+  /// Merges one entry of a peer's view. True if our entry is newer, so that the peer should get it.
+  bool merge(const view_entry& incoming, member_index from);
 
   /// Force-leave: marks a failed or suspect member as left, here and at every peer that lists it as
   /// failed. False for any other name.
-  bool forget(std::string_view name);
+  bool force_leave(std::string_view name);
 
   /// The failed or left members for which no replacement has joined. A member with a new name
-  /// replaces one member that fell silent before it joined. Both must be observers (weight 0), or
-  /// neither. Members that we never heard from are not listed. O(members).
-  std::vector<view_row> unreplaced() const;
+  /// replaces one member that became unresponsive before it joined. Both must be observers (weight
+  /// 0), or neither. Members that we never heard from are not listed. O(members).
+  std::vector<view_entry> unreplaced() const;
 
   /// Called for each packet from another process. It disproves a report that the sender is gone.
   void on_heard(std::string_view name, std::uint64_t epoch);
 
-  /// Restarts the timeouts in `unverified_`. Called after our process was paused, since the answers
+  /// Restarts the timeouts in `unverified_`. Called after our process was paused, since responses
   /// may be waiting unread.
   void postpone() noexcept;
 
@@ -58,30 +58,31 @@ class membership {
  private:
   void insert(const record_ptr& incoming);
   /// Stores a newer record of a known member, marks the member alive, and gossips the change.
-  void replace(row_id id, const record_ptr& incoming);
+  void replace(member_index id, const record_ptr& incoming);
   /// Tells the application that this member's record has changed from `before`.
-  void report_change(row_id id, const record& before);
+  void report_change(member_index id, const record& before);
   /// Returns true if the table has room for another member. Otherwise counts a dropped update.
   bool check_member_limit() noexcept;
   /// Handles a peer's report that member `id` has left the cluster, or was forced to leave.
-  void on_left(row_id id, std::uint64_t incarnation, bool is_forced);
-  void apply_left(row_id id, std::uint64_t incarnation, bool is_forced);
-  /// Merges a peer's row about a failed or left process that we have never known. `id` is the row
-  /// of an earlier process with the same name, or no_row if the name is unknown too.
-  void merge_new_tombstone(const view_row& incoming, row_id id);
-  /// Overwrites row `id` with a newer process of the same name that has failed or left.
-  void replace_by_tombstone(row_id id, const view_row& newer);
+  void on_left(member_index id, std::uint64_t incarnation, bool is_forced);
+  void apply_left(member_index id, std::uint64_t incarnation, bool is_forced);
+  /// Merges a peer's entry about a failed or left process that we have never known. `id` is the
+  /// index of an earlier process with the same name, or no_member if the name is unknown too.
+  void merge_new_tombstone(const view_entry& incoming, member_index id);
+  /// Overwrites the entry of member `id` with a newer process of the same name that has failed or
+  /// left.
+  void replace_by_tombstone(member_index id, const view_entry& newer);
   void expire_tombstones();
 
   /// A peer's report that a newer process with the name of one of our members has failed or left.
   /// Our member may still be running, for example if the newer process was started by mistake. So
-  /// we tell our member of the report, and apply it only if the member stays silent for two probe
-  /// intervals. A running member answers by raising its epoch above the reported one, which takes
-  /// several round trips if the new epoch requires an encryption handshake.
-  /// Evidence: the scenario leave-during-merge.
+  /// we tell our member of the report, and apply it only if the member stays unresponsive for two
+  /// probe intervals. A running member responds by raising its epoch above the reported one, which
+  /// takes several round trips if the new epoch requires an encryption handshake. Evidence: the
+  /// scenario leave-during-merge.
   struct pending_tombstone {
-    row_id id;
-    view_row newer;  ///< The peer's row for the later process, which has failed or left.
+    member_index id;
+    view_entry newer;  ///< The peer's entry for the later process, which has failed or left.
     base::time_point notified_at;
     postponements postponed{};  ///< Limits how often pauses of our process extend the wait.
   };

@@ -1,5 +1,5 @@
 // Probing (SWIM 3.1 and 4.3, Lifeguard IV-A). Once per probe interval we ping one member. If no ack
-// comes in time, we repeat the ping, ask other members (indirect probers) to ping it for us, and
+// comes in time, we repeat the ping, request pings from other members (indirect probers), and
 // ping it over TCP. The member is accused only when all of these paths have failed.
 //
 // The ping is repeated as soon as its ack is overdue by the round trip to that peer, which repairs
@@ -22,7 +22,7 @@
 
 namespace lifering::swim {
 
-/// Probes other members to detect failures, and answers their probes.
+/// Probes other members to detect failures, and responds to their probes.
 class prober {
  public:
   prober(shared_state& shared, local_member& local, failure_detector& detector,
@@ -36,14 +36,14 @@ class prober {
   /// Starts the probes that modules have requested with shared_state::request_probe().
   void start_requested_probes();
 
-  void on_ping(const endpoint& from, const judged_sender& peer, const ping& request);
-  void on_ping_request(const endpoint& from, const judged_sender& peer,
+  void on_ping(const endpoint& from, const classified_sender& peer, const ping& request);
+  void on_ping_request(const endpoint& from, const classified_sender& peer,
                        const ping_request& request);
-  /// `peer` is the row of the ack's sender: the target itself, or an indirect prober.
-  void on_ack(const ack& answer, row_id peer);
+  /// `peer` is the index of the ack's sender: the target itself, or an indirect prober.
+  void on_ack(const ack& response, member_index peer);
   void on_nack(std::uint64_t sequence);
 
-  /// A datagram to this address was answered by the ICMP error "port unreachable". Usually the
+  /// A datagram to this address caused the ICMP error "port unreachable". Usually the
   /// process is dead. But a firewall between us may have sent the error, so indirect probers must
   /// confirm it.
   void on_port_closed(const endpoint& address);
@@ -61,15 +61,15 @@ class prober {
   /// Extends the pending probes by `delay`, the time by which our own timer fired late.
   void postpone(base::duration delay) noexcept;
 
-  /// Called while very many members start at once, so that peers may be slow or not know us yet.
-  /// The pending probes send nothing further, and we draw no conclusion from silence or from an ack
-  /// that denies our membership. A closed port still leads to a suspicion.
-  void expect_no_answers() noexcept;
+  /// Called while very many members start concurrently, so that peers may be slow or not know us
+  /// yet. The pending probes send nothing further, and we draw no conclusion from a missing ack or
+  /// from an ack that rejects us. A closed port still leads to a suspicion.
+  void mark_probes_inconclusive() noexcept;
 
  private:
   /// One of our probes that has not ended yet.
   struct probe {
-    row_id target = no_row;
+    member_index target = no_member;
     /// The target's epoch, incarnation and state when the probe started.
     precedence target_at_start{};
     /// The sequence number of this probe's indirect pings and TCP pings. Direct pings carry their
@@ -81,51 +81,52 @@ class prober {
     base::time_point deadline{};
     base::time_point next_try{};  ///< When the direct ping is next repeated.
     unsigned tries = 0;           ///< How many direct pings we have sent.
-    /// The next indirect prober to ask, as an index into member_table::others(). It starts at
+    /// The next indirect prober to use, as an index into member_table::others(). It starts at
     /// random.
     std::size_t next_via = 0;
-    /// Indirect probers asked in the first round; we expect an ack or a nack from each.
+    /// Indirect probers contacted in the first round; we expect an ack or a nack from each.
     unsigned indirect_probers = 0;
-    unsigned nacks = 0;   ///< How many indirect probers have reported that the target is silent.
+    unsigned nacks =
+        0;  ///< How many indirect probers have reported that the target is unresponsive.
     unsigned rounds = 0;  ///< Times that indirect probes and TCP were tried.
-    /// The target has answered over TCP, so it is alive. We go on pinging only to find out whether
-    /// UDP is blocked.
-    bool tcp_answered = false;
-    bool udp_refused = false;  ///< A ping got the ICMP error "port unreachable".
-    bool tcp_refused = false;
+    /// The target has responded over TCP, so it is alive. We continue pinging only to find out
+    /// whether UDP is blocked.
+    bool tcp_acked = false;
+    bool udp_port_closed = false;  ///< A ping got the ICMP error "port unreachable".
+    bool tcp_port_closed = false;
     /// The target's host has reacted to our TCP connection, or we could not test that. If the probe
     /// fails, we then do not report the host as unreachable.
     bool host_may_exist = false;
-    /// We will not suspect the target if it stays silent, because the cluster is overloaded.
+    /// We will not suspect the target if it stays unresponsive, because the cluster is overloaded.
     bool is_inconclusive = false;
 
     /// Whether the target's UDP and TCP ports are closed, and every indirect prober has sent a
     /// nack.
-    bool refused_on_all_paths() const noexcept {
-      return udp_refused && tcp_refused && nacks == indirect_probers;
+    bool is_closed_on_all_paths() const noexcept {
+      return udp_port_closed && tcp_port_closed && nacks == indirect_probers;
     }
   };
 
   /// An indirect probe that we make for another member.
   struct relay {
-    endpoint requester;  ///< The address of the member that has asked us to ping the target.
+    endpoint requester;  ///< The address of the member that has requested the indirect probe.
     ping_request request;
     bool not_a_member = false;  ///< We don't count the requester as a member; our ack will say so.
     std::uint64_t sequence = 0;
-    /// When we tell the requester that the target has not answered (a nack).
+    /// When we tell the requester that the target has not responded (a nack).
     base::time_point nack_at{};
     base::time_point expires{};  ///< When we stop waiting for the target's ack.
   };
 
   /// Chooses the member that the next regular probe goes to.
-  row_id next_target();
+  member_index next_target();
   /// The member that follows us when all members are ordered in a circle by their names' hashes.
   /// Evidence: the scenario crash-any-moment.
-  row_id successor();
+  member_index successor();
   /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
   /// wake up at the same moments, and waking up is most of what an idle member costs.
   base::time_point probe_time_after(base::duration pause) const noexcept;
-  void start_probe(row_id id, base::time_point deadline);
+  void start_probe(member_index id, base::time_point deadline);
   /// Sets the retry times and the deadline of a probe that begins now. The probe lasts until
   /// `deadline`, but at least two ping timeouts, so that a distant target gets a second try.
   void set_timers(probe& pending, base::time_point deadline);
@@ -135,24 +136,24 @@ class prober {
   void send_ping(probe& pending, std::uint64_t timestamp);
   /// Updates our round-trip estimates from the ack of a direct ping. Ignores the ack if our own
   /// process was just paused, since that may have delayed it.
-  void measure_round_trip(std::uint64_t sequence, row_id peer);
+  void measure_round_trip(std::uint64_t sequence, member_index peer);
   /// How many rounds of indirect probes this member gets. A suspect gets only one, because many
   /// members probe it at the same time. Evidence: the scenario link-narrow.
-  unsigned rounds_for(row_id target) const noexcept;
+  unsigned rounds_for(member_index target) const noexcept;
   /// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
   void retry(probe& pending);
-  /// Asks `indirect_probers` members to ping the target for us, and pings the target over TCP.
+  /// Requests indirect probes from `indirect_probers` members, and pings the target over TCP.
   /// Evidence: the scenario no-datagrams-restart.
   void try_other_paths(probe& pending, std::size_t indirect_probers);
-  /// Asks up to `wanted` alive members to ping the target.
+  /// Requests indirect probes from up to `wanted` alive members.
   void request_indirect_probes(probe& pending, std::size_t wanted);
   /// Handles the result of a probe's ping over TCP.
   void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
-  /// Handles the success of a probe. `not_a_member` says that the ack denied our membership.
-  void on_answered(const probe& pending, bool not_a_member);
+  /// Handles the success of a probe. `not_a_member` says that the ack rejected us.
+  void on_probe_acked(const probe& pending, bool not_a_member);
   /// Shortens the probe if the target's UDP and TCP ports are both closed. We then wait only as
-  /// long as the indirect probers need to answer.
-  void shorten_if_refused(probe& pending) const noexcept;
+  /// long as the indirect probers need to respond.
+  void shorten_if_ports_closed(probe& pending) const noexcept;
   /// Ends a probe that got no ack by UDP.
   void end_without_ack(probe& pending);
   /// Decides from the nacks of a failed probe whether we are unhealthy or more members have failed.
@@ -162,13 +163,13 @@ class prober {
   /// Whether the probe's target is still alive or suspect, and has not restarted since the probe
   /// began.
   bool is_current(const probe& pending) const noexcept;
-  bool is_probing(row_id id) const noexcept;
-  /// The pending probe that an answer with this sequence number belongs to, or null. `peer` is the
-  /// answer's sender, which is needed to match the ack of a repeated direct ping.
-  probe* find(std::uint64_t sequence, row_id peer = no_row) noexcept;
+  bool is_probing(member_index id) const noexcept;
+  /// The pending probe that a response with this sequence number belongs to, or null. `peer` is the
+  /// response's sender, which is needed to match the ack of a repeated direct ping.
+  probe* find(std::uint64_t sequence, member_index peer = no_member) noexcept;
 
   /// The steps of an indirect probe that we make for another member: we ping the target, and then
-  /// tell the requester that it is silent (nack) or has answered (ack).
+  /// tell the requester that it is unresponsive (nack) or has responded (ack).
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
   void send_ack(const relay& pending, std::uint64_t target_age_ms);
@@ -190,11 +191,11 @@ class prober {
   base::time_point next_probe_ = probe_time_after(shared_.jitter(shared_.probe_interval()));
   /// Every second probe goes to successor(), and the others follow a shuffled round robin.
   bool is_successors_turn_ = shared_.random.chance(1, 2);
-  row_id successor_ = no_row;           ///< The cached result of successor().
+  member_index successor_ = no_member;  ///< The cached result of successor().
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
-  static constexpr std::size_t max_probes = 64;  ///< The most probes of ours that run at once.
-  /// The most indirect probes that we make for other members at once.
+  static constexpr std::size_t max_probes = 64;  ///< The most probes of ours that run concurrently.
+  /// The most indirect probes that we make for other members concurrently.
   static constexpr std::size_t max_relays = 512;
 };
 

@@ -32,7 +32,7 @@ void reconnector::on_resolved(seed_addresses found) {
   // An isolated member skips none, because a new process may have taken a lost peer's address.
   std::erase_if(addresses, [this](const endpoint& address) {
     const bool is_peer = shared_.connectivity() == connectivity::joined &&
-                         shared_.table.find_address(address) != no_row;
+                         shared_.table.find_address(address) != no_member;
     if (is_peer) seeds_.clear_report(address);
     return is_peer || bootstrapper_.is_rejected_by(address);
   });
@@ -65,24 +65,24 @@ void reconnector::advance() {
 }
 
 void reconnector::reconnect() {
-  // However many seeds there are, the one that has rejected us is asked each time. Evidence: the
-  // scenario rejecting-seeds-are-removed.
+  // However many seeds there are, the one that has rejected us is contacted each time. Evidence:
+  // the scenario rejecting-seeds-are-removed.
   if (const auto seed = bootstrapper_.check_rejecting_seed(seeds_.lookups()))
     reconnect_to_seed(*seed);
-  const row_id failed = shared_.table.random_failed(shared_.random, recent_tombstones);
-  seeks_members_ = failed != no_row || shared_.connectivity() != connectivity::joined ||
+  const member_index failed = shared_.table.random_failed(shared_.random, recent_tombstones);
+  seeks_members_ = failed != no_member || shared_.connectivity() != connectivity::joined ||
                    bootstrapper_.awaits_bootstrap() || !shared_.seniority.is_established();
-  // The members refuse us, so we ask for admission again; any of them can admit us.
-  if (shared_.is_refused() && shared_.peer_count() > 0 && streams_.exchanges() == 0)
+  // The members reject us, so we request admission again; any of them can admit us.
+  if (shared_.is_rejected() && shared_.peer_count() > 0 && streams_.exchanges() == 0)
     reconnect_to_seed(shared_.address_of(shared_.random_peer()));
-  if (failed != no_row) {
+  if (failed != no_member) {
     anti_entropy_.check_tombstone(failed);
     // Evidence: the scenario flapping-partition.
     reconnect_to_failed(failed, false);
   }
   if (const record_ptr earlier = std::exchange(possible_restart_, nullptr)) {
-    const row_id id = shared_.find_epoch(*earlier);
-    if (id != no_row && !shared_.is_present(id)) reconnect_to_failed(id, true);
+    const member_index id = shared_.find_epoch(*earlier);
+    if (id != no_member && !shared_.is_present(id)) reconnect_to_failed(id, true);
   }
   const std::vector<std::string>& names = seeds_.names();
   for (std::size_t i = 0; i < std::min(names.size(), max_seeds_per_reconnect); ++i) {
@@ -95,14 +95,14 @@ void reconnector::reconnect() {
 void reconnector::reconnect_to_seed(const endpoint& address) {
   streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
     const bool has_won = seeds_.on_exchange(address, outcome) == conflict_result::won;
-    if (seeds_.may_be_balancer(address, outcome) || (has_won && is_refusal(outcome)))
+    if (seeds_.may_be_balancer(address, outcome) || (has_won && is_rejection(outcome)))
       joiner_.start_background_join();
   });
   anti_entropy_.introduce_to(address);
 }
 
-void reconnector::reconnect_to_failed(row_id id, bool was_alone) {
-  const record_ptr earlier = shared_.table.at(id).subject;
+void reconnector::reconnect_to_failed(member_index id, bool was_alone) {
+  const record_ptr earlier = shared_.table.at(id).record;
   if (shared_.table.at(id).is_unconfirmed) shared_.datagram(*earlier);  // Is its port closed now?
   const auto done = [this, earlier, was_alone](const stream_outcome& outcome) {
     const sender* found = outcome.reply ? &outcome.reply->from : nullptr;
@@ -115,8 +115,8 @@ void reconnector::reconnect_to_failed(row_id id, bool was_alone) {
       restart();
     } else if (found || outcome.error == errc::wrong_cluster || outcome.error == errc::wrong_key ||
                outcome.error == errc::wrong_transport || outcome.error == errc::not_a_member) {
-      const row_id current = shared_.find_epoch(*earlier);
-      if (current != no_row && shared_.table.at(current).state == member_state::failed)
+      const member_index current = shared_.find_epoch(*earlier);
+      if (current != no_member && shared_.table.at(current).state == member_state::failed)
         shared_.table.mark_address_reused(current);
     }
   };

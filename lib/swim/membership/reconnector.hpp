@@ -53,7 +53,7 @@ class reconnector {
   /// A new process with the same name may be the restarted member, or a member of an unrelated
   /// cluster. We exchange views with it only if it has no peers on two checks in a row; `was_alone`
   /// is the result of the previous check.
-  void reconnect_to_failed(row_id id, bool was_alone);
+  void reconnect_to_failed(member_index id, bool was_alone);
   /// The time until the next reconnect: exponential backoff with jitter.
   base::duration next_pause();
 

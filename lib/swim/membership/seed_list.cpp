@@ -52,7 +52,8 @@ conflict_result seed_list::on_exchange(const endpoint& address, const stream_out
 
 bool seed_list::may_be_balancer(const endpoint& address,
                                 const stream_outcome& outcome) const noexcept {
-  return outcome.met_ourselves || (!outcome.error && shared_.table.find_address(address) == no_row);
+  return outcome.met_ourselves ||
+         (!outcome.error && shared_.table.find_address(address) == no_member);
 }
 
 void seed_list::report(const std::string& seed, const std::string& reason) {

@@ -32,7 +32,7 @@ class seed_list {
 
   /// Adds the seeds of a join command.
   void add(const std::vector<std::string>& seeds);
-  /// Forgets the names, so that no seed is contacted any more.
+  /// Clears the names, so that no seed is contacted any more.
   void clear() noexcept;
   /// The seeds of all join commands so far.
   const std::vector<std::string>& names() const noexcept { return names_; }
@@ -53,7 +53,7 @@ class seed_list {
 
   /// Whether this address may be a load balancer's, because the process that has responded there
   /// advertises another address. The next connection to it may then reach another process.
-  /// Evidence: the test "members that restart behind a load balancer take no keys before they find
+  /// Evidence: the test "members that restart behind a load balancer own no keys until they find
   /// their cluster".
   bool may_be_balancer(const endpoint& address, const stream_outcome& outcome) const noexcept;
 

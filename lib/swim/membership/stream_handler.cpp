@@ -30,12 +30,12 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   packet& request = shared_.frame(created->stream);
   request.from.addressee = addressee;
   request.body = sync_request{join, created->fresh, shared_.cluster_age_ms()};
-  // While the cluster refuses us, we send an empty member list and only fetch the peer's. Our own
-  // record would make the peer refuse this exchange too.
-  if (join || !shared_.is_refused()) {
+  // While the cluster rejects us, we send an empty member list and only fetch the peer's. Our own
+  // record would make the peer reject this exchange too.
+  if (join || !shared_.is_rejected()) {
     send_view(created->stream);
   } else {
-    shared_.frame(created->stream).body = view_rows{{}, true};
+    shared_.frame(created->stream).body = view_entries{{}, true};
   }
   return true;
 }
@@ -60,8 +60,8 @@ bool stream_handler::send_ping(const record& target, std::uint64_t sequence, pur
   sent.set_ping(sequence, target.name(), target.epoch);
   // If the target is suspect or failed, the ping tells it so (Lifeguard's Buddy System). When UDP
   // is blocked, this is its only chance to refute.
-  const row_id id = shared_.find_epoch(target);
-  if (id != no_row && !shared_.is_alive(id)) sent.updates.push_back(shared_.update_of(id));
+  const member_index id = shared_.find_epoch(target);
+  if (id != no_member && !shared_.is_alive(id)) sent.updates.push_back(shared_.update_of(id));
   // If we are leaving, the ping says so, since UDP may not reach this peer.
   if (!shared_.running()) sent.updates.push_back(shared_.own_update());
   return true;
@@ -111,12 +111,13 @@ void stream_handler::on_accepted(stream_id stream, const endpoint& from) {
   streams_.push_back({stream, purpose::serve, from});
   if (has_room && shared_.active()) return;
   ++shared_.counters.dropped_stream_limit;
-  refuse(streams_.back(), {refusal_reason::busy, too_many_streams});
+  reject_stream(streams_.back(), {rejection_reason::busy, too_many_streams});
 }
 
 // Frames.
 
-void stream_handler::on_frame(stream_id stream, const packet& content, const judged_sender& peer) {
+void stream_handler::on_frame(stream_id stream, const packet& content,
+                              const classified_sender& peer) {
   stream_state* state = find(stream);
   LIFERING_CHECK(state != nullptr);
   if (state->kind == purpose::serve) return on_request(*state, content, peer);
@@ -124,14 +125,14 @@ void stream_handler::on_frame(stream_id stream, const packet& content, const jud
 }
 
 void stream_handler::on_request(stream_state& state, const packet& content,
-                                const judged_sender& peer) {
+                                const classified_sender& peer) {
   const sender& from = content.from;
   if (from.placement != shared_.settings.placement) {
-    refuse_join(state, from,
-                {refusal_reason::wrong_placement,
+    reject_join(state, from,
+                {rejection_reason::wrong_placement,
                  "placement mismatch: the cluster uses " + shared_.settings.placement_name});
   } else if (peer.state == sender_state::invalid) {
-    refuse(state, {refusal_reason::ourselves, "this member connected to its own address"});
+    reject_stream(state, {rejection_reason::ourselves, "this member connected to its own address"});
   } else if (peer.state == sender_state::misdirected) {
     ++shared_.counters.dropped_not_for_us;
     close(state);
@@ -145,10 +146,10 @@ void stream_handler::on_request(stream_state& state, const packet& content,
     state.epoch = from.epoch;
     ++shared_.counters.syncs_served;
     if (auto reason = admission_.check_request(from, *request))
-      refuse_join(state, from, std::move(*reason));
-  } else if (const auto* rows = std::get_if<view_rows>(&content.body);
-             rows && state.stage != step::opening) {
-    on_rows(state, from, *rows);
+      reject_join(state, from, std::move(*reason));
+  } else if (const auto* batch = std::get_if<view_entries>(&content.body);
+             batch && state.stage != step::opening) {
+    on_entries(state, from, *batch);
   } else if (std::holds_alternative<ping>(content.body)) {
     serve_ping(state, content, peer);
   } else if (const auto* message = std::get_if<user_message>(&content.body)) {
@@ -159,12 +160,12 @@ void stream_handler::on_request(stream_state& state, const packet& content,
 }
 
 void stream_handler::on_reply(stream_state& state, const packet& content,
-                              const judged_sender& peer) {
+                              const classified_sender& peer) {
   const sender& from = content.from;
   const bool is_exchange = state.kind == purpose::exchange;
-  if (const auto* refused = std::get_if<refusal>(&content.body)) {
-    stream_outcome outcome{to_error(refused->reason), refused->detail};
-    outcome.peer_rank = {from.is_starting, refused->cluster_age_ms};
+  if (const auto* rejected = std::get_if<rejection>(&content.body)) {
+    stream_outcome outcome{to_error(rejected->reason), rejected->detail};
+    outcome.peer_rank = {from.is_starting, rejected->cluster_age_ms};
     outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self()->epoch;
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; this member uses " + shared_.settings.placement_name;
@@ -182,25 +183,25 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     if (!shared_.is_epoch_confirmed() && reply->remembered_epoch > shared_.self()->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
     }
-    if (state.fresh && reply->remembered_epoch > state.epoch) send_own_row(state);
-  } else if (const auto* rows = std::get_if<view_rows>(&content.body);
-             rows && state.stage == step::receiving) {
-    on_rows(state, from, *rows);
-  } else if (const auto* answer = std::get_if<ack>(&content.body);
-             answer && state.sequence != 0 && answer->sequence == state.sequence) {
+    if (state.fresh && reply->remembered_epoch > state.epoch) send_own_entry(state);
+  } else if (const auto* batch = std::get_if<view_entries>(&content.body);
+             batch && state.stage == step::receiving) {
+    on_entries(state, from, *batch);
+  } else if (const auto* response = std::get_if<ack>(&content.body);
+             response && state.sequence != 0 && response->sequence == state.sequence) {
     if (state.kind == purpose::verify) admission_.on_ack(state.sequence, from);
-    close(state, {.not_a_member = answer->not_a_member});
+    close(state, {.not_a_member = response->not_a_member});
   } else if (!std::holds_alternative<std::monostate>(content.body)) {
     ++shared_.counters.dropped_unexpected_frame;
   }
 }
 
 void stream_handler::serve_ping(stream_state& state, const packet& content,
-                                const judged_sender& peer) {
+                                const classified_sender& peer) {
   const ping& request = std::get<ping>(content.body);
-  if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row()) {
+  if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_index()) {
     ++shared_.counters.dropped_not_for_us;
-    // If the ping was meant for an earlier process with our name, we answer with our record, so
+    // If the ping was meant for an earlier process with our name, we respond with our record, so
     // that the sender learns of the restart. That may have been impossible by datagram, where a
     // reply to an unknown sender must not be larger than its ping.
     if (local_.on_misdirected_ping(request))
@@ -208,21 +209,22 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
     return close(state);
   }
   admission_.note_admission_ping(peer.name, peer.epoch);
-  packet& answer = shared_.frame(state.stream);
-  answer.body = ack{request.sequence, peer.state != sender_state::member};
-  answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
+  packet& response = shared_.frame(state.stream);
+  response.body = ack{request.sequence, peer.state != sender_state::member};
+  response.from.ring_incarnation = shared_.ring_incarnation_of(peer.index);
   // Gossip by UDP may not reach the sender, so we add two updates to the ack. If our table lists
   // the sender as failed or outdated, we add that entry. If the ping carried updates, which may
   // accuse us, we add our own entry as the refutation.
-  const row_id id = peer.state == sender_state::replaced ? shared_.table.find(peer.name) : peer.row;
-  if (id != no_row && peer.state != sender_state::member) {
-    answer.updates.push_back(shared_.update_of(id));
+  const member_index id =
+      peer.state == sender_state::replaced ? shared_.table.find(peer.name) : peer.index;
+  if (id != no_member && peer.state != sender_state::member) {
+    response.updates.push_back(shared_.update_of(id));
   }
-  if (!content.updates.empty()) answer.updates.push_back(shared_.own_update());
+  if (!content.updates.empty()) response.updates.push_back(shared_.own_update());
   close(state);
 }
 
-void stream_handler::serve_message(stream_state& state, const judged_sender& peer,
+void stream_handler::serve_message(stream_state& state, const classified_sender& peer,
                                    const user_message& message) {
   // We drop the message if its sender is unknown, or if it was meant for an earlier member at our
   // address. Its `sequence` field holds the hash of the intended receiver's name.
@@ -231,11 +233,12 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
                                : shared_.counters.dropped_bad_sender);
     return close(state);
   }
-  const auto& refuses = shared_.settings.refuses;
-  if (const auto reason = refuses ? refuses(message.payload.size()) : std::nullopt) {
-    return refuse(state, {*reason, *reason == refusal_reason::busy
-                                       ? "the target member's message queue is full"
-                                       : "the target member has no message listener"});
+  const auto& rejects_message = shared_.settings.rejects_message;
+  if (const auto reason =
+          rejects_message ? rejects_message(message.payload.size()) : std::nullopt) {
+    return reject_stream(state, {*reason, *reason == rejection_reason::busy
+                                              ? "the target member's message queue is full"
+                                              : "the target member has no message listener"});
   }
   shared_.emit(user_received{std::string(peer.name), message.payload, message_kind::reliable});
   shared_.frame(state.stream).body = ack{message.sequence};
@@ -244,33 +247,35 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
 // Exchanges.
 
 void stream_handler::send_view(stream_id stream) {
-  LIFERING_CHECK(shared_.self_row() == 0);
-  view_rows* batch = nullptr;
+  LIFERING_CHECK(shared_.self_index() == 0);
+  view_entries* batch = nullptr;
   std::size_t used = 0;
-  for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
-    if (!shared_.table.at(id).subject) continue;
-    view_row row = shared_.row_of(id);
-    const std::size_t bytes = size_bound(row);
+  for (member_index id = 0; id < shared_.table.index_limit(); ++id) {
+    if (!shared_.table.at(id).record) continue;
+    view_entry entry = shared_.view_entry_of(id);
+    const std::size_t bytes = size_bound(entry);
     if (batch == nullptr || used + bytes > shared_.settings.frame_budget) {
       packet& frame = shared_.frame(stream);
-      batch = &frame.body.emplace<view_rows>();
+      batch = &frame.body.emplace<view_entries>();
       used = size_bound(frame);
     }
-    batch->rows.push_back(std::move(row));
+    batch->entries.push_back(std::move(entry));
     used += bytes;
   }
   batch->last = true;
 }
 
-void stream_handler::send_own_row(stream_state& state) {
+void stream_handler::send_own_entry(stream_state& state) {
   state.epoch = shared_.self()->epoch;
-  shared_.frame(state.stream).body = view_rows{{shared_.row_of(shared_.self_row())}, true};
+  shared_.frame(state.stream).body =
+      view_entries{{shared_.view_entry_of(shared_.self_index())}, true};
 }
 
-void stream_handler::on_rows(stream_state& state, const sender& from, const view_rows& rows) {
+void stream_handler::on_entries(stream_state& state, const sender& from,
+                                const view_entries& batch) {
   const sync_request request{state.is_join, state.fresh && state.kind == purpose::serve};
-  admission_.merge_view(state.stream, state.peer, from, request, rows);
-  if (rows.last && state.stage == step::receiving) state.stage = step::received;
+  admission_.merge_view(state.stream, state.peer, from, request, batch);
+  if (batch.last && state.stage == step::receiving) state.stage = step::received;
   resume_exchange(state);
 }
 
@@ -281,57 +286,60 @@ void stream_handler::resume_exchanges() {
 
 void stream_handler::resume_exchange(stream_state& state) {
   const candidate* peer = admission_.candidate_on(state.stream);
-  const bool is_refused = peer != nullptr && peer->stage == candidate::step::refused;
-  if (is_refused && state.kind == purpose::serve) return refuse(state, peer->refusal);
+  const bool is_rejected = peer != nullptr && peer->stage == candidate::step::rejected;
+  if (is_rejected && state.kind == purpose::serve) return reject_stream(state, peer->rejection);
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
-  const bool is_member = !is_refused && !shared_.is_self(state.peer_name) &&
+  const bool is_member = !is_rejected && !shared_.is_self(state.peer_name) &&
                          shared_.is_present(shared_.table.find(state.peer_name));
   if (is_member) shared_.seniority.on_peer(state.peer_rank, shared_.now());
   if (state.kind == purpose::serve) {
     if (!shared_.running())
-      return refuse(state, {refusal_reason::busy, "the target member is leaving the cluster"});
+      return reject_stream(state,
+                           {rejection_reason::busy, "the target member is leaving the cluster"});
     if (!std::exchange(state.has_replied, true)) {
-      const row_id id = shared_.table.find(state.peer_name);
-      const std::uint64_t remembered = id == no_row ? 0 : shared_.record_of(id).epoch;
+      const member_index id = shared_.table.find(state.peer_name);
+      const std::uint64_t remembered = id == no_member ? 0 : shared_.record_of(id).epoch;
       shared_.frame(state.stream).body = sync_reply{remembered, shared_.cluster_age_ms()};
       state.stage = step::receiving;
       if (state.fresh && remembered > state.epoch) return;
     }
-    state.stage = step::answered;
+    state.stage = step::responded;
     return send_view(state.stream);
   }
-  // If we have refused to admit the seed itself, the join fails, unless the seed's view has given
+  // If we have rejected the seed itself, the join fails, unless the seed's view has given
   // us other members.
-  if (is_refused && shared_.peer_count() == 0) {
-    return close(state, {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
+  if (is_rejected && shared_.peer_count() == 0) {
+    return close(state,
+                 {errc::unreachable, "the seed is misconfigured: " + peer->rejection.detail});
   }
-  if (shared_.self()->epoch != state.epoch) send_own_row(state);
+  if (shared_.self()->epoch != state.epoch) send_own_entry(state);
   shared_.confirm_epoch();
   close(state);
 }
 
 // Ending streams.
 
-void stream_handler::refuse_join(stream_state& state, const sender& from, refusal answer) {
-  if (answer.reason != refusal_reason::busy)
-    shared_.emit(join_refused{from.name, state.peer, answer.detail, to_error(answer.reason)});
-  refuse(state, std::move(answer));
+void stream_handler::reject_join(stream_state& state, const sender& from, rejection response) {
+  if (response.reason != rejection_reason::busy)
+    shared_.emit(join_rejected{from.name, state.peer, response.detail, to_error(response.reason)});
+  reject_stream(state, std::move(response));
 }
 
-void stream_handler::refuse(stream_state& state, refusal answer) {
+void stream_handler::reject_stream(stream_state& state, rejection response) {
   packet& sent = shared_.frame(state.stream);
-  // A `name_in_use` refusal makes the peer stop for good if it includes the record of the member
-  // with that name. So we include the record only if that member is certainly running: it has just
-  // answered a probe, or it is this member.
-  const row_id incumbent =
-      answer.reason == refusal_reason::name_in_use ? shared_.table.find(state.peer_name) : no_row;
-  if (incumbent == shared_.self_row() ||
-      (incumbent != no_row && admission_.candidate_on(state.stream))) {
+  // A `name_in_use` rejection makes the peer stop permanently if it includes the record of the
+  // member with that name. So we include the record only if that member is certainly running: it
+  // has just responded to a probe, or it is this member.
+  const member_index incumbent = response.reason == rejection_reason::name_in_use
+                                     ? shared_.table.find(state.peer_name)
+                                     : no_member;
+  if (incumbent == shared_.self_index() ||
+      (incumbent != no_member && admission_.candidate_on(state.stream))) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
-  if (answer.detail.size() > max_name) answer.detail.resize(max_name);
-  answer.cluster_age_ms = shared_.cluster_age_ms();
-  sent.body = std::move(answer);
+  if (response.detail.size() > max_name) response.detail.resize(max_name);
+  response.cluster_age_ms = shared_.cluster_age_ms();
+  sent.body = std::move(response);
   close(state);
 }
 
@@ -340,23 +348,25 @@ void stream_handler::on_ended(const stream_ended& input) {
   if (state == nullptr) return;
   const std::error_code error = input.error;
   if (state->kind == purpose::serve) {
-    // A peer with another cluster id or protocol version cannot read our refusal. But the frame's
+    // A peer with another cluster id or protocol version cannot read our rejection. But the frame's
     // header tells it our id and version, which is all that it needs for its error message.
-    if (error == errc::wrong_cluster) return refuse(*state, {refusal_reason::wrong_cluster, ""});
-    if (error == errc::wrong_version) return refuse(*state, {refusal_reason::wrong_version, ""});
+    if (error == errc::wrong_cluster)
+      return reject_stream(*state, {rejection_reason::wrong_cluster, ""});
+    if (error == errc::wrong_version)
+      return reject_stream(*state, {rejection_reason::wrong_version, ""});
   } else if (!state->connected && (error == errc::unreachable ||
                                    (error == errc::timed_out && state->kind != purpose::probe &&
                                     state->kind != purpose::request))) {
     // We could not connect, so the member is dead or TCP is blocked. We record that TCP may be
-    // blocked. The prober marks that as certain if the member then answers a ping by UDP.
-    const row_id id = shared_.table.find_address(state->peer);
+    // blocked. The prober marks that as certain if the member then responds to a ping by UDP.
+    const member_index id = shared_.table.find_address(state->peer);
     if (shared_.is_alive(id) && shared_.table.at(id).since <= state->opened &&
         !state->began_isolated) {
       shared_.note_blocked(id, transport_protocol::tcp, false);
       if (state->kind != purpose::probe) shared_.request_probe(id);
     }
   }
-  // If the peer has closed the stream without an answer, we assume that it had too many streams
+  // If the peer has closed the stream without a response, we assume that it had too many streams
   // open, and report `busy`.
   erase(*state, {.error = error ? error : std::error_code(errc::busy),
                  .detail = input.detail,

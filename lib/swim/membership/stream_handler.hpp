@@ -1,14 +1,14 @@
 // Everything that happens on streams (TCP connections): exchanges of whole views (memberlist's
 // push/pull), pings, reliable messages and requests. Each stream serves one purpose and is closed.
 //
-// In an exchange, the side that opened the stream sends `sync_request` and the rows of its view.
-// The other side answers with `sync_reply` and its own rows, and the opener closes. Each side first
-// waits until admission has verified the other's address, which usually takes one round trip. So a
-// join succeeds only for a member that can be reached.
+// In an exchange, the side that opened the stream sends `sync_request` and the entries of its view.
+// The other side responds with `sync_reply` and its own entries, and the opener closes. Each side
+// first waits until admission has verified the other's address, which usually takes one round trip.
+// So a join succeeds only for a member that can be reached.
 //
 // If the reply names a higher epoch than a newcomer's, the newcomer raises its own and sends its
-// row again, and only then gets the other side's rows. So whoever has been given a member list is
-// in it, and a member that leaves can wait for everybody who may route requests to it.
+// entry again, and only then gets the other side's entries. So whoever has been given a member list
+// is in it, and a member that leaves can wait for everybody who may route requests to it.
 #pragma once
 
 #include <cstdint>
@@ -39,9 +39,9 @@ struct stream_outcome {
 
   /// Whether the peer closed the stream without sending a frame. A member with too many open
   /// streams does that, and so does a proxy whose own connection was refused.
-  bool ended_unanswered() const { return error == errc::busy && detail.empty(); }
+  bool closed_without_response() const { return error == errc::busy && detail.empty(); }
   /// Whether the outcome says nothing about who is at that address.
-  bool is_silence() const {
+  bool is_inconclusive() const {
     return error == errc::timed_out || error == errc::busy || had_no_route;
   }
   std::string why() const { return detail.empty() ? error.message() : detail; }
@@ -58,8 +58,8 @@ class stream_handler {
   // Each of the next five functions opens a stream and calls `done`, if given, when the stream has
   // ended. If too many streams are open, it returns false and never calls `done`.
 
-  /// Exchanges member tables with a peer. `addressee` identifies the only process that may answer;
-  /// 0 lets any process answer, as in a join.
+  /// Exchanges member tables with a peer. `addressee` identifies the only process that may respond;
+  /// 0 lets any process respond, as in a join.
   bool exchange(const endpoint& to, std::uint32_t addressee, completion done = {});
   /// Pings a member over TCP.
   bool probe(const record& target, std::uint64_t sequence, completion done);
@@ -79,7 +79,7 @@ class stream_handler {
   /// The number of unfinished view exchanges that we have opened.
   std::size_t exchanges() const noexcept { return count(purpose::exchange); }
   bool has_exchange_with(const endpoint& address) const noexcept;
-  /// How many of our view exchanges are connected, and so only wait for the peer's answer.
+  /// How many of our view exchanges are connected, and so only wait for the peer's response.
   std::size_t exchanges_awaited() const noexcept;
   bool is_probe(stream_id stream) noexcept { return find(stream)->kind == purpose::probe; }
   const endpoint& peer_of(stream_id stream) noexcept { return find(stream)->peer; }
@@ -87,10 +87,10 @@ class stream_handler {
 
   void on_opened(stream_id stream) noexcept;
   void on_accepted(stream_id stream, const endpoint& from);
-  void on_frame(stream_id stream, const packet& content, const judged_sender& peer);
+  void on_frame(stream_id stream, const packet& content, const classified_sender& peer);
   void on_ended(const stream_ended& input);
 
-  /// Continues the view exchanges that were waiting for our decision to admit or refuse their peer.
+  /// Continues the view exchanges that were waiting for our decision to admit or reject their peer.
   void resume_exchanges();
 
   /// Closes all streams.
@@ -104,9 +104,9 @@ class stream_handler {
   /// The progress of an exchange, at either end.
   enum class step : std::uint8_t {
     opening,    ///< Neither sync_request nor sync_reply has arrived.
-    receiving,  ///< The peer's rows are arriving.
-    received,   ///< The peer's last row has arrived.
-    answered,   ///< We have answered with our view (accepted streams only).
+    receiving,  ///< The peer's entries are arriving.
+    received,   ///< The peer's last entry has arrived.
+    responded,  ///< We have responded with our view (accepted streams only).
   };
 
   /// What we keep about one open TCP connection.
@@ -131,7 +131,7 @@ class stream_handler {
     rank peer_rank{};  ///< For an exchange: the seniority that the peer has reported.
     /// For `probe`, `verify` and `deliver`: the sequence number of the ack that we expect.
     std::uint64_t sequence = 0;
-    std::uint64_t epoch = 0;  ///< For an exchange: the epoch in the opener's latest row.
+    std::uint64_t epoch = 0;  ///< For an exchange: the epoch in the opener's latest entry.
   };
 
   stream_state* find(stream_id stream) noexcept;
@@ -142,28 +142,29 @@ class stream_handler {
   stream_state* open(const endpoint& to, purpose kind, completion done,
                      base::duration deadline = base::duration::max());
   bool send_ping(const record& target, std::uint64_t sequence, purpose kind, completion done);
-  /// Sends our member table. Our own row comes first, so that the peer can verify us before it
-  /// decides whether to trust the other rows.
+  /// Sends our member table. Our own entry comes first, so that the peer can verify us before it
+  /// decides whether to trust the other entries.
   void send_view(stream_id stream);
-  /// Sends our own row again, after our epoch has risen.
-  void send_own_row(stream_state& state);
+  /// Sends our own entry again, after our epoch has risen.
+  void send_own_entry(stream_state& state);
   /// A frame on a stream that the peer opened.
-  void on_request(stream_state& state, const packet& content, const judged_sender& peer);
+  void on_request(stream_state& state, const packet& content, const classified_sender& peer);
   /// A frame on a stream that we opened.
-  void on_reply(stream_state& state, const packet& content, const judged_sender& peer);
+  void on_reply(stream_state& state, const packet& content, const classified_sender& peer);
   /// Merges a frame of the peer's member table, and continues the exchange.
-  void on_rows(stream_state& state, const sender& from, const view_rows& rows);
+  void on_entries(stream_state& state, const sender& from, const view_entries& batch);
   /// Continues an exchange of member lists, once the peer's list has arrived and we have admitted
-  /// or refused the peer.
+  /// or rejected the peer.
   void resume_exchange(stream_state& state);
-  /// Answers a ping that has arrived over TCP.
-  void serve_ping(stream_state& state, const packet& content, const judged_sender& peer);
-  void serve_message(stream_state& state, const judged_sender& peer, const user_message& message);
-  void refuse(stream_state& state, refusal answer);
-  /// Refuses the peer's join, and reports the refusal for the log unless we are merely busy.
-  void refuse_join(stream_state& state, const sender& from, refusal answer);
+  /// Responds to a ping that has arrived over TCP.
+  void serve_ping(stream_state& state, const packet& content, const classified_sender& peer);
+  void serve_message(stream_state& state, const classified_sender& peer,
+                     const user_message& message);
+  void reject_stream(stream_state& state, rejection response);
+  /// Rejects the peer's join, and reports the rejection for the log unless we are merely busy.
+  void reject_join(stream_state& state, const sender& from, rejection response);
   void close(stream_state& state, const stream_outcome& outcome = {});
-  /// Forgets the stream and calls its completion handler.
+  /// Removes the stream and calls its completion handler.
   void erase(stream_state& state, stream_outcome outcome);
 
   shared_state& shared_;
@@ -172,8 +173,8 @@ class stream_handler {
   std::vector<stream_state> streams_;
   std::uint64_t last_stream_ = 0;  ///< The id of the stream that we opened last.
 
-  /// The most streams that ping candidates at once. A candidate chooses the address that we connect
-  /// to, so it must not be able to make us open many.
+  /// The most streams that ping candidates concurrently. A candidate chooses the address that we
+  /// connect to, so it must not be able to make us open many.
   static constexpr std::size_t max_verifications = 8;
 };
 

@@ -21,7 +21,7 @@ class udp_fallback {
 
   /// Sends our record to an address whose TCP port is closed, which may be a firewall's doing.
   /// Returns false instead if the port was closed so often that the join should give it up.
-  /// Evidence: the scenario join-refused-streams.
+  /// Evidence: the scenario join-firewall-rejects-streams.
   bool try_instead_of_tcp(const endpoint& address);
   /// The address accepted a connection and closed it without a response, as a proxy with nothing
   /// behind it does. That counts as a closed TCP port.

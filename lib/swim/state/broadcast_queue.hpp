@@ -32,10 +32,10 @@ class broadcast_queue {
   static std::size_t size_at_any_age(const broadcast& content) noexcept;
 
   /// Queues a broadcast that is not in the queue yet. If that exceeds a limit, the oldest ones are
-  /// forgotten. Our own broadcasts and relayed ones have separate limits.
+  /// evicted. Our own broadcasts and relayed ones have separate limits.
   void put(const broadcast& content, bool is_own, base::time_point now);
 
-  /// The entry that is forgotten when another broadcast of our own is queued, or null.
+  /// The entry that is evicted when another broadcast of our own is queued, or null.
   const entry* displaced_by_own() const noexcept;
 
   /// Appends broadcasts of at most `budget` bytes in all to `out`, and counts them as sent. Those

@@ -6,9 +6,9 @@
 
 namespace lifering::swim {
 
-/// A score from 0 (healthy) to `max`. It rises when indirect probers fail to answer us or when we
-/// are accused, and falls with each answered probe. A higher score makes us probe less often and
-/// wait longer.
+/// A score from 0 (healthy) to `max`. It rises when indirect probers fail to respond to us or when
+/// we are accused, and falls with each successful probe. A higher score makes us probe less often
+/// and wait longer.
 class local_health {
  public:
   explicit local_health(unsigned max) noexcept : max_(max) {}

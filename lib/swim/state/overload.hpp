@@ -1,8 +1,8 @@
-// Whether this process gets too little processor time, which it notices by timers that fire late.
+// Whether this process gets too little CPU time, which it notices by timers that fire late.
 //
 // There are two degrees of overload. A process whose timers have recently fired late defers
 // optional work. If it is also in a large cluster that many members are joining, we call that a
-// *mass start*. Probes would then fail for lack of processor time, and gossip about the false
+// *mass start*. Probes would then fail for lack of CPU time, and gossip about the false
 // suspicions and the joins would keep the machines overloaded. So periodic work runs less often,
 // and protocol::shed_load() drops repeated pings and the gossip about joins.
 //
@@ -27,7 +27,7 @@ namespace lifering::swim {
 /// machine that runs many members. The protocol then prefers less work to quick repetition.
 inline constexpr std::size_t mass_join_size = 100;
 
-/// Detects that this process gets too little processor time, from timers that fire late.
+/// Detects that this process gets too little CPU time, from timers that fire late.
 class overload {
  public:
   overload(base::time_point start, base::duration probe_interval) noexcept

@@ -6,10 +6,10 @@
 namespace lifering::swim {
 
 /// Counts how often one deadline was postponed, and limits that. We postpone a deadline when our
-/// process wakes late, since the awaited answer may lie unread in the socket. Without a limit, a
+/// process wakes late, since the awaited response may lie unread in the socket. Without a limit, a
 /// process that always wakes late, as under a CPU quota, would never detect a failure. The limit is
-/// safe because we read the socket at each wake-up: a peer that stays silent through several of
-/// them is really silent.
+/// safe because we read the socket at each wake-up: a peer that sends nothing during several of
+/// them is really unresponsive.
 class postponements {
  public:
   /// Counts a postponement. Returns false if there have been too many, and the deadline must stay.

@@ -46,7 +46,7 @@ class round_trip {
   bool measured_ = false;
 };
 
-/// Detects a congested network link. When two different peers answer very late, we expect long
+/// Detects a congested network link. When two different peers respond very late, we expect long
 /// round trips to all peers for a while, so that probes wait longer instead of adding retries to
 /// the congestion. One late peer is not enough, since its process may just have been paused.
 class congestion {

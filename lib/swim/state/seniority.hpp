@@ -7,7 +7,7 @@
 //
 //   waiting      It may not serve yet, because of `serve_alone` or `bootstrap_expect`, or because
 //                it has lost a conflict.
-//   claiming     It is about to serve, and asks its seeds whether they object. Of two claims the
+//   claiming     It is about to serve, and checks whether its seeds reject it. Of two claims the
 //                older one wins, so a cold start with mixed settings yields one cluster.
 //   established  No seed has objected, so it serves. It still yields to an older cluster, which it
 //                may have been unable to reach.
@@ -27,7 +27,7 @@ namespace lifering::swim {
 
 enum class conflict_result : std::uint8_t {
   won,
-  undecided,  ///< The peer must be asked again later.
+  undecided,  ///< The peer must be contacted again later.
   lost,
 };
 
@@ -60,19 +60,19 @@ class seniority {
     return is_established() ? age_ms(now) : 0;
   }
 
-  /// Decides a conflict with a seed that has responded with `peer` to a request sent at `asked_at`.
-  conflict_result compare_with_seed(rank peer, base::time_point asked_at, base::time_point now,
+  /// Decides a conflict with a seed that has responded with `peer` to a request sent at `sent_at`.
+  conflict_result compare_with_seed(rank peer, base::time_point sent_at, base::time_point now,
                                     base::rng& random) noexcept;
   /// Decides a conflict with a process that has our name and has responded with its own_age_ms().
-  conflict_result compare_with_namesake(std::uint64_t peer_age_ms, base::time_point asked_at,
-                                        base::time_point now, base::rng& random) noexcept;
+  conflict_result compare_with_duplicate(std::uint64_t peer_age_ms, base::time_point sent_at,
+                                         base::time_point now, base::rng& random) noexcept;
 
  private:
   enum class stage : std::uint8_t { waiting, claiming, established, confirmed };
 
   /// The age of our claim at that time, which is at least 1, or 0 if we had none.
   std::uint64_t age_ms(base::time_point at) const noexcept;
-  conflict_result compare_ages(std::uint64_t peer_age_ms, base::time_point asked_at,
+  conflict_result compare_ages(std::uint64_t peer_age_ms, base::time_point sent_at,
                                base::time_point now, base::rng& random) noexcept;
 
   stage stage_ = stage::waiting;

@@ -20,7 +20,7 @@ struct config {
   limit_options limits{};
 
   /// The placement is the rule that maps keys to members. Its id goes into every packet, and a peer
-  /// with another id is refused, since it would disagree about owners. The name is for the error
+  /// with another id is rejected, since it would disagree about owners. The name is for the error
   /// message.
   std::uint64_t placement = 0;
   std::string placement_name;
@@ -60,7 +60,7 @@ struct config {
 
   /// Called with the size of a reliable message before we accept it. Returns the reason why the
   /// application cannot take it, if there is one. If the function is empty, all are accepted.
-  std::function<std::optional<refusal_reason>(std::size_t)> refuses;
+  std::function<std::optional<rejection_reason>(std::size_t)> rejects_message;
 
   /// Whether this query must travel over TCP, because it changes the state of its receiver and
   /// anybody could forge a datagram. If the function is empty, every query may travel in a
@@ -68,7 +68,7 @@ struct config {
   std::function<bool(const query_request&)> needs_stream;
 
   /// Whether the queries of this topic are the operator's. They have a limit of their own, so that
-  /// they still get through when the application has stopped answering. Empty means that none is.
+  /// they still get through when the application has stopped responding. Empty means that none is.
   std::function<bool(std::string_view topic)> is_operator_topic;
 
   /// Returns the oldest record of member `name` that the application's rings use or are about to

@@ -61,7 +61,7 @@ struct close_stream {
   stream_id stream;
 };
 
-/// Find the addresses of a seed; answered by seed_resolved.
+/// Find the addresses of a seed; the result is a `seed_resolved` input.
 struct resolve_seed {
   std::string seed;
 };
@@ -69,7 +69,7 @@ struct resolve_seed {
 /// A membership event for the application. After a `superseded` event the I/O driver must stop.
 struct member_changed {
   event_kind kind;
-  record_ptr subject;
+  record_ptr record;
   std::uint64_t incarnation;
   member_state state;
 };
@@ -78,7 +78,7 @@ struct member_changed {
 /// application is not told. The I/O driver only switches to the new record, so that the old one can
 /// be freed.
 struct member_renewed {
-  record_ptr subject;
+  record_ptr record;
   std::uint64_t incarnation;
   member_state state;
 };
@@ -94,13 +94,13 @@ struct bootstrapped {
   bool is_new_cluster;  ///< True if no other member that we know has started to own keys yet.
 };
 
-/// We have refused to admit a process. This is for the log, which must limit its rate, because
-/// anybody can cause any number of these.
-struct join_refused {
+/// We have rejected a process that wanted to join. This is for the log, which must limit its rate,
+/// because anybody can cause any number of these.
+struct join_rejected {
   std::string name;
   endpoint address;
-  std::string why;           ///< Why we refused the process, in words.
-  std::error_code reason{};  ///< Why we refused the process, as an error code.
+  std::string why;           ///< Why we rejected the process, in words.
+  std::error_code reason{};  ///< Why we rejected the process, as an error code.
   /// True if `address` is the one that the process advertises; false if it is where it connected
   /// from.
   bool is_advertised = false;
@@ -110,7 +110,7 @@ struct join_refused {
 struct completed {
   command_id command;
   std::error_code error;
-  /// For a join, the number of seeds that answered. For a leave or an agree_command, the number of
+  /// For a join, the number of seeds that responded. For a leave or an agree_command, the number of
   /// peers that confirmed.
   std::uint32_t count = 0;
   std::string detail{};   ///< A human-readable reason with the values concerned. May be empty.
@@ -126,17 +126,17 @@ struct user_received {
   message_kind kind;
 };
 
-/// A member has sent a query. The application must reply with an answer_command that repeats
-/// `ticket`.
+/// A member has sent a query. The application must reply with a respond_command that repeats
+/// `query_id`.
 struct query_received {
-  std::uint64_t ticket;  ///< Identifies this query in the answer_command.
+  std::uint64_t query_id;  ///< Identifies this query in the respond_command.
   std::string from;
   std::string topic;
   std::string payload;
   endpoint source{};  ///< The address that the datagram or the stream came from.
 };
 
-/// Completes a query_command, with the answers that the members have given.
+/// Completes a query_command, with the members' responses.
 struct query_ended {
   command_id command;
   std::error_code error;
@@ -151,7 +151,7 @@ struct inspection_ended {
 
 using effect =
     std::variant<send_datagram, open_stream, send_frame, close_stream, resolve_seed, member_changed,
-                 member_renewed, connectivity_changed, bootstrapped, join_refused, completed,
+                 member_renewed, connectivity_changed, bootstrapped, join_rejected, completed,
                  user_received, query_received, query_ended, inspection_ended>;
 
 /// The caller's buffer of effects. Packets live in slots that are reused, so that a steady state

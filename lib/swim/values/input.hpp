@@ -49,7 +49,7 @@ struct packet_undecryptable {
   endpoint from;
 };
 
-/// A stream that we asked for is connected.
+/// A stream that we requested is connected.
 struct stream_opened {
   stream_id stream;
 };
@@ -76,15 +76,15 @@ struct stream_ended {
   std::error_code error;
   /// A human-readable reason, if the I/O driver knows more than the code says.
   std::string detail{};
-  /// Set with errc::unreachable if the cause was a missing route, rather than a host that refused
-  /// the connection.
+  /// Set with errc::unreachable if the cause was a missing route, rather than a closed
+  /// port.
   bool had_no_route = false;
   /// With wrong_key or wrong_transport: the seniority that the peer reports, if it does.
   rank peer_rank{};
 };
 
-/// The host at that address answered that nobody listens there (ICMP port unreachable).
-struct peer_refused {
+/// The host at that address reported that nobody listens there (ICMP port unreachable).
+struct port_closed {
   endpoint address;
 };
 
@@ -96,12 +96,12 @@ struct seed_resolved {
   /// True if these are not the addresses of a configured seed, but those of the peers that we had
   /// before this process restarted.
   bool is_remembered = false;
-  /// Set with an error if the name doesn't exist, as opposed to a name server that doesn't answer.
+  /// Set with an error if the name doesn't exist, as opposed to a name server that doesn't respond.
   bool is_unknown_name = false;
 };
 
-// Commands of the application. Each command that has an id is answered by exactly one effect, which
-// is `completed` unless the command says otherwise. Deadlines count from now.
+// Commands of the application. Each command that has an id is completed by exactly one effect,
+// which is `completed` unless the command says otherwise. Deadlines count from now.
 
 /// Contact these seeds; complete when one of them has exchanged its view with ours.
 struct join_command {
@@ -159,13 +159,13 @@ struct update_command {
 
 /// Force-leave: mark a failed or suspect member as left, here and everywhere, so that no member
 /// tries to reconnect to it. Completes with errc::unknown_member for any other name.
-struct forget_command {
+struct force_leave_command {
   command_id id;
   std::string name;
 };
 
-/// Overrules the safeguards that keep this member from serving: flap damping, and the refusal of a
-/// seed that no longer answers.
+/// Overrules the safeguards that keep this member from serving: flap damping, and the rejection of
+/// a seed that no longer responds.
 struct resume_command {
   command_id id;
 };
@@ -179,16 +179,17 @@ struct send_command {
   std::string payload;
 };
 
-/// Ask members a question. Completed by `query_ended`.
+/// Send a query to members. Completed by `query_ended`.
 struct query_command {
   command_id id;
   lifering::question question;
   base::duration deadline;
 };
 
-/// The application's reply to `query_received`. Only the first reply with a given ticket counts.
-struct answer_command {
-  std::uint64_t ticket;                ///< Copied from the `query_received` that this answers.
+/// The application's reply to `query_received`. Only the first reply with a given `query_id`
+/// counts.
+struct respond_command {
+  std::uint64_t query_id;              ///< Copied from the `query_received` that this responds to.
   std::optional<std::string> payload;  ///< Empty if the application declines the query.
 };
 
@@ -202,9 +203,9 @@ struct inspect_command {
 /// to their packet, so a caller may keep any input for later except those two.
 using any_input =
     std::variant<packet_received, packet_undecryptable, stream_opened, stream_accepted,
-                 stream_received, stream_ended, peer_refused, seed_resolved, join_command,
+                 stream_received, stream_ended, port_closed, seed_resolved, join_command,
                  leave_command, agree_command, probe_command, cancel_command, update_command,
-                 forget_command, resume_command, send_command, query_command, answer_command,
+                 force_leave_command, resume_command, send_command, query_command, respond_command,
                  inspect_command>;
 
 }  // namespace lifering::swim

@@ -29,7 +29,7 @@ struct stats {
                             "Total number of times a peer responded over TCP but not over UDP."};
   base::counter tcp_blocked{"tcp_blocked",
                             "Total number of times a peer responded over UDP but not over TCP."};
-  /// A peer that answers with another encryption key is still running, so we don't suspect it.
+  /// A peer that responds with another encryption key is still running, so we don't suspect it.
   base::counter presumed_acks{"presumed_acks",
                               "Total number of times a probed peer was presumed alive because an "
                               "undecryptable packet arrived from its address."};
@@ -39,7 +39,7 @@ struct stats {
   base::counter round_trip_microseconds{"round_trip_sum_microseconds",
                                         "Sum of all measured ping round-trip times."};
   /// How often our process woke up late, so that we postponed the deadlines of probes and
-  /// suspicions rather than blame a peer for the silence.
+  /// suspicions rather than blame a peer for the missing acks.
   base::counter late_wakes{"late_wakes",
                            "Total number of times probe deadlines were extended because of a CPU "
                            "scheduling delay on this member."};
@@ -71,11 +71,11 @@ struct stats {
   base::counter digest_mismatches{
       "digest_mismatches",
       "Total number of times a peer's member list digest differed from the local digest."};
-  /// A view is a member's list of all members, and a row is one entry of it.
+  /// A view is a member's list of all members.
   base::counter compares_started{
       "compares_started",
       "Total number of entry-by-entry member list comparisons started with peers."};
-  base::counter delta_rows_sent{
+  base::counter delta_entries_sent{
       "delta_rows_sent",
       "Total number of member list entries sent to peers to reconcile differences."};
 
@@ -99,11 +99,11 @@ struct stats {
   base::counter dropped_beyond_window = base::dropped("beyond_window");
   /// A new member was ignored, because the cluster has the most members that are allowed.
   base::counter dropped_member_limit = base::dropped("member_limit");
-  /// A would-be member did not answer our ping, or too many were waiting for that check.
-  base::counter dropped_unanswered = base::dropped("unanswered");
-  /// A peer's TCP connection was turned away, because too many are open or we have stopped.
+  /// A would-be member did not respond to our ping, or too many were waiting for that check.
+  base::counter dropped_unresponsive = base::dropped("unanswered");
+  /// A peer's TCP connection was rejected, because too many are open or we have stopped.
   base::counter dropped_stream_limit = base::dropped("stream_limit");
-  /// A peer's query was ignored, because our application has too many unanswered ones.
+  /// A peer's query was ignored, because our application has too many pending ones.
   base::counter dropped_query_limit = base::dropped("query_limit");
   base::counter dropped_unexpected_frame = base::dropped("unexpected_frame");
 
@@ -152,7 +152,7 @@ struct gauges {
   std::uint64_t queued_broadcasts = 0;
 
   std::uint64_t suspicions = 0;  ///< Running suspicion timers.
-  /// Exchanges of member lists that are connected and wait for the peer's answer.
+  /// Exchanges of member lists that are connected and wait for the peer's response.
   std::uint64_t exchanges_awaited = 0;
 
   // The round trip over all peers, in microseconds.
@@ -185,7 +185,7 @@ struct blocked_path {
   record_ptr peer;
   transport_protocol protocol;  ///< The protocol that is blocked.
   base::time_point seen;        ///< When we last observed the problem.
-  /// True once the peer has answered by the other of UDP and TCP. Until then the path may not be
+  /// True once the peer has responded over the other of UDP and TCP. Until then the path may not be
   /// blocked at all, and the peer may simply be dead.
   bool is_certain;
 };

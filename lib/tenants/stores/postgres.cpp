@@ -270,7 +270,7 @@ class postgres_states final : public state_store {
                                  milliseconds timeout) override {
     const stores::deadline_type deadline = stores::deadline_after(timeout);
     return stores::as_result([&] {
-      stores::postgres_answer got = run(read_group_, {group}, timeout, deadline);
+      stores::postgres_response got = run(read_group_, {group}, timeout, deadline);
       if (got.rows() == 0) {
         run(add_group_,
             {own_lock(), group, if_new.cluster, as_int8(if_new.id), as_int8(if_new.edition)},
@@ -303,7 +303,7 @@ class postgres_states final : public state_store {
       ++index;
     }
     return stores::as_result([&] {
-      const stores::postgres_answer got =
+      const stores::postgres_response got =
           run(load_,
               {group, indexes.bytes(), keys.bytes(), versions.bytes(), response_indexes.bytes(),
                response_keys.bytes(), names.bytes()},
@@ -357,7 +357,7 @@ class postgres_states final : public state_store {
                                              unchanged.bytes()};
     if (!blanked.empty()) parameters.push_back(blanked.bytes());
     return stores::as_result([&] {
-      const stores::postgres_answer got =
+      const stores::postgres_response got =
           run(blanked.empty() ? save_ : save_and_erase_, parameters, timeout);
       std::vector<bool> made(writes.size());
       for (std::size_t i = 0; i < writes.size(); ++i) {
@@ -401,7 +401,7 @@ class postgres_states final : public state_store {
     const bool is_full_scan = !state.has_more && began >= state.next_full_scan;
     const result<bool> ran = stores::as_result([&] {
       const std::string from = as_timestamp(is_full_scan ? store_time::min() : state.resume_at);
-      const stores::postgres_answer got =
+      const stores::postgres_response got =
           run(state.statement, {own_lock(), from}, timeout, deadline);
       state.resume_at = time_of(got.at(0, 1));
       return int8_of(got.at(0, 0)) != 0;
@@ -422,11 +422,11 @@ class postgres_states final : public state_store {
     return lock;
   }
 
-  /// Joins the parts, and fills in the name of the table.
-  std::string sql(std::initializer_list<std::string_view> parts) const {
+  /// Joins the fragments, and fills in the name of the table.
+  std::string sql(std::initializer_list<std::string_view> fragments) const {
     std::string text;
-    for (const std::string_view part : parts)
-      text += part;
+    for (const std::string_view fragment : fragments)
+      text += fragment;
     const auto replace = [&](std::string_view placeholder, const std::string& value) {
       for (std::size_t at = 0; (at = text.find(placeholder, at)) != text.npos;)
         text.replace(at, placeholder.size(), value);
@@ -436,24 +436,26 @@ class postgres_states final : public state_store {
     return text;
   }
 
-  stores::postgres_answer run(const std::string& statement,
-                              const std::vector<std::string_view>& parameters, milliseconds timeout,
-                              std::optional<stores::deadline_type> of_call = {}) {
+  stores::postgres_response run(const std::string& statement,
+                                const std::vector<std::string_view>& parameters,
+                                milliseconds timeout,
+                                std::optional<stores::deadline_type> of_call = {}) {
     const stores::deadline_type deadline = of_call.value_or(stores::deadline_after(timeout));
-    const auto execute = [&](stores::postgres_connection& link) {
-      const bool is_new = link.is_new();
-      if (!link.is_direct(deadline))
-        return link.execute_after(settings_sql(timeout, true), statement, parameters, deadline);
+    const auto execute = [&](stores::postgres_connection& connection) {
+      const bool is_new = connection.is_new();
+      if (!connection.is_direct(deadline))
+        return connection.execute_after(settings_sql(timeout, true), statement, parameters,
+                                        deadline);
       if (is_new) {
-        stores::postgres_answer set = link.query(settings_sql(timeout, false), deadline);
+        stores::postgres_response set = connection.query(settings_sql(timeout, false), deadline);
         if (!set.error.empty()) return set;
       }
-      return link.execute(statement, parameters, deadline);
+      return connection.execute(statement, parameters, deadline);
     };
-    const auto create = [&](stores::postgres_connection& link) {
-      return link.query("SET LOCAL statement_timeout = " + std::to_string(timeout.count()) + ';' +
-                            sql({create_sql}),
-                        deadline);
+    const auto create = [&](stores::postgres_connection& connection) {
+      return connection.query("SET LOCAL statement_timeout = " + std::to_string(timeout.count()) +
+                                  ';' + sql({create_sql}),
+                              deadline);
     };
     return pool_.run(deadline, execute, create);
   }

@@ -45,19 +45,19 @@ class sqlite_states final : public state_store {
 
   result<state_group> open_group(const std::string& group, const state_group& if_new,
                                  milliseconds timeout) override {
-    return call(reader_, timeout, [&](connection& link) {
+    return call(reader_, timeout, [&](connection& db) {
       const char* const read =
           "SELECT id, cluster, edition FROM lifering_tenants_groups "
           "WHERE tenant_group = CAST(? AS TEXT)";
-      std::optional<row> found = run(link, read, {group});
+      std::optional<row> found = run(db, read, {group});
       if (!found) {
-        run(link,
+        run(db,
             "INSERT OR IGNORE INTO lifering_tenants_groups (tenant_group, cluster, id, edition) "
             "VALUES (CAST(? AS TEXT), CAST(? AS TEXT), ?, ?)",
             {group, if_new.cluster, if_new.id, if_new.edition});
-        found = run(link, read, {group});
+        found = run(db, read, {group});
       }
-      if (!found) fail(link);
+      if (!found) fail(db);
       return state_group{found->bytes, found->number, found->other_number,
                          store_time(milliseconds(current_time()))};
     });
@@ -66,45 +66,45 @@ class sqlite_states final : public state_store {
   result<std::vector<state_record>> load(const std::string& group,
                                          std::span<const state_query> queries,
                                          milliseconds timeout) override {
-    return call(reader_, timeout, [&](connection& link) {
+    return call(reader_, timeout, [&](connection& db) {
       std::vector<state_record> records;
       const store_time began{milliseconds(current_time())};
-      run(link, "BEGIN");
+      run(db, "BEGIN");
       for (const state_query& each : queries) {
         row found =
-            run(link,
+            run(db,
                 "SELECT version, CASE WHEN version <> ?3 THEN state END FROM lifering_tenants "
                 "WHERE tenant_group = CAST(?1 AS TEXT) AND key = ?2",
                 {group, each.key, each.known_version})
                 .value_or(row{});
         records.push_back({found.number, std::move(found.bytes), {}, began});
         for (const std::string& name : each.response_names) {
-          if (const auto kept = find_response(link, group, each.key, name))
+          if (const auto kept = find_response(db, group, each.key, name))
             records.back().responses.push_back(
                 {name, kept->bytes, store_time(milliseconds(kept->number))});
         }
       }
-      run(link, "COMMIT");
+      run(db, "COMMIT");
       return records;
     });
   }
 
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  milliseconds timeout) override {
-    return call(writer_, timeout, [&](connection& link) {
+    return call(writer_, timeout, [&](connection& db) {
       std::vector<bool> made;
-      run(link, "BEGIN IMMEDIATE");
+      run(db, "BEGIN IMMEDIATE");
       for (const state_write& each : writes) {
-        made.push_back(write(link, group, each));
+        made.push_back(write(db, group, each));
         if (made.back()) new_responses_ += std::ssize(each.responses);
       }
-      run(link, "COMMIT");
+      run(db, "COMMIT");
       return made;
     });
   }
 
   result<bool> remove_expired(milliseconds timeout) override {
-    return call(writer_, timeout, [&](connection& link) {
+    return call(writer_, timeout, [&](connection& db) {
       // The limit is small because all saves wait meanwhile. It increases with the write rate, so
       // that cleanup keeps up with sustained writes.
       const auto limit = std::min<std::int64_t>(250 + std::exchange(new_responses_, 0), 2500);
@@ -114,8 +114,8 @@ class sqlite_states final : public state_store {
             "WHERE expires_at <= ? AND length(CAST(state AS BLOB)) = 0 LIMIT ?)",
             "DELETE FROM lifering_tenants_responses WHERE rowid IN (SELECT rowid "
             "FROM lifering_tenants_responses WHERE expires_at <= ? LIMIT ?)"}) {
-        run(link, statement, {current_time(), limit});
-        has_more = has_more || sqlite3_changes(link.handle.get()) == limit;
+        run(db, statement, {current_time(), limit});
+        has_more = has_more || sqlite3_changes(db.handle.get()) == limit;
       }
       return has_more;
     });
@@ -135,22 +135,22 @@ class sqlite_states final : public state_store {
     std::int64_t other_number = 0;
   };
 
-  std::optional<row> find_response(connection& link, std::string_view group, std::string_view key,
+  std::optional<row> find_response(connection& db, std::string_view group, std::string_view key,
                                    std::string_view name) const {
-    return run(link,
+    return run(db,
                "SELECT expires_at, response FROM lifering_tenants_responses "
                "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND name = ?",
                {group, key, name});
   }
 
   /// Returns whether the write was made.
-  bool write(connection& link, std::string_view group, const state_write& wanted) const {
+  bool write(connection& db, std::string_view group, const state_write& wanted) const {
     const std::int64_t now = current_time();
     if (now >= number_of(wanted.deadline)) return false;
     for (const stored_response& each : wanted.responses) {
-      if (find_response(link, group, wanted.key, each.name)) return false;
+      if (find_response(db, group, wanted.key, each.name)) return false;
     }
-    run(link,
+    run(db,
         wanted.old_version == 0
             ? "INSERT OR IGNORE INTO lifering_tenants (tenant_group, key, version, state, "
               "expires_at) "
@@ -159,15 +159,15 @@ class sqlite_states final : public state_store {
               "WHERE tenant_group = CAST(?1 AS TEXT) AND key = ?2 AND version = ?3",
         {group, wanted.key, wanted.old_version, wanted.new_version, wanted.state,
          wanted.state.empty() ? now + milliseconds(empty_record_time).count() : 0});
-    if (sqlite3_changes(link.handle.get()) != 1) return false;
+    if (sqlite3_changes(db.handle.get()) != 1) return false;
     if (wanted.blanks_responses) {
-      run(link,
+      run(db,
           "UPDATE lifering_tenants_responses SET response = x'' "
           "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND response <> x''",
           {group, wanted.key});
     }
     for (const stored_response& each : wanted.responses) {
-      run(link,
+      run(db,
           "INSERT INTO lifering_tenants_responses (tenant_group, key, name, response, expires_at) "
           "VALUES (CAST(? AS TEXT), ?, ?, ?, ?)",
           {group, wanted.key, each.name, each.bytes, number_of(each.expires)});
@@ -176,29 +176,29 @@ class sqlite_states final : public state_store {
   }
 
   template <class Work>
-  result<std::invoke_result_t<Work, connection&>> call(connection& link, milliseconds timeout,
+  result<std::invoke_result_t<Work, connection&>> call(connection& db, milliseconds timeout,
                                                        Work work) {
     const stores::deadline_type deadline = stores::deadline_after(timeout);
-    const std::lock_guard lock(link.mutex);
-    link.deadline = deadline;
+    const std::lock_guard lock(db.mutex);
+    db.deadline = deadline;
     auto made = stores::as_result([&] {
-      if (!link.handle) open(link);
-      return work(link);
+      if (!db.handle) open(db);
+      return work(db);
     });
-    if (!made) link.handle.reset();  // Closing the connection also rolls its transaction back.
+    if (!made) db.handle.reset();  // Closing the connection also rolls its transaction back.
     return made;
   }
 
-  void open(connection& link) const {
+  void open(connection& db) const {
     sqlite3* opened = nullptr;
     const int code = sqlite3_open(path_.c_str(), &opened);
-    link.handle.reset(opened);
-    if (code != SQLITE_OK) fail(link);
-    run(link, "PRAGMA journal_mode = WAL");
-    run(link, "PRAGMA synchronous = FULL");
-    run(link, "PRAGMA journal_size_limit = 33554432");
+    db.handle.reset(opened);
+    if (code != SQLITE_OK) fail(db);
+    run(db, "PRAGMA journal_mode = WAL");
+    run(db, "PRAGMA synchronous = FULL");
+    run(db, "PRAGMA journal_size_limit = 33554432");
     sqlite3_wal_hook(opened, checkpoint, nullptr);
-    // A key that is imported as text would never be found, so the check refuses it.
+    // A key that is imported as text would never be found, so the check rejects it.
     for (const char* statement :
          {"CREATE TABLE IF NOT EXISTS lifering_tenants (tenant_group TEXT, "
           "key BLOB CHECK (typeof(key) = 'blob'), state BLOB NOT NULL, expires_at INTEGER, "
@@ -213,17 +213,17 @@ class sqlite_states final : public state_store {
           "WHERE expires_at IS NOT NULL",
           "CREATE INDEX IF NOT EXISTS lifering_tenants_responses_expiry "
           "ON lifering_tenants_responses (expires_at)"})
-      run(link, statement);
+      run(db, statement);
   }
 
-  /// Runs one statement, and returns its first row. While the database is locked, it retries by
-  /// itself, because SQLite's busy handler isn't called while processes set up a new file.
+  /// Runs one statement, and returns its first row. While the database is locked, this function
+  /// retries, because SQLite's busy handler isn't called while processes set up a new file.
   std::optional<row> run(
-      connection& link, const char* text,
+      connection& db, const char* text,
       std::initializer_list<std::variant<std::string_view, std::int64_t>> values = {}) const {
     for (;; std::this_thread::sleep_for(milliseconds(1))) {
       sqlite3_stmt* prepared = nullptr;
-      int code = sqlite3_prepare_v2(link.handle.get(), text, -1, &prepared, nullptr);
+      int code = sqlite3_prepare_v2(db.handle.get(), text, -1, &prepared, nullptr);
       const std::unique_ptr<sqlite3_stmt, decltype(&sqlite3_finalize)> owner(prepared,
                                                                              sqlite3_finalize);
       for (int place = 1; const auto& each : values) {
@@ -246,13 +246,13 @@ class sqlite_states final : public state_store {
         if (columns > 2) found.other_number = sqlite3_column_int64(prepared, 2);
         return found;
       }
-      if (code != SQLITE_BUSY || stores::milliseconds_until(link.deadline) == 0) fail(link);
+      if (code != SQLITE_BUSY || stores::milliseconds_until(db.deadline) == 0) fail(db);
     }
   }
 
-  [[noreturn]] void fail(const connection& link) const {
+  [[noreturn]] void fail(const connection& db) const {
     throw stores::store_error{errc::unreachable, "SQLite at " + base::quoted_path(path_) + ": " +
-                                                     sqlite3_errmsg(link.handle.get())};
+                                                     sqlite3_errmsg(db.handle.get())};
   }
 
   const std::string path_;

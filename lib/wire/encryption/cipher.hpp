@@ -29,7 +29,7 @@ inline constexpr std::size_t encryption_overhead = encryption_size + 9;
 
 using encryption_nonce = std::array<std::uint8_t, nonce_size>;
 
-/// A new nonce from the system's random generator. We ask the system for every packet, because a
+/// A new nonce from the system's random generator. We call the system for every packet, because a
 /// generator or counter of our own would repeat its values after a fork() or in a cloned virtual
 /// machine.
 encryption_nonce random_nonce();

@@ -27,7 +27,7 @@ std::uint64_t period_of(base::time_point time) {
   return static_cast<std::uint64_t>(time.time_since_epoch() / period_length) + 1;
 }
 
-/// Whether the body is a request: it expects an answer, and can safely be sent twice. Messages of
+/// Whether the body is a request: it expects a response, and can safely be sent twice. Messages of
 /// the application don't count, because they must be delivered only once.
 bool is_request(const swim::body& content) noexcept {
   return !std::holds_alternative<std::monostate>(content) &&
@@ -63,9 +63,9 @@ void datagram_handshake::expire(base::time_point now) {
   requests_.remove_if(has_expired);
 }
 
-datagram_handshake::verdict datagram_handshake::receive(const swim::packet& decoded,
-                                                        const endpoint& from,
-                                                        base::time_point now) {
+datagram_handshake::decision datagram_handshake::receive(const swim::packet& decoded,
+                                                         const endpoint& from,
+                                                         base::time_point now) {
   const receipt& received = codec_.last_receipt();
   const auto [challenge, echo] = received.handshake;
   const bool has_content = received.handshake.empty() || !is_empty(decoded);
@@ -79,9 +79,9 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
     return {.deliver = has_content, .reply = {0, challenge}};
 
   // The sender is unverified, so drop its packet and send it a challenge. But send no challenge if
-  // the packet has a wrong echo and no request, or two members could answer each other's wrong
+  // the packet has a wrong echo and no request, or two members could respond to each other's wrong
   // echoes for ever. A request is safe to challenge, because its sender repeats it at most once.
-  // Its wrong echo may be honest: it may answer a challenge that we sent before a restart.
+  // Its wrong echo may be honest: it may echo a challenge that we sent before a restart.
   const bool may_challenge = echo == 0 || is_request(decoded.body);
   const auto our_challenge =
       may_challenge ? challenger_.challenge_for(sender.name, sender.epoch, from, period_of(now))
@@ -118,7 +118,7 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     if (is_member) outgoing = updates_within(size);
   }
   if (outgoing.updates.empty()) outgoing = empty_packet(*protocol.self());
-  // Pad our reply to the size of the packet that we received. The peer's answer may be no larger
+  // Pad our reply to the size of the packet that we received. The peer's response may be no larger
   // than our reply, and the peer needs the extra room if its name is longer than ours.
   return codec_.encode_within(outgoing, reply, size, out);
 }
@@ -151,11 +151,12 @@ stream_handshake::step stream_handshake::receive(codec& coder, const swim::packe
   const bool has_challenged = our_challenge_ != 0;
   const step next =
       has_challenged ? after_challenge(frame) : before_challenge(frame, coder.encrypts());
-  if (next == step::refuse) {
+  if (next == step::reject) {
     // Retry instead of reporting wrong keys if the frame says "busy". A peer that has too many
-    // streams sends that refusal without doing the handshake.
-    const auto* refusal = std::get_if<swim::refusal>(&decoded.body);
-    return refusal != nullptr && refusal->reason == swim::refusal_reason::busy ? step::retry : next;
+    // streams sends that rejection without doing the handshake.
+    const auto* rejection = std::get_if<swim::rejection>(&decoded.body);
+    return rejection != nullptr && rejection->reason == swim::rejection_reason::busy ? step::retry
+                                                                                     : next;
   }
   if (has_challenged && frame.encrypted) {
     coder.mark_verified(decoded.from);
@@ -172,24 +173,24 @@ stream_handshake::step stream_handshake::before_challenge(const receipt& frame, 
     // The peer encrypts, but we opened this stream without a handshake, before our encryption was
     // switched on. A new stream will start with a handshake.
     if (needs_handshake) return step::retry;
-    return echo == 0 ? step::deliver : step::refuse;
+    return echo == 0 ? step::deliver : step::reject;
   }
-  if (challenge == 0) return needs_handshake ? step::refuse : step::deliver;
-  if (echo != 0) return step::refuse;
+  if (challenge == 0) return needs_handshake ? step::reject : step::deliver;
+  if (echo != 0) return step::reject;
   our_challenge_ = challenger::random_for_stream();
   peer_challenge_ = challenge;
   last_sequence_number_ = frame.number;
-  return step::answer;
+  return step::send_challenge;
 }
 
 stream_handshake::step stream_handshake::after_challenge(const receipt& frame) {
   const auto [challenge, echo] = frame.handshake;
   if (frame.encrypted) {
-    if (echo != our_challenge_ || frame.number <= last_sequence_number_) return step::refuse;
+    if (echo != our_challenge_ || frame.number <= last_sequence_number_) return step::reject;
     last_sequence_number_ = frame.number;
   }
   if (challenge == 0) return step::deliver;
-  if (!is_waiting()) return step::refuse;
+  if (!is_waiting()) return step::reject;
   peer_challenge_ = challenge;
   return step::established;
 }

@@ -31,7 +31,7 @@ swim::packet empty_packet(const swim::record& self);
 ///   3. The peer sends the echo, with its dropped request and some updates. We deliver that packet.
 ///
 /// When we ping an unverified peer, the ping already carries our challenge. So after two packets in
-/// each direction, both sides are verified and the ping is answered.
+/// each direction, both sides are verified and the ping is acknowledged.
 class datagram_handshake {
  public:
   /// `max_datagram`: the largest datagram that we send.
@@ -39,8 +39,8 @@ class datagram_handshake {
       : codec_(coder), max_datagram_(max_datagram) {}
 
   /// What to do with a received datagram.
-  struct verdict {
-    bool deliver = false;  ///< Hand the packet to the protocol.
+  struct decision {
+    bool deliver = false;  ///< Pass the packet to the protocol.
     /// The packet's content is discarded, since its sender has not passed the handshake.
     bool is_dropped = false;
     /// The challenge and echo to send back. Unless both are 0, pass them to encode_reply() and send
@@ -49,7 +49,7 @@ class datagram_handshake {
   };
 
   /// Decides what to do with the datagram that the codec has just decoded.
-  verdict receive(const swim::packet& decoded, const endpoint& from, base::time_point now);
+  decision receive(const swim::packet& decoded, const endpoint& from, base::time_point now);
 
   /// Appends to `out` the datagram that sends the challenge and echo in `reply` to the peer `to`.
   /// Returns false if that datagram would be too large.
@@ -84,7 +84,7 @@ class datagram_handshake {
   /// The challenges that we have received recently, oldest first. We echo them in our next packets
   /// too, in case our first echo was lost.
   std::list<recent_entry<std::uint64_t>> echoes_;
-  /// The requests that we have sent recently, oldest first. If a peer answers with a challenge, it
+  /// The requests that we have sent recently, oldest first. If a peer responds with a challenge, it
   /// has dropped our request, so we repeat the request together with the echo.
   std::list<recent_entry<swim::body>> requests_;
 };
@@ -100,14 +100,14 @@ class datagram_handshake {
 class stream_handshake {
  public:
   enum class step : std::uint8_t {
-    deliver,  ///< Hand the frame to the protocol.
+    deliver,  ///< Pass the frame to the protocol.
     ignore,   ///< The frame had only handshake numbers, and nothing for the protocol.
     /// The peer that opened the stream has sent its challenge: reply with challenge().
-    answer,
+    send_challenge,
     /// The handshake is done: send a frame with echo(), then the frames that were held back.
     established,
     retry,   ///< End the stream; another one may succeed.
-    refuse,  ///< End the stream; the keys differ, or the frame is a replay.
+    reject,  ///< End the stream; the keys differ, or the frame is a replay.
   };
 
   explicit stream_handshake(bool is_opener) : is_opener_(is_opener) {}

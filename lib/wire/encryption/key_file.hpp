@@ -19,7 +19,7 @@ inline constexpr std::size_t max_key_file = 4096;
 /// names `path` and the line number, but never shows the content.
 result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_view text);
 
-/// Reads and parses a key file. Refuses a file that other users could read or change.
+/// Reads and parses a key file. Rejects a file that other users could read or change.
 result<std::vector<key_ptr>> load_keys(const std::string& path);
 
 /// Writes the keys into the file from which they were read. Fails unless they came from exactly one

@@ -26,7 +26,7 @@ bool replay_window::accept(std::uint64_t number) noexcept {
              recent_end) {
     return false;
   }
-  if (count_ == max_recent) forget_smallest();
+  if (count_ == max_recent) evict_smallest();
   if (number <= floor()) return false;
   recent_[count_++] = static_cast<std::uint16_t>(number);
   return true;
@@ -42,7 +42,7 @@ void replay_window::advance(std::uint64_t number) noexcept {
   window_size_ = static_cast<std::uint16_t>(number - new_floor);
 }
 
-void replay_window::forget_smallest() noexcept {
+void replay_window::evict_smallest() noexcept {
   const auto recent_end = recent_.begin() + count_;
   const auto smallest = std::min_element(recent_.begin(), recent_end, [this](auto a, auto b) {
     return full_number(a) < full_number(b);

@@ -26,7 +26,7 @@ class replay_window {
   /// Records a number; false if it was seen before or is older than the window.
   bool accept(std::uint64_t number) noexcept;
 
-  /// Marks all sequence numbers up to this one as received, so that they are refused as replays.
+  /// Marks all sequence numbers up to this one as received, so that they are rejected as replays.
   void begin_after(std::uint64_t number) noexcept;
 
   std::uint64_t highest() const noexcept { return highest_; }
@@ -39,7 +39,7 @@ class replay_window {
   /// Slides the window forward, so that `number` is the highest sequence number.
   void advance(std::uint64_t number) noexcept;
   /// Frees a place in `recent_` by raising floor() to the smallest number in it.
-  void forget_smallest() noexcept;
+  void evict_smallest() noexcept;
 
   std::uint64_t highest_ = 0;  ///< The highest sequence number that we have received.
   // The sequence numbers above floor() that we have received, as their low 16 bits.
@@ -49,7 +49,7 @@ class replay_window {
 };
 
 /// Keeps a replay window for each of up to `max` senders, and remembers which of them have passed
-/// the handshake. When it is full, it evicts the sender that has been silent longest, taking
+/// the handshake. When it is full, it evicts the sender that has been unresponsive longest, taking
 /// unverified senders first. So an attacker can't evict live members by replaying the packets of
 /// many dead processes. An evicted sender must repeat the handshake.
 ///
@@ -67,7 +67,7 @@ class replay_guard {
   bool accept(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
   /// Records that the sender has passed the handshake, in the packet with the sequence number
-  /// `number`. From now on, the sender's packets with lower numbers are refused as replays.
+  /// `number`. From now on, the sender's packets with lower numbers are rejected as replays.
   void mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
   /// Like mark_verified(), for a sender that another member has verified and told us about (see

@@ -11,9 +11,9 @@ namespace lifering::wire {
 namespace {
 
 /// The member list entries in a message body, or null if this kind of body has none.
-const std::vector<swim::view_row>* rows_of(const swim::body& body) {
-  if (const auto* view = std::get_if<swim::view_rows>(&body)) return &view->rows;
-  if (const auto* delta = std::get_if<swim::view_delta>(&body)) return &delta->rows;
+const std::vector<swim::view_entry>* entries_of(const swim::body& body) {
+  if (const auto* view = std::get_if<swim::view_entries>(&body)) return &view->entries;
+  if (const auto* delta = std::get_if<swim::view_delta>(&body)) return &delta->entries;
   return nullptr;
 }
 
@@ -22,11 +22,11 @@ const std::vector<swim::view_row>* rows_of(const swim::body& body) {
 template <class Visit>
 void for_each_record(const swim::packet& in, Visit visit) {
   for (const auto& each : in.updates) {
-    if (each.kind == swim::update_kind::alive) visit(*each.subject, true);
+    if (each.kind == swim::update_kind::alive) visit(*each.record, true);
   }
-  if (const auto* const rows = rows_of(in.body)) {
-    for (const auto& row : *rows)
-      visit(*row.subject, row.present());
+  if (const auto* const entries = entries_of(in.body)) {
+    for (const auto& entry : *entries)
+      visit(*entry.record, entry.present());
   }
 }
 
@@ -41,8 +41,8 @@ void write_vouchers(const swim::packet& from, const replay_guard& guard, std::si
   // The number of records visited since the last voucher that we wrote. The receiver matches
   // vouchers to records by position, so each skipped record needs a 0 before the next voucher.
   int records_since_voucher = 0;
-  for_each_record(from, [&](const swim::record& subject, bool is_present) {
-    const auto number = is_present ? guard.last_verified(subject.name(), subject.epoch) : 0;
+  for_each_record(from, [&](const swim::record& record, bool is_present) {
+    const auto number = is_present ? guard.last_verified(record.name(), record.epoch) : 0;
     ++records_since_voucher;
     if (number == 0) return;
     const std::size_t added_size = static_cast<std::size_t>(records_since_voucher - 1) +
@@ -59,9 +59,9 @@ void accept_vouchers(const swim::packet& from, std::span<const std::uint64_t> nu
                      replay_guard& guard) {
   if (numbers.empty()) return;
   std::size_t next = 0;
-  for_each_record(from, [&](const swim::record& subject, bool is_present) {
+  for_each_record(from, [&](const swim::record& record, bool is_present) {
     const auto number = next < numbers.size() ? numbers[next++] : 0;
-    if (is_present && number != 0) guard.vouch(subject.name(), subject.epoch, number);
+    if (is_present && number != 0) guard.vouch(record.name(), record.epoch, number);
   });
 }
 

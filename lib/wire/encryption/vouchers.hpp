@@ -1,5 +1,5 @@
 // Vouchers let most pairs of members skip the handshake (handshake.hpp), whose only purpose is to
-// learn a recent sequence number of the sender, so that older packets can be refused as replays.
+// learn a recent sequence number of the sender, so that older packets can be rejected as replays.
 // Suppose that member A has verified member B. When A gossips about B, it adds the latest sequence
 // number that it has seen from B. This number is the *voucher*. The receiver then accepts B's
 // packets with higher numbers, without a handshake of its own.
@@ -25,7 +25,7 @@ inline constexpr std::size_t max_vouchers_size = 64;
 
 /// Adds vouchers to the outgoing message `to`, using at most `max_size` bytes. For each member
 /// record in `from`, the voucher is the latest sequence number that we have seen from that member,
-/// if the member is verified. The receiver can then refuse replays of that member's older packets
+/// if the member is verified. The receiver can then reject replays of that member's older packets
 /// without first doing a handshake.
 void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t max_size,
                     pb::Packet& to);

@@ -48,8 +48,7 @@ struct two_ends {
   std::string transcript;
 };
 
-TEST_CASE(
-    "an encrypted connection hides its messages, and takes none that was changed or replayed") {
+TEST_CASE("an encrypted connection hides its messages, and rejects modified or replayed frames") {
   two_ends ends(keyring_of('a'), keyring_of('a'));
   ends.dialer.send({1, response{.body = "a secret"}});
   std::string frame = ends.dialer.output();
@@ -57,17 +56,17 @@ TEST_CASE(
   framing outsider(ends.second, false);
   framing* receiver = &ends.acceptor;
 
-  SECTION("twice") {
+  SECTION("the frame is replayed") {
     CHECK(ends.deliver(frame.substr(0, frame.size() - 1), *receiver).empty());
     CHECK(std::get<response>(ends.deliver(frame, *receiver).at(0).body).body == "a secret");
   }
-  SECTION("changed") {
+  SECTION("the frame is modified") {
     frame[12] ^= 1;
   }
-  SECTION("reflected") {
+  SECTION("the frame is reflected to its sender") {
     receiver = &ends.dialer;
   }
-  SECTION("on a new connection") {
+  SECTION("the frame is replayed on a new connection") {
     frame = ends.transcript + frame;
     receiver = &outsider;
   }
@@ -75,7 +74,7 @@ TEST_CASE(
   CHECK(receiver->error() == "failed to authenticate an encrypted frame");
 }
 
-TEST_CASE("a connection needs matching keys and settings") {
+TEST_CASE("a handshake requires compatible encryption keys and equal shard_bits") {
   CHECK(two_ends(nullptr, nullptr).acceptor.peer() == 1);
   CHECK(two_ends(nullptr, keyring_of('a', encryption_mode::accept)).acceptor.peer() == 1);
   CHECK(two_ends(keyring_of('a'), keyring_of('a', encryption_mode::off)).dialer.peer() == 2);
@@ -94,7 +93,7 @@ TEST_CASE("a connection needs matching keys and settings") {
   CHECK(!other_bits.acceptor.met_incompatible_group());
 }
 
-TEST_CASE("an accepted connection is read only if it proves the secret of its node") {
+TEST_CASE("an accepted connection is read only if the dialer presents its node's secret") {
   two_ends genuine(nullptr, nullptr);
   // All that a stranger can learn by dialing the node is its id and its commitment.
   const credentials stolen{"shop", {}, nullptr, 1, GENERATE(commitment_to(11), std::uint64_t{11})};
@@ -111,7 +110,7 @@ TEST_CASE("an accepted connection is read only if it proves the secret of its no
   CHECK(two_ends::deliver(dialer.output(), acceptor).size() == (stolen.secret == 11 ? 1 : 0));
 }
 
-TEST_CASE("a connection doesn't outlive its encryption key") {
+TEST_CASE("a connection's encryption becomes outdated when its key is replaced or removed") {
   const auto keys = keyring_of('a');
   const two_ends ends(keys, keys);
   keys->add(std::string(64, 'b'));
@@ -184,26 +183,27 @@ constexpr std::string_view recorded_messages =
     "040506020708000205050602070800030605060105016b01017601010004070103020304016b0276760105016c"
     "010173000508010104626f647905016c010177000009070805627974657300";
 
-TEST_CASE("a connection is silent when a message has waited for its receipt for too long") {
+TEST_CASE("a connection is unresponsive once a message has waited too long for its receipt") {
   using namespace std::chrono_literals;
   liveness peer;
   peer.on_sent({0, pong{}});
-  CHECK((!peer.is_silent(10s, 3s) && !peer.is_silent(20s, 3s) && !peer.is_silent(21s, 3s)));
+  CHECK((!peer.is_unresponsive(10s, 3s) && !peer.is_unresponsive(20s, 3s) &&
+         !peer.is_unresponsive(21s, 3s)));
   peer.on_sent({0, ping{}});
-  CHECK((!peer.is_silent(30s, 3s) && !peer.is_silent(32'999ms, 3s)));
-  CHECK(!peer.is_silent(90s, 3s));  // Our own thread was late, and the receipt may be unread.
-  SECTION("it doesn't come") {
-    CHECK(peer.is_silent(90s, 3s));
+  CHECK((!peer.is_unresponsive(30s, 3s) && !peer.is_unresponsive(32'999ms, 3s)));
+  CHECK(!peer.is_unresponsive(90s, 3s));  // Our own thread was late, and the receipt may be unread.
+  SECTION("the receipt never arrives") {
+    CHECK(peer.is_unresponsive(90s, 3s));
   }
-  SECTION("it comes, and then the connection is tested after a long idle time") {
-    peer.on_answer();
-    CHECK(!peer.is_silent(100s, 3s));
-    CHECK((!peer.is_silent(299s, 3s) && !peer.is_idle()));
-    CHECK((!peer.is_silent(300s, 3s) && peer.is_idle()));
+  SECTION("the receipt arrives, and the connection counts as idle much later") {
+    peer.on_response();
+    CHECK(!peer.is_unresponsive(100s, 3s));
+    CHECK((!peer.is_unresponsive(299s, 3s) && !peer.is_idle()));
+    CHECK((!peer.is_unresponsive(300s, 3s) && peer.is_idle()));
   }
 }
 
-TEST_CASE("recorded frames keep their meaning, also with the fields of a later version") {
+TEST_CASE("recorded frames still decode, even with extra fields from a later version") {
   std::string greeting = from_hex(recorded_greeting);
   std::string hello = from_hex(recorded_hello);
   std::string messages = from_hex(recorded_messages);
@@ -214,13 +214,13 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   const credentials own{"shop", {.name = "shards"}, nullptr, 2};
   framing acceptor(own, false);
 
-  SECTION("as they were sent") {}
-  SECTION("from a later version that we can read") {
+  SECTION("the frames are unchanged") {}
+  SECTION("the frames are from a compatible later version") {
     greeting[15] = 7;
     hello += "more";
     messages.replace(messages.size() - 1, 1, "\4more");
   }
-  SECTION("from one that we can't") {
+  SECTION("a greeting from an incompatible later version is rejected") {
     greeting[15] = greeting[16] = 7;
     two_ends::deliver(framed(greeting), acceptor);
     CHECK_THAT(acceptor.error(),
@@ -249,7 +249,8 @@ std::string error_after(std::string bytes, node_id own_id = 2) {
   return acceptor.error();
 }
 
-TEST_CASE("each fault in a handshake or a frame has its error, and each limit is exact") {
+TEST_CASE(
+    "each invalid handshake or frame causes the matching error, and each size limit is exact") {
   const std::string greeting = from_hex(recorded_greeting);
   const std::string hello = from_hex(recorded_hello);
   const std::string handshake = framed(greeting) + framed(hello);
@@ -297,7 +298,7 @@ TEST_CASE("each fault in a handshake or a frame has its error, and each limit is
         "the peer's node ID is zero or the same as this node's ID; check the advertised addresses");
 }
 
-TEST_CASE("a frame ends at 64 KB, and an empty frame is a receipt") {
+TEST_CASE("a new frame begins after 64 KB, and an empty frame is a receipt") {
   for (const std::size_t size : {65'535U, 65'536U}) {
     two_ends ends(nullptr, nullptr);
     ends.dialer.send({1, response{.body = std::string(size - 9, 'x')}});
@@ -328,7 +329,7 @@ TEST_CASE("the digest of a view is the same in every version") {
 }
 
 // Otherwise the fuzzer would begin with nothing but junk.
-TEST_CASE("the inputs that the fuzzer begins with are in the present format") {
+TEST_CASE("the codec fuzzer's corpus is in the current wire format") {
   for (const auto& file : std::filesystem::directory_iterator(LIFERING_CODEC_CORPUS)) {
     std::ostringstream bytes;
     bytes << std::ifstream(file.path()).rdbuf();
@@ -340,7 +341,8 @@ TEST_CASE("the inputs that the fuzzer begins with are in the present format") {
   }
 }
 
-TEST_CASE("a batch tells erased entries from empty ones, and yields no entry that is cut short") {
+TEST_CASE(
+    "an entry batch distinguishes erased entries from empty ones, and omits a truncated entry") {
   entry_batch batch;
   batch.add({"erased", std::nullopt});
   batch.add({"empty", ""});
@@ -361,7 +363,7 @@ TEST_CASE("a batch tells erased entries from empty ones, and yields no entry tha
   }
 }
 
-TEST_CASE("damaged messages are rejected, or leave the state machine able to answer") {
+TEST_CASE("despite corrupt messages, the state machine completes each request") {
   struct counting final : effects {
     void send(node_id, const message&) override {}
     void complete(call_id, outcome, std::string) override { ++completed; }

@@ -1,5 +1,5 @@
-// What reports leave out, between one state machine and scripted peers, and what a large group
-// pays.
+// Partial reports between one state machine and scripted peers, and the traffic of a large
+// group.
 #include "large_cache.hpp"
 #include "support/catch.hpp"
 
@@ -13,7 +13,7 @@ struct scripted_peers final : effects {
       all.members.push_back(record(id));
     for (const node_id id : {2U, 3U, 4U}) {
       members.connected(id);
-      tell(id, {all});
+      deliver_report(id, {all});
     }
     REQUIRE(members.settled());
   }
@@ -33,7 +33,7 @@ struct scripted_peers final : effects {
             .tombstones = std::move(removed),
             .digest = 1};
   }
-  void tell(node_id from, report peer_report) {
+  void deliver_report(node_id from, report peer_report) {
     node.receive(from, {0, std::move(peer_report)});
     node.advance();
   }
@@ -84,78 +84,80 @@ struct lone_node final : effects {
   machine node{{settings, entries, *this, counters}, scripted_peers::record(1)};
 };
 
-TEST_CASE("a change is reported until its receiver has shown that it has it") {
+TEST_CASE("reports repeat a view change until the receiver has confirmed it") {
   scripted_peers peers;
-  peers.tell(2, peers.change({peers.record(5)}));
-  peers.tell(2, peers.change({peers.record(6)}));
+  peers.deliver_report(2, peers.change({peers.record(5)}));
+  peers.deliver_report(2, peers.change({peers.record(6)}));
   const std::vector both{peers.record(5), peers.record(6)};
   CHECK(peers.last.at(3).current.members == both);
   CHECK(peers.after_reconnecting(3).current.members == both);
-  peers.tell(3, peers.agreement());
+  peers.deliver_report(3, peers.agreement());
   CHECK(peers.after_reconnecting(3).current.members.empty());
   CHECK(peers.after_reconnecting(5).current == peers.members.current());
 
   // It has removed us, and has forgotten that since.
-  peers.tell(3, {.current = {1, 0, 5000, {peers.record(3)}}});
+  peers.deliver_report(3, {.current = {1, 0, 5000, {peers.record(3)}}});
   CHECK(!peers.last.at(3).is_partial());
 }
 
-TEST_CASE("a view settles only by its own digest, and only with everybody's assignments") {
+TEST_CASE(
+    "a view settles only when every peer has reported its digest along with the assignments") {
   scripted_peers peers;
-  peers.tell(2, peers.change({}, {{4, 9, removal_state::fenced}}));
-  peers.tell(2, peers.agreement());
+  peers.deliver_report(2, peers.change({}, {{4, 9, removal_state::fenced}}));
+  peers.deliver_report(2, peers.agreement());
   report peer_report = peers.agreement();
-  SECTION("another view in the same round") {
+  SECTION("a peer reports another view in the same round") {
     ++peer_report.digest;
   }
-  SECTION("the view before") {
+  SECTION("a peer reports the previous view") {
     peer_report.digest = digest_of(peers.all);
   }
-  SECTION("without assignments") {
+  SECTION("a peer omits its assignments") {
     peer_report.preliminary = true;
   }
-  peers.tell(3, peer_report);
-  peers.tell(2, peers.agreement());
+  peers.deliver_report(3, peer_report);
+  peers.deliver_report(2, peers.agreement());
   CHECK(!peers.members.settled());
-  peers.tell(3, peers.agreement());
+  peers.deliver_report(3, peers.agreement());
   CHECK(peers.members.settled());
 }
 
-TEST_CASE("a peer that agrees on the members still learns of a removal that it lacks") {
+TEST_CASE("a peer that agrees on the members is still sent a tombstone that it lacks") {
   scripted_peers peers;
   const bool is_fenced = GENERATE(false, true);
-  peers.tell(2,
-             peers.change({}, {{7, 9, is_fenced ? removal_state::fenced : removal_state::silent}}));
-  peers.tell(3, peers.agreement());
+  peers.deliver_report(
+      2,
+      peers.change({}, {{7, 9, is_fenced ? removal_state::fenced : removal_state::unreachable}}));
+  peers.deliver_report(3, peers.agreement());
   CHECK(peers.after_reconnecting(3).removes(7) == !is_fenced);
 
   report peer_report = peers.agreement();
-  SECTION("it has admitted the node") {
+  SECTION("the peer has admitted the removed node") {
     peer_report.current.members = {peers.record(7)};
     ++peer_report.digest;
-    peers.tell(3, peer_report);
+    peers.deliver_report(3, peer_report);
     CHECK(peers.last.at(3).removes(7));
   }
-  SECTION("it still waits for the node's lease") {
-    peer_report.tombstones = {{7, 9, removal_state::silent}};
-    peers.tell(3, peer_report);
+  SECTION("the peer still waits for the removed node's lease to expire") {
+    peer_report.tombstones = {{7, 9, removal_state::unreachable}};
+    peers.deliver_report(3, peer_report);
     CHECK(peers.after_reconnecting(3).tombstones.at(0).fenced() == is_fenced);
   }
 }
 
-TEST_CASE("a partial report admits no stranger, and decides no split") {
+TEST_CASE("a partial report neither admits an unknown node nor resolves a split brain") {
   scripted_peers peers;
   peers.members.connected(5);
-  peers.tell(5, peers.change({peers.record(5)}));
+  peers.deliver_report(5, peers.change({peers.record(5)}));
   CHECK(peers.members.current() == peers.all);
 
   report rival{.current = {2, 0, 9}, .lease = lease_state::held, .has_entries = true, .digest = 1};
-  peers.tell(2, rival);
+  peers.deliver_report(2, rival);
   CHECK(!peers.members.must_rejoin());
   CHECK(!peers.last.at(2).is_partial());
   rival.current.members = {peers.record(2)};
   rival.digest = 0;
-  peers.tell(2, rival);
+  peers.deliver_report(2, rival);
   CHECK(peers.members.must_rejoin());
 }
 
@@ -170,17 +172,17 @@ TEST_CASE("a report has the assignments that its receiver may lack, and no other
   const auto learn = [&](std::vector<assignment> table) {
     report peer_report = peers.agreement();
     peer_report.assignments = std::move(table);
-    peers.tell(2, peer_report);
+    peers.deliver_report(2, peer_report);
   };
   learn({{0, 1, {1}}, {0, 2, {2}}, {1, 1, {2}}, {2, 1, {4, 2}}, {3, 1, {4}}});
   CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0});
-  peers.tell(2, peers.change({}, {{4, 9, removal_state::fenced}}));
+  peers.deliver_report(2, peers.change({}, {{4, 9, removal_state::fenced}}));
   CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{2, 3});
 
   // Node 2 has settled first, and has taken over. Without shard 2, node 3 might do so too.
   learn({{2, 2, {2}}});
   CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0, 2, 3});
-  peers.tell(2, peers.change({}));
+  peers.deliver_report(2, peers.change({}));
   CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{3});
 
   // A relay may lose the first report, and a newcomer that settled without it would take shard 0.
@@ -189,12 +191,12 @@ TEST_CASE("a report has the assignments that its receiver may lack, and no other
   peers.node.set_time(peers.settings.lease / 2);
   for (int turn = 0; turn < 2; ++turn) {
     peers.last.clear();
-    peers.tell(2, peers.change({}));
+    peers.deliver_report(2, peers.change({}));
     CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{0, 3});
   }
 }
 
-TEST_CASE("a node's record follows gossip, and shows a leave at once") {
+TEST_CASE("a node's record follows gossip, and shows a leave immediately") {
   scripted_peers peers;
   gossip_view gossip{.own_address = "moved", .weight = 500};
   gossip.claims.pins = {{"tenant", 3}};
@@ -205,7 +207,9 @@ TEST_CASE("a node's record follows gossip, and shows a leave at once") {
   CHECK((own().leaving && own().weight == 0));
 }
 
-TEST_CASE("beside an incompatible group, a group needs more than half of the listed nodes") {
+TEST_CASE(
+    "a group that meets an incompatible one dissolves unless it has a majority of the listed "
+    "nodes") {
   scripted_peers peers;
   gossip_view gossip{.addresses = {"2", "3", "4", "5", "6", "7"}, .own_address = "1"};
   const bool has_only_half = GENERATE(false, true);
@@ -230,19 +234,19 @@ TEST_CASE("a single node yields to a separately bootstrapped group of two, even 
   CHECK(own.node.group().must_rejoin());
 }
 
-TEST_CASE("the waits before a bootstrap end exactly on time") {
+TEST_CASE("a node bootstraps a group exactly when its wait for other nodes ends") {
   using namespace std::chrono_literals;
   lone_node own;
   gossip_view gossip{.may_bootstrap = true};
   instant end = 2s;
-  SECTION("for a member without an address") {
+  SECTION("it waits for a member without an address") {
     gossip.all_have_address = false;
   }
-  SECTION("for an incompatible group") {
+  SECTION("it waits for an incompatible group") {
     own.node.group().met_incompatible_group("it differs", true);
     end = 5 * own.settings.lease;
   }
-  SECTION("for a node that gossip has listed") {
+  SECTION("it waits for a node that gossip has listed") {
     end = own.settings.partition_timeout;
     own.has_group_at(0s, {.addresses = {"2"}});
   }
@@ -254,28 +258,28 @@ TEST_CASE("the waits before a bootstrap end exactly on time") {
   CHECK(own.has_group_at(end, gossip));
 }
 
-TEST_CASE("a view takes up to 1024 members") {
+TEST_CASE("a view admits at most 1024 members") {
   scripted_peers peers;
   std::vector<node_record> newcomers;
   for (node_id id = 5; id <= max_nodes + 1; ++id)
     newcomers.push_back(peers.record(id));
-  peers.tell(2, peers.change(newcomers));
+  peers.deliver_report(2, peers.change(newcomers));
   CHECK((peers.members.contains(max_nodes) && !peers.members.contains(max_nodes + 1)));
 }
 
-TEST_CASE("of more than 1024 tombstones the oldest is forgotten, even if it is not fenced") {
+TEST_CASE("beyond 1024 tombstones, the oldest is dropped even if it is not fenced") {
   scripted_peers peers;
-  const removal_state oldest = GENERATE(removal_state::silent, removal_state::fenced);
+  const removal_state oldest = GENERATE(removal_state::unreachable, removal_state::fenced);
   std::vector<tombstone> removed{{5000, 1, oldest, 1000}};
   for (node_id id = 100; removed.size() < max_tombstones; ++id)
     removed.push_back({id, 2, removal_state::fenced});
-  peers.tell(2, peers.change({}, removed));
+  peers.deliver_report(2, peers.change({}, removed));
   CHECK(peers.members.was_removed(5000));
-  peers.tell(2, peers.change({}, {{99, 3, removal_state::fenced}}));
+  peers.deliver_report(2, peers.change({}, {{99, 3, removal_state::fenced}}));
   CHECK(!peers.members.was_removed(5000));
   CHECK(peers.after_reconnecting(6000).tombstones.size() == max_tombstones);
   for (const node_id id : {2U, 3U, 4U})
-    peers.tell(id, peers.agreement());
+    peers.deliver_report(id, peers.agreement());
   CHECK(peers.members.settled());
   CHECK(peers.after_reconnecting(3).current.members.empty());
 }
@@ -304,7 +308,7 @@ std::vector<std::size_t> costs_among(unsigned node_bits) {
   return costs;
 }
 
-TEST_CASE("the bytes that the busiest node sends for a change grow only with the number of nodes") {
+TEST_CASE("the bytes that the busiest node sends for a view change grow less than quadratically") {
   const auto few = costs_among(3);
   const auto four_times_as_many = costs_among(5);
   for (std::size_t change = 0; change < few.size(); ++change) {

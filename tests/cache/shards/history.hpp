@@ -22,7 +22,7 @@ struct recorded_operation {
   std::optional<std::string> wrote{};
 };
 
-/// Whether the entry may vanish at any moment, as it does when all its replicas fail.
+/// Whether the entry may be lost at any moment, as it does when all its replicas fail.
 enum class loss : bool { forbidden, allowed };
 
 class history_checker {

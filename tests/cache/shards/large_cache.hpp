@@ -2,8 +2,8 @@
 // group costs. They hold no entries, and keep their leases as they would under requests.
 //
 // The simulator beside this file looks at every pair of hosts in every step, which is too slow
-// here. So a message takes exactly one step, and a node updates its gossip and its connections all
-// at once, at a random moment soon after each change.
+// here. So a message takes exactly one step, and a node updates its gossip and its connections in
+// one step, at a random moment soon after each change.
 #pragma once
 
 #include <algorithm>
@@ -80,8 +80,8 @@ class large_cache {
   }
 
   /// A frozen node also loses its connections, with all that was on its way to it.
-  void set_listed(node& subject, bool listed) {
-    subject.listed = listed;
+  void set_listed(node& target, bool listed) {
+    target.listed = listed;
     schedule_gossip();
   }
 
@@ -158,7 +158,7 @@ class large_cache {
       std::erase_if(node_of(id).arriving, [&](auto& each) { return each.first == at.own_id(); });
     }
     for (const detail::node_record& each : members.current().members) {
-      if (!node_of(each.id).machine) members.refused(each.address, now);
+      if (!node_of(each.id).machine) members.port_closed(each.address, now);
     }
     at.connections = std::move(present);
     at.machine->observe(std::move(gossip_state));
@@ -168,9 +168,9 @@ class large_cache {
     detail::machine& machine = *at.machine;
     machine.set_time(now);
     if (at.frozen) return;
-    const bool looks = at.gossip_due_at && now >= *at.gossip_due_at;
-    if (!looks && at.arrived.empty() && now < machine.next_deadline()) return;
-    if (looks) {
+    const bool gossip_is_due = at.gossip_due_at && now >= *at.gossip_due_at;
+    if (!gossip_is_due && at.arrived.empty() && now < machine.next_deadline()) return;
+    if (gossip_is_due) {
       at.gossip_due_at.reset();
       update_gossip_and_connections(at);
     }

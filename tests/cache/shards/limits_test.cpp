@@ -34,7 +34,7 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
   struct limit {
     const char* field;
     number accepted;
-    number refused;
+    number rejected;
     payload (*make)(number);
   };
   const limit limits[]{
@@ -123,11 +123,11 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
   for (const limit& each : limits) {
     INFO(each.field);
     CHECK(sent_and_received(each.make(each.accepted)).has_value());
-    CHECK(!sent_and_received(each.make(each.refused)).has_value());
+    CHECK(!sent_and_received(each.make(each.rejected)).has_value());
   }
 }
 
-TEST_CASE("numbers of any length survive the codec, and overlong ones are refused") {
+TEST_CASE("numbers of any length survive the codec, and overlong encodings are rejected") {
   for (unsigned bits = 0; bits < 64; ++bits) {
     for (const std::uint64_t number : {std::uint64_t{1} << bits, UINT64_MAX >> bits})
       REQUIRE(std::get<ack>(sent_and_received(ack{number}).value().body).sequence == number);
@@ -139,7 +139,7 @@ TEST_CASE("numbers of any length survive the codec, and overlong ones are refuse
   }
 }
 
-TEST_CASE("a store takes an entry that fills it, and a value that save() can just return") {
+TEST_CASE("a store accepts an entry up to its memory limit and up to the size limit of save()") {
   register_store small(1000);
   CHECK(small.put(0, "k", text(919)));
   CHECK(small.used().bytes == 1000);
@@ -151,7 +151,7 @@ TEST_CASE("a store takes an entry that fills it, and a value that save() can jus
   CHECK(!large.put(0, "k", text(max_saved_size - 15)));
 }
 
-TEST_CASE("an entry with less than a microsecond left is not saved, since 0 would mean for ever") {
+TEST_CASE("an entry that expires within a microsecond is not saved, since 0 would mean no expiry") {
   register_store entries;
   const register_store::clock::time_point now(1s);
   entries.replace_clock([now] { return now; });
@@ -160,7 +160,7 @@ TEST_CASE("an entry with less than a microsecond left is not saved, since 0 woul
   CHECK(!entries.save(0, "k").has_value());
 }
 
-TEST_CASE("a shard switches to a secret hash of its own when a chain exceeds 16 items") {
+TEST_CASE("a shard switches to a secret hash function when a chain exceeds 16 items") {
   CHECK(key_hash()("key") != key_hash()("key"));
   lru_table table;
   std::vector<const lru_table::item*> items;
@@ -175,7 +175,7 @@ TEST_CASE("a shard switches to a secret hash of its own when a chain exceeds 16 
   }
 }
 
-TEST_CASE("a store queues a limited number of keys for its backups") {
+TEST_CASE("a store queues at most 16384 keys for resending to the backups") {
   register_store entries(8 << 20);
   entries.keys_to_refresh();
   for (int i = 0; i < 16'385; ++i)
@@ -232,7 +232,7 @@ struct single_node {
   register_store& entries = world.hosts[0].entries;
 };
 
-TEST_CASE("a response may have max_value_size bytes") {
+TEST_CASE("a response of max_value_size bytes succeeds, and a larger one fails") {
   single_node node;
   node.put("largest", max_value_size);
   node.put("too large", max_value_size + 1);
@@ -240,7 +240,7 @@ TEST_CASE("a response may have max_value_size bytes") {
   CHECK(node.world.submit(0, "too large").result == outcome::too_large);
 }
 
-TEST_CASE("the responses to batched reads take up to 512 KB, and the others are read again") {
+TEST_CASE("batched responses are limited to 512 KB, and the reads that don't fit are retried") {
   for (const std::size_t excess : {0U, 1U}) {
     struct counting_store final : memory_store {
       std::string read(shard_id, std::string_view key, std::string_view size) override {
@@ -288,7 +288,7 @@ TEST_CASE("a request that has timed out in its owner's queue no longer counts to
   }
 }
 
-TEST_CASE("a batch of a copy ends at 32 KB") {
+TEST_CASE("a shard is copied in batches of 32 KB") {
   single_node node;
   shard_simulator& world = node.world;
   for (int i = 1000; i < 2000; ++i)
@@ -300,7 +300,7 @@ TEST_CASE("a batch of a copy ends at 32 KB") {
   CHECK(world.hosts[0].counters.entries_sent % 32 == 0);
 }
 
-TEST_CASE("requests are refused once those that wait have more than a quarter of the memory") {
+TEST_CASE("requests are rejected once the pending ones exceed a quarter of the memory limit") {
   for (const std::size_t excess : {0U, 1U}) {
     single_node node;
     for (int round = 0; round < 2; ++round) {  // Requests that have ended don't count.

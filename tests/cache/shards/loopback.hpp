@@ -28,14 +28,14 @@ Result wait_for(auto begin) {
   return ended->get_future().get();
 }
 
-inline auto read_key(detail::node_shell& node, const std::string& key, const std::string& body,
+inline auto read_key(detail::node_driver& node, const std::string& key, const std::string& body,
                      std::chrono::milliseconds timeout = {}) {
   return wait_for<lifering::result<std::string>>([&](auto done) {
     node.submit({.timeout_ms = detail::timeout_ms_of(timeout), .key = key, .body = body}, done);
   });
 }
 
-inline auto write_key(detail::node_shell& node, const std::string& key, const std::string& body,
+inline auto write_key(detail::node_driver& node, const std::string& key, const std::string& body,
                       std::chrono::milliseconds timeout = {}) {
   return wait_for<lifering::result<std::string>>([&](auto done) {
     node.submit({.kind = detail::operation::write,

@@ -26,7 +26,7 @@ TEST_CASE("a full memory store evicts the least recently used entry") {
   CHECK(entries.used().bytes == 0);
 }
 
-TEST_CASE("a lower limit evicts at once, and a higher one makes room") {
+TEST_CASE("lowering the memory limit evicts immediately, and raising it makes room") {
   register_store entries(10'000);
   for (const char* key : {"a", "b", "c"})
     entries.put(0, key, std::string(1000, 'v'));
@@ -38,7 +38,8 @@ TEST_CASE("a lower limit evicts at once, and a higher one makes room") {
   CHECK(entries.used().key_bytes == 3);
 }
 
-TEST_CASE("keys that were chosen to share a bucket are spread, and found in one part or two") {
+TEST_CASE(
+    "colliding keys are spread over the buckets, and can be found whole or as prefix and suffix") {
   using lifering::cache_detail::hashed_key;
   using lifering::cache_detail::lru_table;
   lru_table attacked;
@@ -59,7 +60,7 @@ TEST_CASE("keys that were chosen to share a bucket are spread, and found in one 
   CHECK(buckets.size() > 24);  // 57 are expected. A hash without a secret gives 1.
 }
 
-TEST_CASE("an entry moves with its remaining lifetime") {
+TEST_CASE("save() and restore() preserve an entry's remaining lifetime") {
   using std::chrono::hours;
   register_store from;
   register_store to;
@@ -74,7 +75,7 @@ TEST_CASE("an entry moves with its remaining lifetime") {
   CHECK(to.find(0, "lasting").value().expires == register_store::never);
 }
 
-TEST_CASE("expired entries make room before live ones") {
+TEST_CASE("a full store drops expired entries before it evicts live ones") {
   register_store entries(3500);
   const std::string value(1000, 'v');
   const auto now = register_store::clock::now();
@@ -88,7 +89,7 @@ TEST_CASE("expired entries make room before live ones") {
   CHECK(entries.find(0, "expiring"));
 }
 
-TEST_CASE("an entry that arrives takes its place by the time of its last use") {
+TEST_CASE("a restored entry enters the LRU order by the time of its last use") {
   const std::string value(1000, 'v');
   const auto unused_for = [&](std::chrono::microseconds age) {
     std::string saved;
@@ -109,7 +110,7 @@ TEST_CASE("an entry that arrives takes its place by the time of its last use") {
   CHECK(!to.find(0, "cold"));
 }
 
-TEST_CASE("a memory store agrees with a plain list through random use") {
+TEST_CASE("a memory store matches a simple LRU list under random operations") {
   using entry = std::pair<std::string, std::string>;  // A key's last digit is its shard.
   constexpr std::size_t max_bytes = 20'000;
   register_store entries(max_bytes);

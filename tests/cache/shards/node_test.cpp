@@ -37,12 +37,12 @@ struct service {
 
   joined_member member;
   register_store entries;
-  detail::node_shell node;
+  detail::node_driver node;
 };
 
 /// Threads that read and write the same keys, and record what they see.
 struct recorder {
-  void add_client(detail::node_shell& node) {
+  void add_client(detail::node_driver& node) {
     clients.emplace_back([this, &node](std::stop_token stop) {
       while (!stop.stop_requested()) {
         recorded_operation done{.began = ++clock};
@@ -66,7 +66,8 @@ struct recorder {
   std::vector<std::jthread> clients;
 };
 
-TEST_CASE("requests are linearizable while members join, drain, leave and rotate their key") {
+TEST_CASE(
+    "requests are linearizable while members join, drain, leave and rotate their encryption key") {
   const auto settings = long_timeouts(GENERATE(1U, 2U));
   const auto keys = std::make_shared<lifering::keyring>();
   keys->add(std::string(64, 'a'));
@@ -104,7 +105,7 @@ TEST_CASE("a read of many keys gives each key its own result, in the order of th
     reads.emplace_back(std::to_string(i % 50), i % 7 == 0 ? "throw" : "");
     write_key(a.node, reads.back().first, "of " + reads.back().first).or_throw();
   }
-  const auto read_all = [&](detail::node_shell& node) {
+  const auto read_all = [&](detail::node_driver& node) {
     return wait_for<detail::read_results>([&](auto done) { node.submit_many(reads, done); });
   };
   const auto results = read_all(a.node);
@@ -118,7 +119,7 @@ TEST_CASE("a read of many keys gives each key its own result, in the order of th
   CHECK(read_all(b.node).back().error == errc::stopped);
 }
 
-TEST_CASE("a backup takes over from a member that stops, even the largest entry") {
+TEST_CASE("when an owner stops, its backup takes over its entries, even one of the maximum size") {
   service a("a", nullptr, long_timeouts(2));
   service b("b", &a, long_timeouts(2));
   std::string key = "k";
@@ -135,7 +136,7 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
   CHECK(a.entries.used().entries == 0);
 }
 
-TEST_CASE("with as many shards as segments, the cluster's ring names the same owners") {
+TEST_CASE("with as many shards as segments, the cache and the cluster ring have the same owners") {
   auto settings = long_timeouts();
   settings.shard_bits = 10;
   service a("a", nullptr, settings);
@@ -144,7 +145,7 @@ TEST_CASE("with as many shards as segments, the cluster's ring names the same ow
     CHECK(b.node.owner(key) == b.member.owner(key).value().name);
 }
 
-TEST_CASE("the service's ring names the nodes' owners, and a pin on it moves a shard") {
+TEST_CASE("the service ring has the same owners as the cache, and a pin on it moves a shard") {
   auto settings = long_timeouts();
   settings.shard_bits = GENERATE(3U, 11U);
   service a("a", nullptr, settings);
@@ -168,7 +169,9 @@ TEST_CASE("the service's ring names the nodes' owners, and a pin on it moves a s
   REQUIRE(eventually([&] { return a.node.stats().shards_owned == 1 && ring_and_nodes_agree(); }));
 }
 
-TEST_CASE("when two groups meet, a single node drops its entries and erases what it has changed") {
+TEST_CASE(
+    "a single node that meets a larger group drops its entries, and erases the keys that it "
+    "wrote") {
   service alone("alone", nullptr);
   service a("a", nullptr);
   service b("b", &a);
@@ -183,7 +186,7 @@ TEST_CASE("when two groups meet, a single node drops its entries and erases what
   CHECK(read_key(alone.node, "other", "").or_throw() == "larger");
 }
 
-TEST_CASE("no group is bootstrapped while a seed is there but slow") {
+TEST_CASE("no group is bootstrapped while a connected seed has yet to respond") {
   asio::io_context io;
   asio::ip::tcp::acceptor slow_seed(io, {asio::ip::address_v4::loopback(), 0});
   joined_member member("new", nullptr);
@@ -196,7 +199,7 @@ TEST_CASE("no group is bootstrapped while a seed is there but slow") {
     });
   }));
   register_store entries;
-  detail::node_shell node(member, entries, long_timeouts());
+  detail::node_driver node(member, entries, long_timeouts());
   CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error == errc::timed_out);
 
   slow_seed.close();
@@ -212,7 +215,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
                             .level = lifering::log_level::off});
   member.start();
   register_store entries;
-  const detail::node_shell node(member, entries);
+  const detail::node_driver node(member, entries);
   CHECK(member.self().services["cache"] == host + ":12400");
 }
 
@@ -229,7 +232,7 @@ std::string framed(const std::string& body) {
   return number(body.size()) + body;
 }
 
-/// A program that is no member, and speaks the nodes' protocol.
+/// A program that is no member, but implements the nodes' protocol.
 struct stranger {
   /// Dials the node, and reads its hello, which begins with its node id and its commitment.
   explicit stranger(const service& at) {
@@ -253,7 +256,9 @@ struct stranger {
   std::string hello;
 };
 
-TEST_CASE("a stranger with a member's node id is neither authenticated nor buffered") {
+TEST_CASE(
+    "a non-member that presents a member's node id is not authenticated, and its data is not "
+    "read") {
   service a("a", nullptr);
   service b("b", &a);
   stranger impostor(a);
@@ -275,7 +280,7 @@ TEST_CASE("a stranger with a member's node id is neither authenticated nor buffe
 }
 
 /// Connects from a loopback address, sends the request, and returns whether any byte comes back.
-bool is_answered(const char* source, std::uint16_t port, std::string request) {
+bool gets_response(const char* source, std::uint16_t port, std::string request) {
   const auto from = asio::ip::make_address(source);
   asio::io_context io;
   asio::ip::tcp::socket socket(io, {from, 0});
@@ -285,7 +290,7 @@ bool is_answered(const char* source, std::uint16_t port, std::string request) {
   return socket.read_some(asio::buffer(request), ignored) > 0;
 }
 
-TEST_CASE("the allow list means the same on the port of gossip and on that of shards") {
+TEST_CASE("the allow list accepts the same sources on the gossip port and on the cache port") {
   const auto [network, allowed] = GENERATE(table<std::string, std::string>({
       {"::/0", " ::1"},
       {"0.0.0.0/0", " 127.0.0.1 127.0.0.2"},
@@ -302,22 +307,22 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
   register_store entries;
   auto settings = long_timeouts();
   settings.bind = "[::]:0";
-  const detail::node_shell node(member, entries, settings);
-  const auto answered_by = [](std::uint16_t port, const std::string& request) {
+  const detail::node_driver node(member, entries, settings);
+  const auto sources_served = [](std::uint16_t port, const std::string& request) {
     std::string sources;
     for (const char* source : {"127.0.0.1", "127.0.0.2", "::1"})
-      if (is_answered(source, port, request)) sources += std::string(" ") + source;
+      if (gets_response(source, port, request)) sources += std::string(" ") + source;
     return sources;
   };
-  // Gossip answers a frame that it can't decrypt by saying that it lacks the key.
+  // Gossip responds to a frame that it can't decrypt by reporting that it lacks the key.
   const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
   const auto shards_at = lifering::endpoint::parse(member.self().services["cache"]).value();
-  CHECK(answered_by(member.self().address.port, frame) == allowed);
-  CHECK(answered_by(shards_at.port, framed(greeting)) == allowed);
+  CHECK(sources_served(member.self().address.port, frame) == allowed);
+  CHECK(sources_served(shards_at.port, framed(greeting)) == allowed);
 }
 
 // A node has two connections to every other, so a large cache multiplies whatever each one keeps.
-TEST_CASE("connections give back the memory that a large message has needed") {
+TEST_CASE("connections free their buffers after a large message") {
   service a("a", nullptr, long_timeouts(2));
   service b("b", &a, long_timeouts(2));
   REQUIRE(a.node.wait_balanced(long_wait));
@@ -327,11 +332,11 @@ TEST_CASE("connections give back the memory that a large message has needed") {
   CHECK(eventually([&] { return write_key(a.node, "key", "small") && heap() < before + 500'000; }));
 }
 
-TEST_CASE("a node reports what is wrong with options and requests") {
+TEST_CASE("a node reports errors for a port in use, a store that throws, and calls after a leave") {
   service a("a", nullptr);
   CHECK_THROWS_WITH(
-      detail::node_shell(a.member, a.entries,
-                         {.name = "second", .bind = a.member.self().services["cache"]}),
+      detail::node_driver(a.member, a.entries,
+                          {.name = "second", .bind = a.member.self().services["cache"]}),
       Catch::Matchers::ContainsSubstring("choose another port with cache_node_options::bind"));
   const auto failed = write_key(a.node, "key", "throw");
   CHECK(failed.error == std::errc::io_error);

@@ -1,4 +1,4 @@
-// Stories and random runs in the simulator. LIFERING_SEED=n replays one run, and LIFERING_RUNS=n
+// Scenarios and random runs in the simulator. LIFERING_SEED=n replays one run, and LIFERING_RUNS=n
 // sets how many there are of each kind. The nodes follow the rules of the embedded cache, or with
 // LIFERING_CACHE_PROGRAM=1 those of lifering-cache.
 #include "simulator.hpp"
@@ -193,7 +193,7 @@ void outage(std::uint64_t seed) {
   world.verify(loses ? loss::allowed : loss::forbidden);
 }
 
-/// New hosts bootstrap a group of their own while the old ones are too busy to answer.
+/// New hosts bootstrap a group of their own while the old ones are too busy to respond.
 void scale_out(std::uint64_t seed) {
   const std::size_t old = 1 + seed % 3;
   shard_simulator world(seed, simulated(1 + seed % 2), old);
@@ -214,7 +214,7 @@ void scale_out(std::uint64_t seed) {
   world.verify(loss::forbidden);
 }
 
-/// One host pauses for longer than the peer timeout, but gossip doesn't give it up.
+/// One host pauses for longer than the peer timeout, but gossip doesn't declare it failed.
 void short_pause(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 2 + seed % 4);
   world.run_for(2s);  // Until gossip has announced everybody.
@@ -304,8 +304,8 @@ void both_sides_write(std::uint64_t seed) {
   require(wrong.empty(), ("not exactly the minority's keys were erased" + wrong).c_str());
 }
 
-/// Three of five nodes are frozen until the other two have gone on without them. Gossip needs a
-/// moment after the thaw, in which the three reach only each other.
+/// Three of five nodes are frozen until the other two have resumed serving without them. Gossip
+/// needs a moment after the thaw, in which the three reach only each other.
 void frozen_majority(std::uint64_t seed) {
   auto settings = simulated(1 + seed % 3);
   settings.partition_timeout = 2s;
@@ -345,20 +345,20 @@ bool first_hosts_serve_all(shard_simulator& world, std::size_t count) {
   return owned == std::size_t{1} << world.settings.shard_bits;
 }
 
-/// The host loses power: it doesn't even refuse connections.
-void vanish(shard_simulator& world, std::size_t index) {
+/// The host loses power, so connection attempts time out instead of finding a closed port.
+void power_off(shard_simulator& world, std::size_t index) {
   world.crash(index);
   for (std::size_t other = 0; other < host_count; ++other)
     world.cut(index, other);
 }
 
-/// One host is restarted in every lease period, and another one vanishes for good.
+/// One host is restarted in every lease period, and another one is powered off permanently.
 void crash_loop(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 5);
   world.workload = true;
   const detail::node_id dead = world.hosts[3].node->group().self();
   for (int turn = 0; turn < 14; ++turn) {
-    if (turn == 4) vanish(world, 3);
+    if (turn == 4) power_off(world, 3);
     world.crash(4);
     pause_up_to(world, 100);
     world.start(4);
@@ -394,7 +394,7 @@ void crashing_scale_out(std::uint64_t seed) {
   world.verify(loss::allowed);
 }
 
-/// A host reaches only one of the five others, and another one vanishes.
+/// A host reaches only one of the five others, and another one is powered off.
 void few_links(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), host_count);
   world.workload = true;
@@ -402,7 +402,7 @@ void few_links(std::uint64_t seed) {
   for (std::size_t other = 1; other < 5; ++other)
     world.cut(5, other);
   world.run_for(14 * world.settings.lease);
-  vanish(world, 4);
+  power_off(world, 4);
   const auto all_served = [&] {
     return std::ranges::all_of(world.hosts[1].node->assignments(),
                                [&](const detail::assignment& each) {
@@ -415,7 +415,7 @@ void few_links(std::uint64_t seed) {
   world.verify(loss::allowed);
 }
 
-/// More newcomers than there are members vanish while they warm up.
+/// More newcomers than there are members are powered off while they warm up.
 void failed_scale_out(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 2);
   fill(world);
@@ -426,7 +426,7 @@ void failed_scale_out(std::uint64_t seed) {
   }
   pause_up_to(world, 2000);
   for (std::size_t i = 2; i < host_count; ++i)
-    vanish(world, i);
+    power_off(world, i);
   for (int i = 0; i < 30; ++i) {
     world.run_for(100ms);
     require(first_hosts_serve_all(world, 2), "the members have stopped serving");
@@ -434,7 +434,7 @@ void failed_scale_out(std::uint64_t seed) {
   world.verify(loss::forbidden);
 }
 
-/// Two newcomers reach each other at once, but the members only later, or only for a moment.
+/// Two newcomers reach each other immediately, but the members only later, or only for a moment.
 void late_links(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 3);
   world.workload = true;
@@ -447,7 +447,7 @@ void late_links(std::uint64_t seed) {
   world.verify(seed % 2 == 0 ? loss::allowed : loss::forbidden);
 }
 
-/// Each host is restarted with other replicas and another lease, while hosts are cut off.
+/// Each host is restarted with other replicas and another lease, while hosts are isolated.
 void rolling_options(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 4);
   world.workload = true;
@@ -506,7 +506,7 @@ void removal_during_a_lease(std::uint64_t seed) {
   });
   world.needs_leases = true;
   world.run_for(1s);
-  world.gossip_works = false;  // Host 2 goes on listing host 0, and so doesn't remove it in turn.
+  world.gossip_works = false;  // Host 2 keeps listing host 0, and so doesn't remove it in turn.
   world.cut(0, 2);
   world.hosts[0].gossip.addresses.erase("2");
   const auto knows = [&](std::size_t index) { return world.hosts[index].node->stats().nodes == 2; };
@@ -526,50 +526,55 @@ void removal_during_a_lease(std::uint64_t seed) {
       "the others don't take over");
 }
 
-TEST_CASE("a removed node is waited for until its lease has ended by its own slow clock") {
+TEST_CASE(
+    "a removed node's shards are taken over only after its lease expires, even if its clock is "
+    "slow") {
   sweep(0, 6, {removal_during_a_lease});
 }
 
-TEST_CASE("one bad node never stops the others") {
+TEST_CASE("crash loops and unreachable nodes never stop the healthy nodes from serving") {
   sweep(0, 2, {crash_loop, crashing_scale_out, few_links, failed_scale_out});
-  sweep(1059, 1, {few_links});  // The bad node's gossip gives up three of its four peers at once.
+  sweep(1059, 1,
+        {few_links});  // The bad node's gossip declares three of its four peers failed together.
 }
 
-TEST_CASE("newcomers bootstrap no group while they haven't heard from the members") {
+TEST_CASE("new nodes bootstrap no group while they can't reach the existing members") {
   sweep(0, 2, {late_links});
 }
 
-TEST_CASE("a rollout can change replicas and the lease") {
+TEST_CASE("a rolling restart can change the number of replicas and the lease duration") {
   sweep(0, 2, {rolling_options});
 }
 
-TEST_CASE(
-    "a separately bootstrapped group that loses erases the keys that it changed, and no others") {
+TEST_CASE("a group that loses a split brain erases the keys that it wrote, and no others") {
   sweep(0, 2, {loser_erases_changes});
 }
 
-TEST_CASE("bad nodes and rollouts do no harm in hundreds of further runs", "[long]") {
+TEST_CASE("the invariants hold under faulty nodes and rolling restarts, with more seeds",
+          "[long]") {
   sweep(2, 20,
         {crash_loop, crashing_scale_out, few_links, failed_scale_out, late_links, rolling_options});
 }
 
-TEST_CASE("a node that has just started needs only a majority") {
+TEST_CASE("a node that has just started needs only a majority for its lease") {
   auto settings = simulated(2);
   settings.partition_timeout = 900ms;  // Less than the clock shows when the nodes start.
   shard_simulator world(1, settings, 3);
-  vanish(world, 2);
+  power_off(world, 2);
   for (int i = 0; i < 8; ++i) {
     world.run_for(100ms);
     CHECK(world.hosts[0].node->group().has_lease());
   }
 }
 
-TEST_CASE("with a loader the last survivor stays available, and starts afresh at the timeout") {
+TEST_CASE(
+    "with a loader, the last node stays available, and starts an empty cache at "
+    "partition_timeout") {
   shard_simulator world(1, simulated(3), 3, detail::entry_source::loader);
   world.take_all_when_isolated = false;
   fill(world);
-  vanish(world, 0);
-  vanish(world, 1);
+  power_off(world, 0);
+  power_off(world, 1);
   const detail::machine& survivor = *world.hosts[2].node;
   world.run_for(world.settings.partition_timeout - 100ms);
   CHECK(!survivor.stats().serving);
@@ -583,7 +588,7 @@ TEST_CASE("with a loader the last survivor stays available, and starts afresh at
   CHECK(world.hosts[2].entries.used().entries == 0);
 }
 
-TEST_CASE("a node bootstraps nothing beside a group that differs in a setting, and says why") {
+TEST_CASE("a node bootstraps no group while an incompatible one exists, and reports why") {
   shard_simulator world(1, simulated(1), 0);
   world.start(0);
   for (int i = 0; i < 30; ++i) {
@@ -598,7 +603,8 @@ TEST_CASE("a node bootstraps nothing beside a group that differs in a setting, a
   CHECK(world.hosts[0].node->stats().serving);
 }
 
-TEST_CASE("of two groups that differ in a setting, only one with most of the nodes goes on") {
+TEST_CASE(
+    "a group rejoins only if an incompatible group is certain to exist and it is outnumbered") {
   shard_simulator world(1, simulated(1), 1);
   detail::machine& node = *world.hosts[0].node;
   const bool is_outnumbered = GENERATE(false, true);
@@ -609,7 +615,7 @@ TEST_CASE("of two groups that differ in a setting, only one with most of the nod
   CHECK(node.group().must_rejoin() == is_outnumbered);
 }
 
-TEST_CASE("the log of changes names whole shards only for the rounds that it has forgotten") {
+TEST_CASE("the change log returns whole shards only for the rounds whose keys it has dropped") {
   detail::change_log log(4);
   for (int i = 0; i < 100'000; ++i)
     log.add(1, i == 0 ? 2 : 3, std::to_string(i));
@@ -623,38 +629,39 @@ TEST_CASE("histories stay linearizable under random moves and faults") {
   sweep(0, 6, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
-TEST_CASE("histories stay linearizable in hundreds of further runs", "[long]") {
+TEST_CASE("histories stay linearizable under random moves and faults, with more seeds", "[long]") {
   sweep(6, 100, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
-TEST_CASE("an outage in which nobody served loses nothing") {
+TEST_CASE("no entry is lost in a network outage during which no node served") {
   sweep(0, 6, {outage});
 }
 
-TEST_CASE("an empty group never wins against one that has entries") {
+TEST_CASE("an empty group never wins a split brain against one that has entries") {
   sweep(0, 6, {scale_out});
 }
 
-TEST_CASE("writes wait out a short pause") {
+TEST_CASE("no write fails while a node pauses briefly") {
   sweep(0, 6, {short_pause});
 }
 
-TEST_CASE("a third node bridges a broken link") {
+TEST_CASE("a third node relays the messages of two nodes that can't reach each other") {
   sweep(0, 4, {broken_link});
 }
 
-TEST_CASE("a link that swallows bytes without an error is bridged, but only thanks to receipts") {
+TEST_CASE(
+    "a link that silently drops bytes is bypassed through a relay only if receipts are required") {
   shard_simulator world(1, simulated(1), 4);
   world.indirect_probes = world.has_sidecars = true;
-  world.heeds_receipts = GENERATE(true, false);
+  world.requires_receipts = GENERATE(true, false);
   fill(world);
   world.cut(2, 3);
   world.run_for(20 * world.settings.lease);
   const auto is_reset = [](const auto& host) { return host.counters.resets != 0; };
-  CHECK(std::ranges::none_of(world.hosts, is_reset) == world.heeds_receipts);
+  CHECK(std::ranges::none_of(world.hosts, is_reset) == world.requires_receipts);
 }
 
-TEST_CASE("a leaving node without connections goes soon, but only if its entries have backups") {
+TEST_CASE("a leaving node without connections exits early only if its entries have backups") {
   const bool has_backups = GENERATE(true, false);
   shard_simulator world(1, simulated(has_backups ? 2 : 1), 3);
   fill(world);
@@ -671,7 +678,7 @@ TEST_CASE("a leaving node without connections goes soon, but only if its entries
 }
 
 // The simulator's node ids are random, so these two would fail for some seeds if ids decided.
-TEST_CASE("of two nodes that are cut apart, the one that was there first serves") {
+TEST_CASE("if two nodes are partitioned from each other, only the older one keeps its lease") {
   shard_simulator world(GENERATE(range(1U, 9U)), simulated(2), 1);
   world.start(1);
   world.run_until_balanced();
@@ -696,19 +703,21 @@ TEST_CASE("of two equal groups that were bootstrapped separately, the older one 
   CHECK(world.hosts[1].counters.resets == 1);
 }
 
-TEST_CASE("a node whose port a firewall closes is removed, although its messages still arrive") {
+TEST_CASE(
+    "a node whose port is blocked by a firewall is removed, although its messages still arrive") {
   sweep(0, 5, {closed_port});
 }
 
-TEST_CASE("no replaced value comes back after both sides of a partition have served") {
+TEST_CASE("no replaced value reappears after both sides of a partition have accepted writes") {
   sweep(0, 6, {both_sides_write});
 }
 
-TEST_CASE("a majority that wakes from a long freeze doesn't serve what others have replaced") {
+TEST_CASE(
+    "a majority that resumes after a long freeze doesn't serve values that others have replaced") {
   sweep(0, 5, {frozen_majority});
 }
 
-TEST_CASE("outages, pauses and broken links do no harm in hundreds of further runs", "[long]") {
+TEST_CASE("the invariants hold under outages, pauses and broken links, with more seeds", "[long]") {
   sweep(6, 30,
         {outage, scale_out, short_pause, broken_link, closed_port, both_sides_write,
          frozen_majority});
@@ -735,8 +744,8 @@ TEST_CASE("an idle node of a large group sends one ping in a lease period, and s
   for (auto& host : world.hosts)
     CHECK((!host.node->group().has_lease() && host.node->stats().serving));
 
-  SECTION("at once") {}
-  SECTION("if the lease delegate has frozen") {
+  SECTION("all nodes are healthy") {}
+  SECTION("the lease delegate is frozen") {
     world.gossip_works = false;
     std::ranges::min_element(world.hosts, {}, [](auto& host) {
       return host.node->group().self();
@@ -755,7 +764,7 @@ TEST_CASE("an idle node of a large group sends one ping in a lease period, and s
   CHECK(read.result == outcome::done);
 }
 
-TEST_CASE("an idle node notices that it is cut off") {
+TEST_CASE("an idle node that is isolated stops reporting that it can serve") {
   const large_group_rules rules;
   shard_simulator world(1, simulated(2), host_count);
   world.run_for(3s);
@@ -766,7 +775,7 @@ TEST_CASE("an idle node notices that it is cut off") {
 }
 
 TEST_CASE(
-    "in a large group only the lease delegate pings all, and leases in use outlast its failure") {
+    "in a large group, only the lease delegate pings all peers, and leases survive its failure") {
   const large_group_rules rules;
   auto settings = simulated(2);
   settings.lease = 1s;
@@ -796,7 +805,7 @@ TEST_CASE("a node that gossip reaches but its peers don't is removed after ten l
   CHECK(world.hosts[0].node->stats().nodes == 3);
 }
 
-TEST_CASE("a group that has died doesn't win against its empty successor") {
+TEST_CASE("the last node of a crashed group loses against the empty group that has replaced it") {
   std::optional<large_group_rules> rules;
   if (GENERATE(false, true)) rules.emplace();
   shard_simulator world(1, simulated(2), 5);
@@ -816,16 +825,16 @@ TEST_CASE("a group that has died doesn't win against its empty successor") {
   CHECK(world.hosts[0].counters.resets == 0);
 }
 
-TEST_CASE("a node that gossip hasn't announced is not listened to") {
+TEST_CASE("a report from a node that gossip hasn't announced is ignored") {
   shard_simulator world(1, simulated(1), 4);
   const detail::view before = world.hosts[0].node->group().current();
 
   detail::report forged{.current = before, .lease = detail::lease_state::held};
-  SECTION("as another group") {
+  SECTION("the report claims to be from another group") {
     forged.current.group_id = 1;
     forged.current.members.push_back({.id = 1'000'000, .name = "intruder"});
   }
-  SECTION("as a part of ours") {
+  SECTION("the report claims to be from our group") {
     forged.tombstones.push_back(
         {before.members[0].id, before.round, detail::removal_state::fenced});
   }
@@ -836,7 +845,7 @@ TEST_CASE("a node that gossip hasn't announced is not listened to") {
     CHECK(world.hosts[i].node->group().current() == before);
 }
 
-TEST_CASE("a firewalled node keeps no healthy one from starting") {
+TEST_CASE("a firewalled node doesn't prevent healthy nodes from starting") {
   shard_simulator world(GENERATE(1U, 2U, 3U), simulated(2), 3);
   fill(world);
   world.hosts[3].firewalled = true;
@@ -844,11 +853,11 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
   world.run_for(500ms);
   world.hosts[3].node->note_use();
   auto long_wait = 2s;
-  SECTION("in a running group") {
+  SECTION("one node restarts in a running group") {
     world.crash(1);
     world.start(1);
   }
-  SECTION("when all start anew") {
+  SECTION("all healthy nodes restart") {
     for (std::size_t i = 0; i < 3; ++i)
       world.crash(i);
     for (std::size_t i = 0; i < 3; ++i)
@@ -864,7 +873,8 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
   CHECK(!world.hosts[3].node->stats().serving);
 }
 
-TEST_CASE("a node without a group fails reads at once, after one peer timeout") {
+TEST_CASE(
+    "a node without a group fails its first read after peer_timeout, and later ones immediately") {
   shard_simulator world(1, simulated(1), 2);
   world.hosts[2].firewalled = true;
   world.start(2);
@@ -880,8 +890,8 @@ TEST_CASE("a node without a group fails reads at once, after one peer timeout") 
 }
 
 TEST_CASE(
-    "without a loader, a node that hears nobody keeps its entries, and serves them only if told "
-    "to") {
+    "without a loader, an isolated node keeps its entries, but needs take_all_when_isolated to "
+    "serve") {
   shard_simulator world(1, simulated(3), 3, detail::entry_source::clients);
   world.take_all_when_isolated = world.allow_two_owners = GENERATE(false, true);
   world.submit(0, "key", "value");
@@ -951,7 +961,7 @@ TEST_CASE("the hot keys of a full cache survive a rolling restart") {
   CHECK(misses() == 0);
 }
 
-TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads") {
+TEST_CASE("when an owner freezes, its backup serves reads after one peer_timeout") {
   shard_simulator world(1, simulated(2), 4);
   world.submit(0, "key", "value");
   world.run_for(100ms);
@@ -979,14 +989,14 @@ TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads")
 }
 
 TEST_CASE(
-    "a minority refuses requests until the partition timeout, and loses when the sides meet") {
+    "a minority rejects requests until partition_timeout, and loses when the partition heals") {
   shard_simulator world(1, simulated(1), 5);
   world.partition(0b00011);
   world.run_for(7900ms);
-  const auto& refused = world.submit(0, "key", "refused");
+  const auto& rejected = world.submit(0, "key", "rejected");
   world.submit(4, "key", "majority");
   world.run_for(2100ms);
-  CHECK(refused.result == outcome::unavailable);
+  CHECK(rejected.result == outcome::unavailable);
 
   CHECK_THROWS_WITH(world.run_for(1s), "two nodes serve one shard");
   world.allow_two_owners = true;
@@ -1000,7 +1010,8 @@ TEST_CASE(
   CHECK(world.calls.back().seen.saw == "");  // Each side's value had been replaced on the other.
 }
 
-TEST_CASE("either of two nodes takes over at once when the other crashes, and counts the losses") {
+TEST_CASE(
+    "when one of two nodes crashes, the other takes over promptly and counts the lost shards") {
   const bool has_backups = GENERATE(true, false);
   shard_simulator world(1, simulated(has_backups ? 2 : 1), 2);
   world.has_sidecars = GENERATE(false, true);
@@ -1015,7 +1026,7 @@ TEST_CASE("either of two nodes takes over at once when the other crashes, and co
   world.verify(has_backups ? loss::forbidden : loss::allowed);
 }
 
-TEST_CASE("a name that has crashed twice waits for its admission, until it has left in order") {
+TEST_CASE("a node that has crashed twice is admitted with a delay, until it has left gracefully") {
   shard_simulator world(1, simulated(2), 3);
   const auto is_admitted_soon_after_a_restart = [&] {
     world.crash(2);
@@ -1032,7 +1043,7 @@ TEST_CASE("a name that has crashed twice waits for its admission, until it has l
   CHECK(is_admitted_soon_after_a_restart());
 }
 
-TEST_CASE("a drained node takes the entries of the last other node") {
+TEST_CASE("a drained node takes over the entries when the only other node leaves") {
   shard_simulator world(1, simulated(1), 2);
   world.submit(0, "key", "value");
   world.hosts[1].weight = 0;
@@ -1043,44 +1054,45 @@ TEST_CASE("a drained node takes the entries of the last other node") {
 
 TEST_CASE("concurrent reads of a key share requests, but not their deadlines") {
   shard_simulator world(1, simulated(1), 2, detail::entry_source::clients);
-  auto& asker = world.hosts[1 - world.owner_of("key")];
+  auto& requester = world.hosts[1 - world.owner_of("key")];
   for (int i = 0; i < 100; ++i) {
-    world.submit(asker.index, "key");
+    world.submit(requester.index, "key");
     if (i == 0) world.run_for(5ms);
   }
   world.run_for(200ms);
-  CHECK(asker.counters.forwarded == 2);
-  CHECK(asker.counters.shared_reads == 98);
-  world.hosts[1 - asker.index].frozen = true;
-  world.submit_with(asker.index, {.timeout_ms = 50, .key = "key"}, [](outcome, auto) {});
-  const auto& patient = world.submit(asker.index, "key");
+  CHECK(requester.counters.forwarded == 2);
+  CHECK(requester.counters.shared_reads == 98);
+  world.hosts[1 - requester.index].frozen = true;
+  world.submit_with(requester.index, {.timeout_ms = 50, .key = "key"}, [](outcome, auto) {});
+  const auto& with_long_timeout = world.submit(requester.index, "key");
   world.run_for(100ms);
   world.heal();
   world.run_for(200ms);
-  CHECK(patient.result == outcome::done);
+  CHECK(with_long_timeout.result == outcome::done);
 }
 
-TEST_CASE("a read of many keys takes one request for each owner, and more only if it has to") {
+TEST_CASE(
+    "a read of many keys needs one request for each owner, unless limits or faults require more") {
   shard_simulator world(1, simulated(2), 3);
   std::size_t count = 100;
   std::size_t value_size = 10;
   std::uint64_t min_forwarded = 3;
   std::uint64_t max_forwarded = 100;
   std::function<void()> fault = [] {};
-  SECTION("as a rule") {
+  SECTION("all keys fit into one request for each owner") {
     min_forwarded = max_forwarded = 2;
   }
-  SECTION("more keys than a request takes") {
+  SECTION("the keys exceed the limit for one request") {
     count = 2000;
     max_forwarded = 8;
   }
-  SECTION("more bytes than a response takes") {
+  SECTION("the values exceed the limit for one response") {
     count = 16;
     value_size = 100'000;
     world.hosts[0].weight = world.hosts[2].weight = 0;
     world.run_for(500ms);
   }
-  SECTION("a frozen owner, for which several backups answer") {
+  SECTION("an owner is frozen, and several backups serve its keys") {
     fault = [&] {
       world.gossip_works = false;
       world.hosts[1].frozen = true;
@@ -1106,7 +1118,7 @@ TEST_CASE("a read of many keys takes one request for each owner, and more only i
   CHECK(world.hosts[0].counters.forwarded - before <= max_forwarded);
 }
 
-TEST_CASE("a read of many keys ends at its deadline or with its node, and keeps what it has got") {
+TEST_CASE("a read of many keys returns partial results when it times out or its node stops") {
   auto settings = simulated(1);
   settings.peer_timeout = 1h;
   shard_simulator world(1, settings, 2);
@@ -1137,7 +1149,7 @@ void begin_a_large_move(shard_simulator& world) {
   std::swap(world.hosts[0].weight, world.hosts[1].weight);
 }
 
-TEST_CASE("a read doesn't wait long behind the entries of a move") {
+TEST_CASE("a shard move delays concurrent reads only briefly") {
   shard_simulator world(1, simulated(1), 2);
   world.step_time = 200us;
   begin_a_large_move(world);
@@ -1155,7 +1167,7 @@ TEST_CASE("a read doesn't wait long behind the entries of a move") {
   CHECK(slowest / 1ms < 15);
 }
 
-TEST_CASE("a move to a distant node has more entries on their way") {
+TEST_CASE("a move keeps more entries in flight if the round-trip time is long") {
   shard_simulator world(1, simulated(1), 2);
   world.step_time = 20ms;
   begin_a_large_move(world);
@@ -1164,7 +1176,7 @@ TEST_CASE("a move to a distant node has more entries on their way") {
   CHECK(world.hosts[0].counters.entries_sent > 500);
 }
 
-TEST_CASE("a request ends at its deadline, and those over the limit at once") {
+TEST_CASE("a request times out at its deadline, and requests over the limit fail immediately") {
   auto settings = simulated(1);
   settings.peer_timeout = 1h;
   // One value reaches the limit of bytes only in lifering-cache.
@@ -1184,7 +1196,7 @@ TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   CHECK(waiting.result == outcome::unknown);
 }
 
-TEST_CASE("large writes through one node don't keep the writes of another from the backup") {
+TEST_CASE("large writes through one node don't delay the replication of another node's writes") {
   auto settings = simulated(2);
   settings.request_timeout = 1min;
   shard_simulator world(1, settings, 3);
@@ -1197,7 +1209,7 @@ TEST_CASE("large writes through one node don't keep the writes of another from t
   CHECK(small.result == outcome::done);
 }
 
-TEST_CASE("large writes that wait for a frozen backup don't hold up writes to other shards") {
+TEST_CASE("large writes that wait for a frozen backup don't delay writes to other shards") {
   auto settings = simulated(2);
   settings.shard_bits = 6;
   shard_simulator world(1, settings, 4);
@@ -1218,7 +1230,7 @@ TEST_CASE("large writes that wait for a frozen backup don't hold up writes to ot
   CHECK(healthy.result == outcome::done);
 }
 
-TEST_CASE("an owner executes a flood of requests in several turns") {
+TEST_CASE("an owner spreads a burst of requests over several iterations of the event loop") {
   shard_simulator world(1, simulated(1), 1);
   for (int i = 0; i < 1000; ++i)
     world.submit(0, std::to_string(i), "value");
@@ -1230,7 +1242,7 @@ TEST_CASE("an owner executes a flood of requests in several turns") {
   CHECK(all_succeeded(world));
 }
 
-TEST_CASE("a cold owner gets entries at the configured rate, however many send them") {
+TEST_CASE("a new owner receives entries at the configured rate, however many nodes send them") {
   auto settings = simulated(1);
   settings.shard_bits = 6;
   settings.move_bytes_per_second = 2800;  // About 100 entries.
@@ -1247,7 +1259,7 @@ TEST_CASE("a cold owner gets entries at the configured rate, however many send t
   world.verify(loss::forbidden);
 }
 
-TEST_CASE("the simulator notices an entry that is left behind") {
+TEST_CASE("the simulator detects an entry on a node that is not one of its replicas") {
   shard_simulator world(1, simulated(1), 2);
   world.submit(0, "key", "value");
   auto& outsider = world.hosts[1 - world.owner_of("key")].entries;

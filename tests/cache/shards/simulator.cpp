@@ -12,7 +12,7 @@ namespace {
 using namespace std::chrono_literals;
 
 /// A connection ends after this many leases without a receipt, as it does with the default lease.
-constexpr int max_silent_leases = 3;
+constexpr int receipt_timeout_leases = 3;
 constexpr std::uint64_t workload_keys = 12;
 /// For each key. The history checker takes exponential time in this number.
 constexpr int max_concurrent_writes = 6;
@@ -25,8 +25,8 @@ bool runs(const shard_simulator::host& at) {
   return at.node && !at.frozen;
 }
 
-void check_left_out(const detail::report& sent, const detail::cache_group& sender,
-                    const detail::cache_group& receiver) {
+void check_partial_report(const detail::report& sent, const detail::cache_group& sender,
+                          const detail::cache_group& receiver) {
   for (const detail::node_record& each : sender.current().members) {
     const detail::node_record* known = receiver.current().find(each.id);
     ensure(sent.current.find(each.id) != nullptr || sent.removes(each.id) ||
@@ -40,14 +40,14 @@ void check_left_out(const detail::report& sent, const detail::cache_group& sende
 
 void shard_simulator::host::send(detail::node_id to, const detail::message& what) {
   if (std::holds_alternative<detail::ping>(what.body)) ++pings_sent;
-  for (connection& link : world->connections_) {
-    if (link.open && link.sender == node_id_of(*this) && link.receiver == to) {
-      host& receiver = world->hosts[link.to];
+  for (connection& conn : world->connections_) {
+    if (conn.open && conn.sender == node_id_of(*this) && conn.receiver == to) {
+      host& receiver = world->hosts[conn.to];
       if (const auto* sent = std::get_if<detail::report>(&what.body);
           sent != nullptr && node_id_of(receiver) == to)
-        check_left_out(*sent, node->group(), receiver.node->group());
-      link.receiver_answers.on_sent(what);
-      std::string& bytes = (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back();
+        check_partial_report(*sent, node->group(), receiver.node->group());
+      conn.receiver_liveness.on_sent(what);
+      std::string& bytes = (what.is_heartbeat() ? conn.pings : conn.in_flight).emplace_back();
       encode(what, bytes);
       world->trace.add(index, to);
       return add_bytes(world->trace, bytes);
@@ -56,10 +56,10 @@ void shard_simulator::host::send(detail::node_id to, const detail::message& what
   ensure(false, "a message was sent without a connection");
 }
 
-void shard_simulator::host::send_back(detail::node_id to, const detail::response& answer) {
-  world->trace.add(to, answer.id, answer.result);
-  add_bytes(world->trace, answer.body);
-  sent_back.push_back(answer);
+void shard_simulator::host::send_back(detail::node_id to, const detail::response& resp) {
+  world->trace.add(to, resp.id, resp.result);
+  add_bytes(world->trace, resp.body);
+  sent_back.push_back(resp);
 }
 
 void shard_simulator::host::complete(detail::call_id id, detail::outcome result, std::string body) {
@@ -145,8 +145,8 @@ void shard_simulator::crash(std::size_t index) {
   hosts[index].pending_writes.clear();
   hosts[index].handlers.clear();
   hosts[index].multi_handlers.clear();
-  for (connection& link : connections_) {
-    if (link.from == index) link.in_flight.resize(random.below(link.in_flight.size() + 1));
+  for (connection& conn : connections_) {
+    if (conn.from == index) conn.in_flight.resize(random.below(conn.in_flight.size() + 1));
   }
 }
 
@@ -175,8 +175,8 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
   calls.push_back({key, value.has_value(), at.has_joined, {.began = ++events_, .wrote = value}});
   const auto shard = detail::shard_of(key, settings);
   at.node->set_time(at.clock());
-  if (auto answer = value ? std::nullopt : at.node->try_read(shard, key, {})) {
-    at.complete(id, answer->result, answer->body);
+  if (auto resp = value ? std::nullopt : at.node->try_read(shard, key, {})) {
+    at.complete(id, resp->result, resp->body);
   } else {
     const auto timeout = static_cast<std::uint32_t>(settings.request_timeout.count());
     at.node->submit({id, value ? detail::operation::write : detail::operation::read, shard, 0,
@@ -245,50 +245,50 @@ std::size_t shard_simulator::owner_of(std::string_view key) {
   return host_count;
 }
 
-void shard_simulator::carry(connection& link) {
-  host& from = hosts[link.from];
-  host& to = hosts[link.to];
-  const bool passes = !from.cut_towards[link.to] && !to.firewalled;
-  const bool receiver_gone = node_id_of(to) != link.receiver;
-  if (node_id_of(from) != link.sender) link.open = false;
-  if (link.owes_receipt && passes && !to.frozen && !to.cut_towards[link.from]) {
-    link.owes_receipt = false;
-    link.receiver_answers.on_answer();
+void shard_simulator::carry(connection& conn) {
+  host& from = hosts[conn.from];
+  host& to = hosts[conn.to];
+  const bool passes = !from.cut_towards[conn.to] && !to.firewalled;
+  const bool receiver_gone = node_id_of(to) != conn.receiver;
+  if (node_id_of(from) != conn.sender) conn.open = false;
+  if (conn.owes_receipt && passes && !to.frozen && !to.cut_towards[conn.from]) {
+    conn.owes_receipt = false;
+    conn.receiver_liveness.on_response();
   }
-  if (link.open && runs(from) &&
-      ((link.receiver_answers.is_silent(now, max_silent_leases * settings.lease) &&
-        heeds_receipts) ||
+  if (conn.open && runs(from) &&
+      ((conn.receiver_liveness.is_unresponsive(now, receipt_timeout_leases * settings.lease) &&
+        requires_receipts) ||
        random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000))) {
-    link.open = false;
-    link.in_flight.resize(random.below(link.in_flight.size() + 1));
-    from.node->group().disconnected(link.receiver);
+    conn.open = false;
+    conn.in_flight.resize(random.below(conn.in_flight.size() + 1));
+    from.node->group().disconnected(conn.receiver);
     from.has_input = true;
   }
-  if (receiver_gone) link.in_flight = link.pings = {};
+  if (receiver_gone) conn.in_flight = conn.pings = {};
   if (!passes || to.frozen) return;
-  if (link.in_flight.empty()) link.bytes_sent = 0;
-  link.bytes_sent += bytes_per_second / static_cast<std::size_t>(1s / step_time);
+  if (conn.in_flight.empty()) conn.bytes_sent = 0;
+  conn.bytes_sent += bytes_per_second / static_cast<std::size_t>(1s / step_time);
   // What is left of a broken connection may arrive after its successor's messages.
-  if (!random.chance(link.open ? 7 : 2, 10)) return;
-  for (; !link.pings.empty(); link.owes_receipt = true)
-    deliver(link, link.pings);
-  const std::size_t keep = random.chance(1, 4) ? random.below(link.in_flight.size() + 1) : 0;
-  while (link.in_flight.size() > keep) {
-    const std::size_t size = bytes_per_second == 0 ? 0 : link.in_flight.front().size();
+  if (!random.chance(conn.open ? 7 : 2, 10)) return;
+  for (; !conn.pings.empty(); conn.owes_receipt = true)
+    deliver(conn, conn.pings);
+  const std::size_t keep = random.chance(1, 4) ? random.below(conn.in_flight.size() + 1) : 0;
+  while (conn.in_flight.size() > keep) {
+    const std::size_t size = bytes_per_second == 0 ? 0 : conn.in_flight.front().size();
     if ((from.loses_large_packets || to.loses_large_packets) &&
-        link.in_flight.front().size() > 1400)
+        conn.in_flight.front().size() > 1400)
       break;
-    link.owes_receipt = true;  // A part of a message counts too.
-    if (size > link.bytes_sent) break;
-    link.bytes_sent -= size;
-    deliver(link, link.in_flight);
+    conn.owes_receipt = true;  // A part of a message counts too.
+    if (size > conn.bytes_sent) break;
+    conn.bytes_sent -= size;
+    deliver(conn, conn.in_flight);
   }
 }
 
-void shard_simulator::deliver(connection& link, std::deque<std::string>& messages) {
-  host& to = hosts[link.to];
+void shard_simulator::deliver(connection& conn, std::deque<std::string>& messages) {
+  host& to = hosts[conn.to];
   std::string_view bytes = messages.front();
-  to.node->receive(link.sender, detail::decode(bytes, settings).value());
+  to.node->receive(conn.sender, detail::decode(bytes, settings).value());
   to.has_input = true;
   messages.pop_front();
 }
@@ -300,14 +300,11 @@ bool shard_simulator::reaches(const host& from, const host& to) const {
 void shard_simulator::gossip(host& from, host& to) {
   if (!gossip_works || !random.chance(1, 6)) return;
   const auto neighbour = [&](const host& other) { return reaches(from, other); };
-  const auto leads_there = [&](const host& third) {
-    return neighbour(third) && reaches(third, to);
-  };
+  const auto can_relay = [&](const host& third) { return neighbour(third) && reaches(third, to); };
   from.gossip.isolated = !take_all_when_isolated && !from.gossip.addresses.empty() &&
                          std::ranges::none_of(hosts, neighbour);
   if (from.gossip.isolated) return;
-  const bool present =
-      neighbour(to) || (indirect_probes && std::ranges::any_of(hosts, leads_there));
+  const bool present = neighbour(to) || (indirect_probes && std::ranges::any_of(hosts, can_relay));
   const std::string address = std::to_string(to.index);
   if (present) {
     from.gossip.addresses.insert(address);
@@ -317,30 +314,30 @@ void shard_simulator::gossip(host& from, host& to) {
 }
 
 void shard_simulator::deliver_gossip(host& at) {
-  const auto has_answered_or_refused = [&](const host& seed) {
+  const auto has_responded_or_is_down = [&](const host& seed) {
     const bool is_cut = at.cut_towards[seed.index] || seed.cut_towards[at.index];
     return &seed == &at || at.gossip.addresses.contains(std::to_string(seed.index)) ||
            (!seed.node && !is_cut);
   };
   at.gossip.may_bootstrap = at.gossip.may_bootstrap || !at.has_seeds ||
                             now >= at.started + seed_timeout ||
-                            std::ranges::all_of(hosts, has_answered_or_refused);
+                            std::ranges::all_of(hosts, has_responded_or_is_down);
   at.gossip.weight = at.weight;
   if (at.leaving) at.node->leave();
   at.node->observe(at.gossip);
 }
 
 void shard_simulator::dial(host& from, host& to) {
-  const bool connected = std::ranges::any_of(connections_, [&](const connection& link) {
-    return link.open && link.from == from.index && link.to == to.index;
+  const bool connected = std::ranges::any_of(connections_, [&](const connection& conn) {
+    return conn.open && conn.from == from.index && conn.to == to.index;
   });
   if (connected || to.firewalled) return;
   const bool is_cut = from.cut_towards[to.index] || to.cut_towards[from.index];
   detail::cache_group& members = from.node->group();
   const std::string address = std::to_string(to.index);
-  const bool learns_of_refusal = !has_sidecars || !from.gossip.addresses.contains(address);
-  if ((is_cut ? cuts_reject : !to.node) && learns_of_refusal)
-    members.refused(address, from.clock());
+  const bool sees_closed_port = !has_sidecars || !from.gossip.addresses.contains(address);
+  if ((is_cut ? cuts_refuse_connections : !to.node) && sees_closed_port)
+    members.port_closed(address, from.clock());
   if (!is_cut && runs(to) && members.addresses().contains(address)) {
     connections_.push_back({from.index, to.index, node_id_of(from), node_id_of(to)});
     members.connected(node_id_of(to));
@@ -386,7 +383,7 @@ void shard_simulator::trace_state(const host& at) {
     trace.add(name);
 }
 
-// Frozen hosts count too: they could wake up and answer before they read any message.
+// Frozen hosts count too: they could wake up and respond before they read any message.
 void shard_simulator::check_single_owner() {
   std::vector<bool> served(std::size_t{1} << settings.shard_bits);
   for (host& each : hosts) {
@@ -406,9 +403,9 @@ void shard_simulator::step() {
   }
   while (workload && now >= idle_until && random.chance(3, 5))
     submit_random();
-  for (connection& link : connections_)
-    carry(link);
-  connections_.remove_if([](auto& link) { return !link.open && link.in_flight.empty(); });
+  for (connection& conn : connections_)
+    carry(conn);
+  connections_.remove_if([](auto& conn) { return !conn.open && conn.in_flight.empty(); });
   for (host& each : hosts) {
     if (runs(each)) run_node(each);
   }

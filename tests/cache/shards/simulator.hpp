@@ -2,10 +2,10 @@
 // exactly.
 //
 // Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
-// the other messages, as they do in driver/network. No connection times out by itself, as none does
-// behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled by
-// its result: each host learns of each other's presence after a random delay. It allows a host to
-// bootstrap a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
+// the other messages, as they do in driver/network. No connection times out automatically, as none
+// does behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled
+// by its result: each host learns of each other's presence after a random delay. It allows a host
+// to bootstrap a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
 #pragma once
 
 #include <array>
@@ -46,7 +46,7 @@ class shard_simulator {
     void send(detail::node_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
     void complete_many(detail::call_id id, std::vector<detail::response> responses) override;
-    void send_back(detail::node_id to, const detail::response& answer) override;
+    void send_back(detail::node_id to, const detail::response& resp) override;
     void reassigned(detail::shard_id shard) override { world->trace.add(index, shard); }
     detail::instant clock() const { return world->now * clock_rate / 1000; }
 
@@ -85,10 +85,10 @@ class shard_simulator {
     std::optional<detail::outcome> result{};
   };
 
-  /// A sweep sets this to run its stories by the rules of large groups too, in which nodes become
+  /// A sweep sets this to run its scenarios by the rules of large groups too, in which nodes become
   /// idle and use delegated leases.
   static inline std::size_t max_small_group = host_count;
-  /// A sweep sets this too. Each host then has a clock rate of its own, and a lease between two
+  /// A sweep sets this too. Each host then has its own clock rate, and a lease between two
   /// thirds of the given one and all of it. Every third seed has sidecars.
   static inline bool hosts_differ = false;
 
@@ -104,7 +104,7 @@ class shard_simulator {
 
   void start(std::size_t index);
   void crash(std::size_t index);
-  /// Cuts the hosts whose bits are set off from the others.
+  /// Partitions the hosts whose bits are set from the others.
   void partition(std::uint64_t side);
   /// Cuts the link between two hosts in both directions.
   void cut(std::size_t one, std::size_t other);
@@ -141,12 +141,13 @@ class shard_simulator {
   bool needs_leases = false;     ///< Every node acts as if requests needed its lease all the time.
   std::function<void(host&)> work;  ///< Called in each step for each host that runs.
   bool gossip_works = true;
-  bool cuts_reject = false;  ///< A connection across a cut is refused, as by some firewalls.
+  bool cuts_refuse_connections =
+      false;  ///< A connection across a partition is refused, as by some firewalls.
   /// A sidecar accepts every connection, so none is refused. That a process is gone shows only when
-  /// gossip has given it up, and finds its port closed.
+  /// gossip has declared it failed, and finds its port closed.
   bool has_sidecars = false;
-  /// Without receipts a sender waits for ever, as it would for TCP's timeout behind a sidecar.
-  bool heeds_receipts = true;
+  /// Without receipts a sender waits forever, as it would for TCP's timeout behind a sidecar.
+  bool requires_receipts = true;
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
   bool indirect_probes = false;
   /// As lifering::options::take_all_when_isolated. If false, a host that reaches nobody declares
@@ -166,15 +167,15 @@ class shard_simulator {
     std::deque<std::string> in_flight{};
     std::deque<std::string> pings{};
     std::size_t bytes_sent = 0;  ///< Of the first message in flight, on a slow link.
-    detail::liveness receiver_answers{};
+    detail::liveness receiver_liveness{};
     bool owes_receipt = false;
   };
 
   void step();
   void new_machine(host& at, detail::rejoin_state before);
   void deliver_gossip(host& at);
-  void carry(connection& link);
-  void deliver(connection& link, std::deque<std::string>& messages);
+  void carry(connection& conn);
+  void deliver(connection& conn, std::deque<std::string>& messages);
   bool reaches(const host& from, const host& to) const;
   void gossip(host& from, host& to);
   void dial(host& from, host& to);

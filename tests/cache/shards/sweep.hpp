@@ -1,4 +1,4 @@
-// Runs stories of the simulator with many seeds.
+// Runs simulator scenarios with many seeds.
 #pragma once
 
 #include <algorithm>

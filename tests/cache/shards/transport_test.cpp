@@ -20,7 +20,7 @@ struct node_in_memory {
 
   lifering::cluster member;
   register_store entries;
-  std::optional<detail::node_shell> node;
+  std::optional<detail::node_driver> node;
 };
 
 /// By default, each of the nodes holds every entry.
@@ -51,13 +51,13 @@ struct three_in_memory {
   node_in_memory a, b, c;
 };
 
-/// Repeats a write that may fail while the owner changes.
-bool write_eventually(detail::node_shell& through, const std::string& key,
+/// Retries a write that may fail while the owner changes.
+bool write_eventually(detail::node_driver& through, const std::string& key,
                       const std::string& value) {
   return lifering::testing::eventually([&] { return !!write_key(through, key, value); }, long_wait);
 }
 
-TEST_CASE("requests go on after a partition that is too short for gossip to notice") {
+TEST_CASE("requests succeed again after a partition that is too short for gossip to detect") {
   three_in_memory world(long_wait / 2);
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
@@ -66,7 +66,7 @@ TEST_CASE("requests go on after a partition that is too short for gossip to noti
   CHECK(write_eventually(*world.a.node, key, "after"));
 }
 
-TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
+TEST_CASE("leave() fails if the node is removed before its handoff is complete") {
   three_in_memory world(std::chrono::milliseconds{500}, 1);
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
@@ -75,20 +75,20 @@ TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
       lifering::testing::eventually([&] { return !world.c.node->stats().balanced; }, long_wait));
   REQUIRE(write_eventually(*world.a.node, key, "without c"));
   // On a machine that stalls, it may have been removed even before it began to leave.
-  const bool was_expelled_before = world.c.node->stats().resets != 0;
+  const bool was_removed_before = world.c.node->stats().resets != 0;
   world.network.heal();
-  CHECK((left.get().error == lifering::errc::unreachable || was_expelled_before));
+  CHECK((left.get().error == lifering::errc::unreachable || was_removed_before));
 }
 
-TEST_CASE("a member in memory has a port for each of its nodes") {
+TEST_CASE("on the in-memory network, each cache node of a member needs a separate port") {
   lifering::testing::network network;
   node_in_memory a(network, "a", {.bind = "0.0.0.0:9000"});
   CHECK(a.member.self().services["cache"] == "10.0.0.1:9000");
   register_store entries;
   CHECK_THROWS_WITH(
-      detail::node_shell(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
+      detail::node_driver(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
       Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is already in use"));
-  detail::node_shell second(a.member, entries, {.name = "second"});
+  detail::node_driver second(a.member, entries, {.name = "second"});
   CHECK(write_key(second, "key", "value", long_wait));
 }
 

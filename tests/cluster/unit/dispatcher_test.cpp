@@ -30,10 +30,10 @@ struct dispatcher_fixture {
   }
 
   void push_event(const std::string& name, event_kind kind = event_kind::joined) {
-    lifering::swim::record_fields subject;
-    subject.name = name;
+    lifering::swim::record_fields fields;
+    fields.name = name;
     std::vector<detail::member_change> changes;
-    changes.push_back({kind, {}, {}, lifering::swim::make_record(subject)});
+    changes.push_back({kind, {}, {}, lifering::swim::make_record(fields)});
     dispatcher->push(std::move(changes));
   }
 
@@ -51,7 +51,7 @@ struct dispatcher_fixture {
 
 }  // namespace
 
-TEST_CASE("messages come in order, and take turns with events", "[dispatcher]") {
+TEST_CASE("messages are delivered in order, alternating with events", "[dispatcher]") {
   dispatcher_fixture test;
   for (const auto* each : {"e1", "e2", "e3"})
     test.push_event(each);
@@ -65,7 +65,7 @@ TEST_CASE("messages come in order, and take turns with events", "[dispatcher]") 
   CHECK(test.dispatcher->count().message_bytes == 0);
 }
 
-TEST_CASE("beyond the limit the newest message is dropped and counted, and room comes back",
+TEST_CASE("a full queue drops and counts new messages, and accepts them again after delivery",
           "[dispatcher]") {
   constexpr std::size_t each = 128 + 72;
   dispatcher_fixture test(3 * each);
@@ -78,7 +78,7 @@ TEST_CASE("beyond the limit the newest message is dropped and counted, and room 
   CHECK_FALSE(test.dispatcher->admit_message(0));
   test.push_message("late");
   CHECK(test.dispatcher->count().messages_dropped == 1);
-  CHECK(test.dispatcher->count().messages_refused == 2);
+  CHECK(test.dispatcher->count().messages_rejected == 2);
   CHECK(test.dispatcher->count().message_bytes == 3 * each);
   test.run();
   CHECK(test.calls == std::vector<std::string>{filler, filler, filler});
@@ -96,7 +96,7 @@ TEST_CASE("many queued events and messages are all delivered", "[dispatcher]") {
   CHECK(test.calls.size() == 1000);
 }
 
-TEST_CASE("without a listener, messages are refused", "[dispatcher]") {
+TEST_CASE("without a listener, messages are rejected", "[dispatcher]") {
   dispatcher_fixture test;
   test.dispatcher->remove_listener(test.message_listener);
   CHECK_FALSE(test.dispatcher->admit_message(0));
@@ -133,7 +133,7 @@ TEST_CASE("a listener's exception is reported, and the next listener is called",
   CHECK(test.dispatcher->count().thrown == 2);
 }
 
-TEST_CASE("listeners are called in order, whatever an earlier one throws or removes",
+TEST_CASE("listeners are called in order, even if an earlier one throws or removes itself",
           "[dispatcher]") {
   dispatcher_fixture test;
   lifering::cluster_detail::listener_id once{};

@@ -69,7 +69,7 @@ std::vector<member_event> drain_members(event_queue& queue) {
 
 }  // namespace
 
-TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
+TEST_CASE("events leave the queue in order, numbered from one", "[event_queue]") {
   event_queue queue(16, 0);
   queue.push(joined("a"));
   queue.push(ring(1, 1.0));
@@ -88,7 +88,7 @@ TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
 TEST_CASE("a full queue merges the events of one member into their net change", "[event_queue]") {
   auto queue = full_queue();
 
-  SECTION("joined and suspected are one joined, in its last state") {
+  SECTION("joined and suspected merge into joined, with the latest state") {
     queue.push(suspected("x"));
     const auto all = drain_members(queue);
     REQUIRE(all.size() == 4);
@@ -104,7 +104,7 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
     CHECK(all.size() == 3);
     CHECK(queue.merged() == 2);
   }
-  SECTION("suspected and recovered are an update") {
+  SECTION("suspected and recovered merge into updated") {
     queue.pop();
     queue.push(suspected("known"));
     queue.push(recovered("known"));
@@ -113,7 +113,7 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
     CHECK(all.back().subject.state == member_state::alive);
     CHECK_FALSE(all.back().restarted);
   }
-  SECTION("failed and joined again are an update") {
+  SECTION("failed and joined merge into updated") {
     queue.push(failed("known"));
     member_change back = joined("known");
     back.after = make("known", member_state::alive, 2);
@@ -167,7 +167,8 @@ TEST_CASE("a merged event has the kind of the whole change", "[event_queue]") {
   CHECK(kind_of(member_state::suspect, member_state::alive, 2) == event_kind::updated);
 }
 
-TEST_CASE("an application that is far behind ends with the right view", "[event_queue]") {
+TEST_CASE("an application that reads events too slowly still ends up with the correct member list",
+          "[event_queue]") {
   // A random history of 20 members against a reader that rarely reads. The events that it gets must
   // alternate properly, and leave it with the true state.
   const auto seed = GENERATE(range(1, 21));
@@ -217,7 +218,9 @@ TEST_CASE("an application that is far behind ends with the right view", "[event_
   CHECK(queue.merged() > 0);
 }
 
-TEST_CASE("ring events stay a chain, and only their own limit merges them", "[event_queue]") {
+TEST_CASE(
+    "ring events are merged only above their byte limit, and each begins with the previous ring",
+    "[event_queue]") {
   const bool has_room = GENERATE(true, false);
   lifering::hash_ring source{lifering::placement_options::classic()};
   source.add({"a"});

@@ -21,7 +21,8 @@ options valid() {
 
 }  // namespace
 
-TEST_CASE("a member that the other system couldn't have doesn't start", "[options]") {
+TEST_CASE("a member whose name or weight is invalid for a foreign placement fails validation",
+          "[options]") {
   auto config = valid();
   compat::nginx nginx;
   config.placement = nginx.placement();
@@ -42,8 +43,7 @@ TEST_CASE("a member that the other system couldn't have doesn't start", "[option
   CHECK(config.validate()->text.find("\"cache-1\" is not a valid address") != std::string::npos);
 }
 
-TEST_CASE("impossible parameters of another system's placement are found before the start",
-          "[options]") {
+TEST_CASE("invalid parameters of a foreign placement fail validation", "[options]") {
   auto config = valid();
   config.placement = compat::kafka{}.placement();
   REQUIRE(config.validate());

@@ -9,7 +9,7 @@
 #include "cluster/routing/pins_file.hpp"
 #include "cluster/validation.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
 
 namespace lifering_test::frozen {
@@ -18,7 +18,7 @@ namespace {
 using namespace std::string_literals;
 using namespace lifering::cluster_detail;
 
-TEST_CASE("a recorded pins file is read, and written again in the same way", "[frozen]") {
+TEST_CASE("a recorded pins file is read and written back unchanged", "[frozen]") {
   const std::string recording =
       "lifering pins of \"a\" in \"shop\", checksum 17872834718208026329\n"
       "\0\x80\0\3big\0\0\0\0\1\2\0"  // The cluster ring.
@@ -26,7 +26,7 @@ TEST_CASE("a recorded pins file is read, and written again in the same way", "[f
   const scratch_file file(recording);
   lifering::options given{.name = "a", .cluster = "shop"};
   given.pins_file = file.path();
-  log_memory log;
+  log_recorder log;
   const lifering::base::logger logger{log.sink(), lifering::log_level::warning};
   const auto self =
       pins_file(given, logger).restore(lifering::swim::make_record(initial_record(given)));
@@ -39,11 +39,11 @@ TEST_CASE("a recorded pins file is read, and written again in the same way", "[f
   CHECK(content_of(file.path()) == recording);
 }
 
-TEST_CASE("a recorded peers file is read, and written again in the same way", "[frozen]") {
+TEST_CASE("a recorded peers file is read and written back unchanged", "[frozen]") {
   const std::string recording =
       "lifering peers of \"shop\"\n10.0.0.1:7946\n[2001:db8::1]:80\nend\n";
   const scratch_file file(recording);
-  log_memory log;
+  log_recorder log;
   const lifering::base::logger logger{log.sink(), lifering::log_level::warning};
   const auto peers = peers_file(file.path(), "shop", logger).read();
 
@@ -52,20 +52,21 @@ TEST_CASE("a recorded peers file is read, and written again in the same way", "[
   CHECK(content_of(file.path()) == recording);
 }
 
-TEST_CASE("recorded requests for pins keep their meaning", "[frozen]") {
+TEST_CASE("recorded pin requests are still encoded and applied in the same way", "[frozen]") {
   lifering::ring_claims claims;
-  const auto obey = [&claims](const std::string& recording, const std::string& written_today) {
+  const auto apply_request = [&claims](const std::string& recording,
+                                       const std::string& written_today) {
     CHECK(written_today == recording);
     const claim_change change = read_pin_request(recording).value();
     change.edit(claims);
     return change.ring;
   };
   CHECK(pin_topic == "lifering.pin");
-  CHECK(obey("p\2db258 a key", pin_request(pin_action::pin, "db", "a key", 258)) == "db");
-  CHECK(obey("d\0"s + "0 ", pin_request(pin_action::dedicate, "", "")).empty());
+  CHECK(apply_request("p\2db258 a key", pin_request(pin_action::pin, "db", "a key", 258)) == "db");
+  CHECK(apply_request("d\0"s + "0 ", pin_request(pin_action::dedicate, "", "")).empty());
   CHECK((claims == lifering::ring_claims{.pins = {{"a key", 258}}, .dedicated = true}));
-  CHECK(obey("u\2db0 a key", pin_request(pin_action::unpin, "db", "a key")) == "db");
-  CHECK(obey("n\0"s + "0 ", pin_request(pin_action::undedicate, "", "")).empty());
+  CHECK(apply_request("u\2db0 a key", pin_request(pin_action::unpin, "db", "a key")) == "db");
+  CHECK(apply_request("n\0"s + "0 ", pin_request(pin_action::undedicate, "", "")).empty());
   CHECK((claims == lifering::ring_claims{}));
   CHECK(!read_pin_request("x\2db0 a request of a later version"));
 }

@@ -29,7 +29,7 @@ TEST_CASE("an application without reports is healthy", "[health]") {
   CHECK(rule.next_deadline() == lifering::base::never);
 }
 
-TEST_CASE("bad reports take effect after their delay, however many there are", "[health]") {
+TEST_CASE("bad reports make the member unhealthy bad_for after the first one", "[health]") {
   auto rule = make_health_rule();
   rule.report(false, start);
   rule.report(false, start + 1s);
@@ -61,7 +61,7 @@ TEST_CASE("a contrary report restarts the delay, in both directions", "[health]"
   CHECK_FALSE(rule.unhealthy());
 }
 
-TEST_CASE("times of zero make each report count at once", "[health]") {
+TEST_CASE("if bad_for and good_for are 0, each report takes effect immediately", "[health]") {
   lifering::health_options options;
   options.bad_for = 0ms;
   options.good_for = 0ms;

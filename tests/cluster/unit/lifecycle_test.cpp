@@ -1,4 +1,4 @@
-// The stages of one member's life, in virtual time. Whole clusters of them run in tests/sim.
+// The stages of one member's lifecycle, in virtual time. Whole clusters of them run in tests/sim.
 #include "cluster/lifecycle/lifecycle.hpp"
 
 #include <deque>
@@ -6,7 +6,7 @@
 #include "cluster/components.hpp"
 #include "support/catch.hpp"
 
-namespace life_cycle_test {
+namespace lifecycle_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -17,7 +17,8 @@ constexpr base::time_point began{1h};
 constexpr swim::command_id first_call{1};
 constexpr swim::command_id second_call{2};
 
-/// A member without a network. The test answers its streams, and may hold back its publications.
+/// A member without a network. The test responds to its streams, and may hold back its
+/// publications.
 struct lone_member {
   explicit lone_member(options given = {}) : config(std::move(given)) {
     config.name = "a";
@@ -28,22 +29,26 @@ struct lone_member {
     settings.serve_alone = config.serve_alone;
     settings.expects_join = !config.seeds.empty();
     const auto first =
-        life.emplace(config).prepare(swim::make_record(self), !config.seeds.empty(), now);
-    life->attach(protocol.emplace(settings, swim::fields_of(*first), base::rng(1), now));
-    life->start();
+        lifecycle.emplace(config).prepare(swim::make_record(self), !config.seeds.empty(), now);
+    lifecycle->attach(protocol.emplace(settings, swim::fields_of(*first), base::rng(1), now));
+    lifecycle->start();
     settle();
   }
 
   void settle() {
     for (bool is_busy = true; std::exchange(is_busy, false);) {
-      for (life::effect& effect : life->advance(components, now)) {
-        if (auto* command = std::get_if<life::command>(&effect)) inputs.push_back(command->input);
-        if (auto* publish = std::get_if<life::publish>(&effect)) unpublished = publish->number;
-        if (auto* call = std::get_if<life::call_ended>(&effect)) ended[call->call] = call->result;
-        if (auto* hand_over = std::get_if<life::hand_over>(&effect)) granted = hand_over->time;
+      for (lifecycle_effects::effect& effect : lifecycle->advance(components, now)) {
+        if (auto* command = std::get_if<lifecycle_effects::command>(&effect))
+          inputs.push_back(command->input);
+        if (auto* publish = std::get_if<lifecycle_effects::publish>(&effect))
+          unpublished = publish->number;
+        if (auto* call = std::get_if<lifecycle_effects::call_ended>(&effect))
+          ended[call->call] = call->result;
+        if (auto* handoff = std::get_if<lifecycle_effects::begin_handoff>(&effect))
+          granted = handoff->time;
       }
       is_busy = !inputs.empty() || (publishes && unpublished != 0);
-      if (publishes && unpublished != 0) life->on_published(std::exchange(unpublished, 0));
+      if (publishes && unpublished != 0) lifecycle->on_published(std::exchange(unpublished, 0));
       for (; !inputs.empty(); inputs.pop_front()) {
         protocol->handle(now, inputs.front(), effects);
         take_effects();
@@ -53,11 +58,11 @@ struct lone_member {
 
   void take_effects() {
     for (const swim::effect& effect : effects.list()) {
-      life->on_effect(effect);
+      lifecycle->on_effect(effect);
       if (std::holds_alternative<swim::resolve_seed>(effect)) inputs.emplace_back(lookup);
-      if (const auto* open = std::get_if<swim::open_stream>(&effect); open && seed_answer)
+      if (const auto* open = std::get_if<swim::open_stream>(&effect); open && seed_error)
         inputs.emplace_back(swim::stream_ended{.stream = open->stream,
-                                               .error = seed_answer,
+                                               .error = seed_error,
                                                .detail = "so it says",
                                                .peer_rank = {false, seed_age_ms()}});
     }
@@ -68,7 +73,7 @@ struct lone_member {
 
   void run_for(base::duration time) {
     for (const auto end = now + time; now < end;) {
-      now = std::min({end, now + 1s, protocol->next_deadline(), life->next_deadline()});
+      now = std::min({end, now + 1s, protocol->next_deadline(), lifecycle->next_deadline()});
       protocol->advance(now, effects);
       take_effects();
       settle();
@@ -76,44 +81,45 @@ struct lone_member {
   }
 
   bool is_ready() {
-    const auto inputs_now = inputs_of(config.name, *life->members().publish(),
-                                      protocol->connectivity(), life->status());
+    const auto inputs_now = inputs_of(config.name, *lifecycle->members().publish(),
+                                      protocol->connectivity(), lifecycle->status());
     return compute_readiness(inputs_now, config).ready;
   }
 
   options config;
   base::time_point now = began;
   std::optional<swim::protocol> protocol;
-  std::optional<life_cycle> life;
+  std::optional<cluster_detail::lifecycle> lifecycle;
   swim::effects effects;
   std::deque<swim::any_input> inputs;
-  life_cycle::component_reports components;
+  cluster_detail::lifecycle::component_reports components;
   swim::seed_resolved lookup{"seed", {endpoint::v4({10, 0, 0, 2}, 7946)}, {}};
-  std::error_code seed_answer;  ///< How the seed ends each stream. Without an error it is silent.
+  std::error_code
+      seed_error;  ///< How the seed ends each stream. Without an error it doesn't respond.
   base::time_point seed_started = began - 1min;
   bool publishes = true;
   std::uint64_t unpublished = 0;
   std::map<swim::command_id, outcome> ended;
-  base::duration granted{};  ///< The components' time for their hand-over.
+  base::duration granted{};  ///< The components' time for their handoff.
 };
 
-TEST_CASE("a silent seed holds up readiness for ten seconds", "[life_cycle]") {
+TEST_CASE("an unresponsive seed delays readiness for ten seconds", "[life_cycle]") {
   lone_member member({.seeds = {"seed"}});
   member.run_for(9999ms);
-  CHECK(member.life->stage() == life_stage::joining);
+  CHECK(member.lifecycle->stage() == lifecycle_stage::joining);
   CHECK_FALSE(member.is_ready());
-  CHECK_FALSE(member.life->status().may_bootstrap);
+  CHECK_FALSE(member.lifecycle->status().may_bootstrap);
   member.run_for(1ms);
-  CHECK(member.life->stage() == life_stage::running);
+  CHECK(member.lifecycle->stage() == lifecycle_stage::running);
   CHECK(member.is_ready());
-  CHECK(member.life->status().may_bootstrap);
+  CHECK(member.lifecycle->status().may_bootstrap);
 }
 
-TEST_CASE("only the first join, just after the start, holds up readiness", "[life_cycle]") {
+TEST_CASE("only a first join that begins soon after the start delays readiness", "[life_cycle]") {
   lone_member member;
   CHECK(member.is_ready());
   if (GENERATE(true, false)) {
-    member.life->join(first_call, {"seed"}, 1s);
+    member.lifecycle->join(first_call, {"seed"}, 1s);
     member.settle();
     CHECK_FALSE(member.is_ready());
     member.run_for(1s);
@@ -121,35 +127,37 @@ TEST_CASE("only the first join, just after the start, holds up readiness", "[lif
   } else {
     member.run_for(10s);
   }
-  member.life->join(second_call, {"seed"}, 1s);
+  member.lifecycle->join(second_call, {"seed"}, 1s);
   member.settle();
   CHECK(member.is_ready());
 }
 
-TEST_CASE("a member that its seed refuses is unready until that seed is gone", "[life_cycle]") {
+TEST_CASE(
+    "a member that its seed rejects is unready until the seed is gone or the member is uncordoned",
+    "[life_cycle]") {
   lone_member member({.seeds = {"seed"}});  // The network comes late.
   member.run_for(15s);
   CHECK(member.is_ready());
-  member.seed_answer = errc::wrong_key;
+  member.seed_error = errc::wrong_key;
   member.run_for(10s);
   CHECK_FALSE(member.is_ready());
-  member.seed_answer = errc::timed_out;
+  member.seed_error = errc::timed_out;
   member.run_for(1h);
   CHECK_FALSE(member.is_ready());
   if (GENERATE(false, true)) {  // The operator knows that its host is gone.
-    member.life->set_phase(first_call, member_phase::serving);
+    member.lifecycle->set_phase(first_call, member_phase::serving);
     member.settle();
     CHECK(member.is_ready());
-    member.seed_answer = errc::wrong_key;
+    member.seed_error = errc::wrong_key;
     member.run_for(10s);
-    member.life->set_phase(second_call, member_phase::serving);
+    member.lifecycle->set_phase(second_call, member_phase::serving);
     member.settle();
     CHECK_FALSE(member.is_ready());
     return;
   }
   const std::string end =
       GENERATE("closed port", "other address", "unknown name", "no name server");
-  if (end == "closed port") member.seed_answer = errc::unreachable;
+  if (end == "closed port") member.seed_error = errc::unreachable;
   if (end == "other address") member.lookup.addresses = {endpoint::v4({10, 0, 0, 3}, 7946)};
   if (end.find("name") != std::string::npos)
     member.lookup = {"seed", {}, errc::unreachable, false, end == "unknown name"};
@@ -163,23 +171,23 @@ TEST_CASE("seeds that reject a member make it unready only if they have started 
           "[life_cycle]") {
   lone_member member;
   member.lookup.addresses.push_back(endpoint::v4({10, 0, 0, 3}, 7946));
-  if (GENERATE(true, false)) member.lookup.addresses.push_back(member.life->self()->address);
-  member.seed_answer = errc::unreachable;
-  member.life->join(first_call, {"seed"}, 10s);
+  if (GENERATE(true, false)) member.lookup.addresses.push_back(member.lifecycle->self()->address);
+  member.seed_error = errc::unreachable;
+  member.lifecycle->join(first_call, {"seed"}, 10s);
   member.settle();
   member.run_for(10s);
   const bool are_newcomers = GENERATE(true, false);
   if (are_newcomers) member.seed_started = member.now;
-  member.seed_answer = errc::wrong_key;
+  member.seed_error = errc::wrong_key;
   member.run_for(1min);
   CHECK(member.is_ready() == are_newcomers);
 }
 
-TEST_CASE("a mistaken join doesn't make a serving member unready", "[life_cycle]") {
+TEST_CASE("a join that is rejected doesn't make a long-serving member unready", "[life_cycle]") {
   lone_member member;
   member.run_for(1h);
-  member.seed_answer = errc::wrong_key;
-  member.life->join(first_call, {"seed"}, 10s);
+  member.seed_error = errc::wrong_key;
+  member.lifecycle->join(first_call, {"seed"}, 10s);
   member.run_for(1min);
   CHECK(member.ended.at(first_call).error == errc::wrong_key);
   CHECK(member.is_ready());
@@ -188,32 +196,34 @@ TEST_CASE("a mistaken join doesn't make a serving member unready", "[life_cycle]
 TEST_CASE("a member that must not serve alone stays joining", "[life_cycle]") {
   lone_member member({.seeds = {"seed"}, .serve_alone = false});
   member.run_for(1min);
-  CHECK(member.life->self()->phase == member_phase::joining);
+  CHECK(member.lifecycle->self()->phase == member_phase::joining);
   CHECK_FALSE(member.is_ready());
-  CHECK_FALSE(member.life->status().may_bootstrap);
+  CHECK_FALSE(member.lifecycle->status().may_bootstrap);
 }
 
-TEST_CASE("serve_when_joined() serves after silence, and leaves after a refusal", "[life_cycle]") {
+TEST_CASE("serve_when_joined() serves if no seed responds, and leaves if a seed rejects the member",
+          "[life_cycle]") {
   lone_member member({.phase = member_phase::joining});
-  const bool is_refused = GENERATE(false, true);
-  if (is_refused) member.seed_answer = errc::wrong_key;
-  member.life->join(first_call, {"seed"}, 1s);
-  member.life->serve_when_joined(second_call);
+  const bool is_rejected = GENERATE(false, true);
+  if (is_rejected) member.seed_error = errc::wrong_key;
+  member.lifecycle->join(first_call, {"seed"}, 1s);
+  member.lifecycle->serve_when_joined(second_call);
   member.settle();
-  CHECK(member.ended.contains(second_call) == is_refused);
+  CHECK(member.ended.contains(second_call) == is_rejected);
   member.run_for(1s);
-  CHECK(member.ended.at(second_call).error == member.seed_answer);
-  CHECK(member.is_ready() == !is_refused);
-  CHECK(member.life->ending().cause == (is_refused ? end_cause::refused : end_cause::stopped));
+  CHECK(member.ended.at(second_call).error == member.seed_error);
+  CHECK(member.is_ready() == !is_rejected);
+  CHECK(member.lifecycle->ending().cause ==
+        (is_rejected ? end_cause::refused : end_cause::stopped));
 }
 
-TEST_CASE("a new phase is gossiped only when our own ring has it", "[life_cycle]") {
+TEST_CASE("a new phase is gossiped only after the member's own ring has it", "[life_cycle]") {
   lone_member member({.phase = member_phase::joining});
   member.publishes = false;
-  member.life->set_phase(first_call, member_phase::serving);
-  member.life->agree(second_call, 10s, swim::confirmation::own_record, member.now);
+  member.lifecycle->set_phase(first_call, member_phase::serving);
+  member.lifecycle->agree(second_call, 10s, swim::confirmation::own_record, member.now);
   member.run_for(1s);
-  CHECK(member.life->self()->phase == member_phase::serving);
+  CHECK(member.lifecycle->self()->phase == member_phase::serving);
   CHECK(member.protocol->self()->phase == member_phase::joining);
   CHECK_FALSE(member.ended.contains(second_call));
   member.publishes = true;
@@ -226,23 +236,23 @@ TEST_CASE("a leave passes through its stages, and waits for the components", "[l
   lone_member member;
   component_report& queue = member.components["queue"] = {.settled_in = member_phase::serving};
   member.publishes = false;
-  member.life->leave(first_call, 8s, member.now);
+  member.lifecycle->leave(first_call, 8s, member.now);
   CHECK_FALSE(member.is_ready());
   member.settle();
-  CHECK(member.life->stage() == life_stage::giving_up_keys);
+  CHECK(member.lifecycle->stage() == lifecycle_stage::releasing_keys);
   CHECK(member.granted == 6s);
   member.publishes = true;
   member.run_for(6999ms);
-  CHECK(member.life->stage() == life_stage::handing_over);
+  CHECK(member.lifecycle->stage() == lifecycle_stage::handing_off);
   const std::string ending = GENERATE("settled", "unavailable", "late");
   if (ending == "settled") queue.settled_in = member_phase::draining;
   if (ending == "unavailable") queue.available = false;
   ending == "late" ? member.run_for(1ms) : member.settle();
-  CHECK(member.life->stage() == life_stage::left);
-  CHECK(member.life->ending().cause == end_cause::left);
+  CHECK(member.lifecycle->stage() == lifecycle_stage::left);
+  CHECK(member.lifecycle->ending().cause == end_cause::left);
   CHECK(member.ended.at(first_call).reason ==
         (ending == "late" ? "timed out waiting for \"queue\" to complete the handoff" : ""));
-  member.life->leave(second_call, 8s, member.now);
+  member.lifecycle->leave(second_call, 8s, member.now);
   member.settle();
   CHECK(member.ended.at(second_call).error == errc::stopped);
 }
@@ -250,10 +260,10 @@ TEST_CASE("a leave passes through its stages, and waits for the components", "[l
 TEST_CASE("a second leave can shorten the first, but not prolong it", "[life_cycle]") {
   lone_member member;
   member.components["queue"] = {};
-  member.life->leave(first_call, 8s, member.now);
+  member.lifecycle->leave(first_call, 8s, member.now);
   member.settle();
   const bool is_shorter = GENERATE(true, false);
-  member.life->leave(second_call, is_shorter ? 4s : 80s, member.now);
+  member.lifecycle->leave(second_call, is_shorter ? 4s : 80s, member.now);
   member.run_for(is_shorter ? 3499ms : 6999ms);
   CHECK(member.granted == (is_shorter ? 3s : 6s));
   CHECK(member.ended.empty());
@@ -266,8 +276,8 @@ TEST_CASE("await_agreement() waits for the components only while the member drai
   lone_member member;
   member.components["queue"] = {};
   const bool drains = GENERATE(true, false);
-  if (drains) member.life->set_phase(second_call, member_phase::draining);
-  member.life->agree(first_call, 2s, swim::confirmation::same_rings, member.now);
+  if (drains) member.lifecycle->set_phase(second_call, member_phase::draining);
+  member.lifecycle->agree(first_call, 2s, swim::confirmation::same_rings, member.now);
   member.run_for(1999ms);
   CHECK(member.ended.contains(first_call) == !drains);
   member.run_for(1ms);
@@ -279,7 +289,7 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
   const lifering::options config{.serve_alone = GENERATE(true, false)};
   readiness_inputs now{.is_running = true, .phase = member_phase::serving};
   CHECK(compute_readiness(now, config));
-  now.life.has_recently_failed_peers = true;
+  now.lifecycle.has_recently_failed_peers = true;
   CHECK(compute_readiness(now, config).ready == config.serve_alone);
   now.connectivity = connectivity::isolated;
   CHECK(compute_readiness(now, config).ready == config.serve_alone);
@@ -292,9 +302,10 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
   CHECK_FALSE(compute_readiness(now, config));
 }
 
-TEST_CASE("only a report that matters to the life cycle counts as a change", "[life_cycle]") {
+TEST_CASE("a component's report counts as a change only if it matters to the lifecycle",
+          "[life_cycle]") {
   components attached;
-  part queue;
+  component queue;
   attached.attach(queue, "queue");
   CHECK(attached.report(queue, {{.settled_in = member_phase::serving}}));
   CHECK_FALSE(attached.report(queue, {{.settled_in = member_phase::serving, .summary = "other"}}));
@@ -302,4 +313,4 @@ TEST_CASE("only a report that matters to the life cycle counts as a change", "[l
 }
 
 }  // namespace
-}  // namespace life_cycle_test
+}  // namespace lifecycle_test

@@ -11,7 +11,7 @@
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 namespace {
 
@@ -22,7 +22,7 @@ struct gated_sink {
   struct shared {
     std::atomic<int> calls = 0;
     std::atomic<bool> is_open = false;
-    lifering_test::log_memory log;
+    lifering_test::log_recorder log;
   };
   std::shared_ptr<shared> state = std::make_shared<shared>();
 
@@ -39,7 +39,9 @@ struct gated_sink {
 
 }  // namespace
 
-TEST_CASE("a blocked sink gets the oldest lines in order, and then the number of the others") {
+TEST_CASE(
+    "a sink that was blocked receives the oldest lines in order, and then the number of dropped "
+    "lines") {
   const gated_sink sink;
   log_queue queue(sink, "a");
   const auto log = queue.input();
@@ -54,14 +56,14 @@ TEST_CASE("a blocked sink gets the oldest lines in order, and then the number of
 
   sink.open();
   const auto notice = std::to_string(queue.dropped()) + " log lines were dropped";
-  REQUIRE(lifering_test::eventually([&] { return sink.state->log.says(notice); }));
+  REQUIRE(lifering_test::eventually([&] { return sink.state->log.contains(notice); }));
   const auto lines = sink.state->log.lines();
   REQUIRE(lines.size() == kept + 1);
   for (std::size_t i = 1; i < kept; ++i)
     REQUIRE(std::stoul(lines[i]) == i);
 }
 
-TEST_CASE("a log queue that is closed has delivered its lines and released its sink") {
+TEST_CASE("closing a log queue delivers its lines and releases its sink") {
   const gated_sink sink;
   sink.open();
   log_queue queue(sink, "a");
@@ -88,7 +90,7 @@ TEST_CASE("a log queue gives up on a blocked sink, and never calls it again", "[
   CHECK(sink.state->log.lines() == std::vector<std::string>{"blocks"});
 }
 
-TEST_CASE("a log queue starts its thread again after a quiet time", "[long]") {
+TEST_CASE("a log queue restarts its thread after an idle period", "[long]") {
   std::atomic<int> threads = 0;
   log_queue queue(
       [&](lifering::log_level, std::string_view) {

@@ -46,7 +46,8 @@ TEST_CASE("the versions of the library and of its protocol are labels of a metri
                                                 "\",protocol=\"1\"} 1\n"));
 }
 
-TEST_CASE("no counter of the layers below is left out", "[metrics]") {
+TEST_CASE("every counter and gauge of the protocol and the network is exported as a metric",
+          "[metrics]") {
   // Each counter gets another value, by its place in its struct, and each value must come out.
   measurements all;
   std::uint64_t next = 1'000;
@@ -69,9 +70,9 @@ TEST_CASE("no counter of the layers below is left out", "[metrics]") {
   fill_counters(all.transport);
   fill(all.transport_gauges);
   std::set<std::uint64_t> shown;
-  for (const auto& row : to_metrics(all, lifering::ring_snapshot(), {}))
-    shown.insert(
-        static_cast<std::uint64_t>(row.value * (row.name.ends_with("_seconds") ? 1e6 : 1) + 0.5));
+  for (const auto& sample : to_metrics(all, lifering::ring_snapshot(), {}))
+    shown.insert(static_cast<std::uint64_t>(
+        sample.value * (sample.name.ends_with("_seconds") ? 1e6 : 1) + 0.5));
   for (std::uint64_t value = 1'000; value < next; ++value) {
     INFO("counter number " << value - 1'000);
     CHECK(shown.contains(value));
@@ -134,14 +135,15 @@ std::map<std::string, family> scrape(const std::string& text) {
 
 }  // namespace
 
-TEST_CASE("a scraper understands every line, name, type and unit", "[metrics]") {
+TEST_CASE("every metric is valid Prometheus text, with a conventional name, type and unit",
+          "[metrics]") {
   measurements some;
   some.protocol_gauges.round_trip = 1'500;
   some.protocol.round_trip_microseconds += 12'000'007;
   some.protocol_gauges.queued_failures = 4;
   some.view_digest = ~std::uint64_t{0};
-  const auto rows = to_metrics(some, lifering::ring_snapshot(), {});
-  const auto all = scrape(to_prometheus(rows, "cluster=\"a\\\\b\\\"c\\n\",zone=\"\""));
+  const auto samples = to_metrics(some, lifering::ring_snapshot(), {});
+  const auto all = scrape(to_prometheus(samples, "cluster=\"a\\\\b\\\"c\\n\",zone=\"\""));
   std::size_t values = 0;
   for (const auto& [name, each] : all) {
     INFO(name);
@@ -151,7 +153,7 @@ TEST_CASE("a scraper understands every line, name, type and unit", "[metrics]") 
     CHECK(each.help.ends_with('.'));
     CHECK(name.find("microseconds") == std::string::npos);
   }
-  CHECK(values == rows.size());
+  CHECK(values == samples.size());
   const std::string labels = "cluster=\"a\\\\b\\\"c\\n\",zone=\"\"";
   CHECK(all.at("lifering_round_trip_seconds").values.at(labels) == "0.0015");
   CHECK(all.at("lifering_round_trip_sum_seconds_total").values.at(labels) == "12.000007");
@@ -160,22 +162,22 @@ TEST_CASE("a scraper understands every line, name, type and unit", "[metrics]") 
 }
 
 TEST_CASE("line feeds, quotes and backslashes are escaped", "[metrics]") {
-  const std::vector<metric> rows{
+  const std::vector<metric> samples{
       {"odd", "One\nline \\ \"two\".", {{"reason", "a\"b\\c\nd"}}, false, 1}};
-  CHECK(to_prometheus(rows) ==
+  CHECK(to_prometheus(samples) ==
         "# HELP lifering_odd One\\nline \\\\ \"two\".\n"
         "# TYPE lifering_odd gauge\n"
         "lifering_odd{reason=\"a\\\"b\\\\c\\nd\"} 1\n");
-  CHECK(scrape(to_prometheus(rows)).size() == 1);
+  CHECK(scrape(to_prometheus(samples)).size() == 1);
   CHECK(to_string(metric{"odd", "", {{"key", "\x1f ~\x7f%\xff"}}}) ==
         "odd{key=\"%1F ~%7F%25%FF\"} 0");
 }
 
 TEST_CASE("the series of a histogram share one description", "[metrics]") {
-  const std::vector<metric> rows{{"wait_bucket", "Waits.", {{"le", "+Inf"}}, true, 2, true},
-                                 {"wait_count", "Waits.", {}, true, 2, true},
-                                 {"wait_sum", "Waits.", {}, true, 0.5, true}};
-  CHECK(to_prometheus(rows) ==
+  const std::vector<metric> samples{{"wait_bucket", "Waits.", {{"le", "+Inf"}}, true, 2, true},
+                                    {"wait_count", "Waits.", {}, true, 2, true},
+                                    {"wait_sum", "Waits.", {}, true, 0.5, true}};
+  CHECK(to_prometheus(samples) ==
         "# HELP lifering_wait Waits.\n"
         "# TYPE lifering_wait histogram\n"
         "lifering_wait_bucket{le=\"+Inf\"} 2\n"
@@ -183,13 +185,14 @@ TEST_CASE("the series of a histogram share one description", "[metrics]") {
         "lifering_wait_sum 0.5\n");
 }
 
-TEST_CASE("the gauges of the ring describe the ring", "[metrics]") {
+TEST_CASE("the ring gauges report the ring's nodes, points, version, size and fingerprint",
+          "[metrics]") {
   lifering::hash_ring source(lifering::placement_options::slots(4));
   source.assign({{"a"}, {"b"}, {"c"}});
   const auto ring = source.snapshot();
   std::map<std::string, double> shown;
-  for (const metric& row : to_metrics({}, ring, {}))
-    if (row.name.starts_with("ring_")) shown[row.name] = row.value;
+  for (const metric& sample : to_metrics({}, ring, {}))
+    if (sample.name.starts_with("ring_")) shown[sample.name] = sample.value;
   CHECK(shown == decltype(shown){{"ring_nodes", 3},
                                  {"ring_points", 16},
                                  {"ring_version", 1},

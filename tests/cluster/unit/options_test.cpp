@@ -78,12 +78,12 @@ TEST_CASE("the presets have their documented timing", "[options]") {
   CHECK(options::local().limits.streams_per_source == options::local().limits.streams);
 }
 
-TEST_CASE("on one machine nobody is failed in less than a second of silence", "[options]") {
+TEST_CASE("the local preset has a suspicion timeout of at least one second", "[options]") {
   const auto local = options::local().protocol;
   CHECK(local.suspicion_multiplier * local.probe_interval >= 1s);
 }
 
-TEST_CASE("a member's name, cluster, zone, service address, metadata and phase are checked",
+TEST_CASE("an invalid name, cluster id, zone, service address, metadata or phase is rejected",
           "[options]") {
   check({
       {"no name", [](options& o) { o.name = ""; }, errc::empty_name, "1 to 255 bytes"},
@@ -103,14 +103,14 @@ TEST_CASE("a member's name, cluster, zone, service address, metadata and phase a
   });
 }
 
-TEST_CASE("names may hold any bytes and reach their limit", "[options]") {
+TEST_CASE("a name and a cluster id of the maximum length may contain any bytes", "[options]") {
   auto config = valid();
   config.name = std::string("\0\xff\n", 3) + std::string(252, 'n');
   config.cluster = std::string(64, '\xfe');
   CHECK_FALSE(config.validate().has_value());
 }
 
-TEST_CASE("addresses are checked", "[options]") {
+TEST_CASE("invalid bind, advertise, allow and name server addresses are rejected", "[options]") {
   const auto bind = [](std::string text) { return [text](options& o) { o.bind = text; }; };
   const auto advertise = [](std::string text) {
     return [text](options& o) { o.advertise = text; };
@@ -154,14 +154,15 @@ TEST_CASE("addresses are checked", "[options]") {
   }
 }
 
-TEST_CASE("the default bind takes an IPv6 address to advertise, with or without brackets",
-          "[options]") {
+TEST_CASE(
+    "with the default bind address, an IPv6 address may be advertised with or without brackets",
+    "[options]") {
   options config{.name = "a", .cluster = "shop"};
   config.advertise = GENERATE("2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:7000", "10.0.0.1");
   CHECK_FALSE(config.validate().has_value());
 }
 
-TEST_CASE("each number has the range that its header states", "[options]") {
+TEST_CASE("each numeric option has the range that its header documents", "[options]") {
   auto config = valid();
   // The message about a value that is far too great, without that value.
   const auto range_of = [&config]<class Number>(Number& option) {
@@ -207,7 +208,8 @@ TEST_CASE("each number has the range that its header states", "[options]") {
   CHECK(range_of(config.health.good_for) == "health.good_for: between 0 ms and 86400000 ms");
 }
 
-TEST_CASE("a number just outside of its range is refused, as is one in conflict", "[options]") {
+TEST_CASE("a number just outside its range, or in conflict with another option, is rejected",
+          "[options]") {
   constexpr errc invalid = errc::invalid_option;
   check({
       {"small datagrams", [](options& o) { o.limits.datagram = 511; }, invalid, "is 511"},
@@ -220,7 +222,7 @@ TEST_CASE("a number just outside of its range is refused, as is one in conflict"
   });
 }
 
-TEST_CASE("limits.datagram must hold the member's largest packet, to the byte", "[options]") {
+TEST_CASE("limits.datagram must be at least the size of the member's largest packet", "[options]") {
   // With a long name the largest packet is a leave, and with much metadata it is the own record.
   struct member_size {
     std::size_t name, metadata, datagram;
@@ -237,7 +239,7 @@ TEST_CASE("limits.datagram must hold the member's largest packet, to the byte", 
   }
 }
 
-TEST_CASE("named services and pins are checked against their limits", "[options]") {
+TEST_CASE("named services, pins and seeds that exceed their limits are rejected", "[options]") {
   const std::string longest(255, 'x');
   check({
       {"services",
@@ -257,7 +259,8 @@ TEST_CASE("named services and pins are checked against their limits", "[options]
   });
 }
 
-TEST_CASE("a control token is long and printable, and no message shows it", "[options]") {
+TEST_CASE("a control token must be 16 to 255 printable characters, and no error message shows it",
+          "[options]") {
   const auto field = GENERATE(&options::control_token, &options::control_read_token);
   auto config = valid();
   for (const auto& token : {std::string(15, 'x'), std::string(256, 'x'), std::string(20, 'x') + ' ',

@@ -6,7 +6,7 @@
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
 
 using lifering::endpoint;
@@ -24,9 +24,9 @@ struct peers_file_fixture {
   }
   std::string text() const { return lifering_test::content_of(path); }
 
-  mutable lifering_test::log_memory log;
-  const lifering_test::scratch_folder folder;
-  const std::string path = folder / "peers";
+  mutable lifering_test::log_recorder log;
+  const lifering_test::scratch_directory directory;
+  const std::string path = directory / "peers";
 };
 
 std::vector<endpoint> some_peers(int count) {
@@ -38,17 +38,17 @@ std::vector<endpoint> some_peers(int count) {
 
 }  // namespace
 
-TEST_CASE("the next run reads the peers that the last one has kept", "[peers_file]") {
+TEST_CASE("saved peers are read back, but only for the same cluster", "[peers_file]") {
   const peers_file_fixture test;
   test.open().save(some_peers(3));  // The destructor waits for the write.
   CHECK(test.read() == some_peers(3));
   CHECK(test.log.lines().size() == 1);
-  CHECK(test.log.says("loaded 3 peer addresses to try in addition to the seeds."));
+  CHECK(test.log.contains("loaded 3 peer addresses to try in addition to the seeds."));
   CHECK(test.read("stock").empty());
-  CHECK(test.log.says("not a peers file for this cluster"));
+  CHECK(test.log.contains("not a peers file for this cluster"));
 }
 
-TEST_CASE("peers are written in every second call at most, and an empty list never is",
+TEST_CASE("at most every second save() writes the file, and an empty list is never written",
           "[peers_file]") {
   const peers_file_fixture test;
   {
@@ -67,14 +67,15 @@ TEST_CASE("peers are written in every second call at most, and an empty list nev
   CHECK(test.read() == some_peers(2));
 }
 
-TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]") {
+TEST_CASE("a peers file that is missing, truncated or invalid yields only its usable addresses",
+          "[peers_file]") {
   const peers_file_fixture test;
   CHECK(test.read().empty());
-  CHECK(test.log.says("no peers loaded: No such file"));
+  CHECK(test.log.contains("no peers loaded: No such file"));
   test.open().save(some_peers(3));
   std::filesystem::resize_file(test.path, test.text().size() - 6);
   CHECK(test.read() == some_peers(2));  // The third address has lost a digit of its port.
-  CHECK(test.log.says("the file is truncated"));
+  CHECK(test.log.contains("the file is truncated"));
   std::ofstream(test.path) << std::string(100000, '\xff');
   CHECK(test.read().empty());
   test.open().save({*endpoint::parse("0.0.0.0:7946"), *endpoint::parse("10.0.0.1:0")});
@@ -83,26 +84,27 @@ TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]"
   CHECK(test.read() == some_peers(64));
 }
 
-TEST_CASE("a file of peers that can't be written is logged once, and written when it can",
+TEST_CASE("a failure to write the peers file is logged once, and the write is retried",
           "[peers_file]") {
   const peers_file_fixture test;
-  std::filesystem::remove(test.folder.path);
+  std::filesystem::remove(test.directory.path);
   auto file = test.open();
   REQUIRE(eventually([&] {
     file.save(some_peers(1));
-    return test.log.says("Failed to save peer addresses");
+    return test.log.contains("Failed to save peer addresses");
   }));
   for (int i = 0; i < 100; ++i)
     file.save(some_peers(1));
   CHECK(test.log.lines().size() == 1);
-  std::filesystem::create_directory(test.folder.path);
+  std::filesystem::create_directory(test.directory.path);
   CHECK(eventually([&] {
     file.save(some_peers(1));
     return !test.text().empty();
   }));
 }
 
-TEST_CASE("in a large cluster each keeps the peers that follow its name", "[peers_file]") {
+TEST_CASE("in a large cluster, each member saves the peers whose names sort after its own",
+          "[peers_file]") {
   lifering::cluster_detail::record_list present;
   for (int i = 100; i < 300; ++i) {
     lifering::swim::record_fields one;
@@ -115,7 +117,8 @@ TEST_CASE("in a large cluster each keeps the peers that follow its name", "[peer
   CHECK(chosen.front().port == 291);
   CHECK(chosen[9].port == 100);
 
-  const std::vector<lifering::swim::view_row> gone{{present[7], 1, lifering::member_state::failed}};
+  const std::vector<lifering::swim::view_entry> gone{
+      {present[7], 1, lifering::member_state::failed}};
   present.resize(2);
   const auto few = peers_file::choose(present, "100", gone);
   CHECK(peers_file::choose(present, "100", std::vector(100, gone[0])).size() == 64);

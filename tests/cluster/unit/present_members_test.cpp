@@ -23,13 +23,14 @@ record_fields make(std::string name) {
   return result;
 }
 
-auto apply(present_members& present, const record_fields& subject) {
-  return present.apply(make_record(subject));
+auto apply(present_members& present, const record_fields& fields) {
+  return present.apply(make_record(fields));
 }
 
 }  // namespace
 
-TEST_CASE("a published list is sorted by bytes and never changes", "[present_members]") {
+TEST_CASE("a published member list is sorted bytewise by name, and later changes don't modify it",
+          "[present_members]") {
   present_members present;
   for (const auto* name : {"b", "\xff", "a", "ab"})
     apply(present, make(name));
@@ -48,7 +49,7 @@ TEST_CASE("a published list is sorted by bytes and never changes", "[present_mem
   CHECK(find_member(*second, "c")->name() == "c");
 }
 
-TEST_CASE("an application finds a member of its list by name", "[present_members]") {
+TEST_CASE("member_list::find() returns the member with that name, or null", "[present_members]") {
   std::vector<lifering::member> members(3);
   members[0].name = "a";
   members[1].name = "ab";
@@ -71,35 +72,35 @@ TEST_CASE(
     "the ring changes with the serving members, their epochs, weights and zones, and nothing else",
     "[present_members]") {
   present_members present;
-  auto subject = make("a");
+  auto fields = make("a");
   const auto changes_ring = [&] {
-    apply(present, subject);
+    apply(present, fields);
     return present.take_ring_changes() > 0;
   };
   CHECK(changes_ring());
   CHECK_FALSE(changes_ring());
-  subject.metadata = "m";
-  subject.incarnation = 7;
+  fields.metadata = "m";
+  fields.incarnation = 7;
   CHECK_FALSE(changes_ring());
-  subject.epoch = 9;
+  fields.epoch = 9;
   CHECK(changes_ring());
-  subject.state = member_state::suspect;
+  fields.state = member_state::suspect;
   CHECK_FALSE(changes_ring());
-  subject.weight = *weight::parse("2");
+  fields.weight = *weight::parse("2");
   CHECK(changes_ring());
-  subject.zone = "z";
+  fields.zone = "z";
   CHECK(changes_ring());
-  subject.phase = member_phase::draining;
+  fields.phase = member_phase::draining;
   CHECK(changes_ring());
-  subject.weight = weight{};
+  fields.weight = weight{};
   CHECK_FALSE(changes_ring());
-  subject.phase = member_phase::serving;
+  fields.phase = member_phase::serving;
   CHECK(changes_ring());
-  subject.state = member_state::left;
+  fields.state = member_state::left;
   CHECK(changes_ring());
 }
 
-TEST_CASE("only members that serve are nodes", "[present_members]") {
+TEST_CASE("ring_nodes() includes only members in the serving phase", "[present_members]") {
   present_members present;
   auto joining = make("joining");
   joining.phase = member_phase::joining;
@@ -120,41 +121,42 @@ TEST_CASE("only members that serve are nodes", "[present_members]") {
   CHECK(nodes[1].name == "suspect");
 }
 
-TEST_CASE("the services digest follows what only service rings depend on", "[present_members]") {
+TEST_CASE("the services digest changes only with offered services and the claims on their rings",
+          "[present_members]") {
   present_members present;
-  auto subject = make("a");
+  auto fields = make("a");
   const auto changes_digest = [&] {
     const auto before = present.services_digest();
-    apply(present, subject);
+    apply(present, fields);
     return present.services_digest() != before;
   };
   CHECK_FALSE(changes_digest());
-  subject.services = {{"db", "a:1"}};
+  fields.services = {{"db", "a:1"}};
   CHECK(changes_digest());
-  subject.services = {{"db", "a:2"}};
+  fields.services = {{"db", "a:2"}};
   CHECK_FALSE(changes_digest());
-  subject.services = {{"web", "a:2"}};
+  fields.services = {{"web", "a:2"}};
   CHECK(changes_digest());
-  subject.claims["web"].segment_bits = 4;
+  fields.claims["web"].segment_bits = 4;
   CHECK(changes_digest());
-  subject.claims["web"].pins = {{"key", 1}};
+  fields.claims["web"].pins = {{"key", 1}};
   CHECK(changes_digest());
   CHECK(present.take_ring_changes() == 1);  // Only the join has changed the cluster ring.
-  subject.state = member_state::left;
-  apply(present, subject);
+  fields.state = member_state::left;
+  apply(present, fields);
   CHECK(present.services_digest() == 0);
 }
 
-TEST_CASE("a peer's claims that the placement can't have are left out", "[present_members]") {
+TEST_CASE("ring_nodes() ignores claims that are invalid for the placement", "[present_members]") {
   present_members present;
-  auto subject = make("a");
-  subject.claims[""] = {.pins = {{"key", 1}}, .segments = {16}};
-  apply(present, subject);
+  auto fields = make("a");
+  fields.claims[""] = {.pins = {{"key", 1}}, .segments = {16}};
+  apply(present, fields);
   const auto claims_with = [&](lifering::placement_options placement) {
     return ring_nodes(*present.publish(), {}, placement).at(0).claims;
   };
-  CHECK((claims_with(lifering::placement_options::slots(5)) == subject.claims[""]));
-  subject.claims[""].segments.clear();
-  CHECK((claims_with(lifering::placement_options::slots(4)) == subject.claims[""]));
+  CHECK((claims_with(lifering::placement_options::slots(5)) == fields.claims[""]));
+  fields.claims[""].segments.clear();
+  CHECK((claims_with(lifering::placement_options::slots(4)) == fields.claims[""]));
   CHECK((claims_with(lifering::placement_options::classic()) == lifering::ring_claims{}));
 }

@@ -71,9 +71,9 @@ struct publisher_fixture {
   detail::batch joining(const std::vector<std::string>& names) {
     detail::batch next;
     for (const auto& name : names) {
-      const auto subject = record_of(name, member_state::alive);
-      present.apply(subject);
-      next.changes.push_back({event_kind::joined, {}, {}, subject});
+      const auto record = record_of(name, member_state::alive);
+      present.apply(record);
+      next.changes.push_back({event_kind::joined, {}, {}, record});
     }
     next.members = present.publish();
     next.ring_changes = present.take_ring_changes();
@@ -88,7 +88,7 @@ struct publisher_fixture {
     return finish;
   }
 
-  /// Advances the clock, and wakes the publisher if it asked for that.
+  /// Advances the clock, and wakes the publisher if it has requested that.
   void at(lifering::base::time_point then) {
     {
       const std::lock_guard lock(clock_mutex);
@@ -131,7 +131,7 @@ struct publisher_fixture {
   int ring_reports = 0;
   int builds_reported = 0;
 
-  // The virtual clock, and the time at which the publisher has asked to be woken.
+  // The virtual clock, and the time at which the publisher wants to be woken.
   lifering::base::time_point now{1h};
   lifering::base::time_point due_at = lifering::base::never;
   std::mutex clock_mutex;  ///< The builder's thread reads the clock too.
@@ -139,7 +139,7 @@ struct publisher_fixture {
 
 }  // namespace
 
-TEST_CASE("member events of a batch come first, its ring next, completions after the view is set",
+TEST_CASE("a batch's member events precede its ring event, and its completions see the new ring",
           "[publisher]") {
   publisher_fixture test(placement_options::classic());
   auto next = test.joining({"a", "b"});
@@ -153,8 +153,10 @@ TEST_CASE("member events of a batch come first, its ring next, completions after
   CHECK(test.last_fingerprint == test.published->ring().fingerprint());
 }
 
-TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publication after it",
-          "[publisher]") {
+TEST_CASE(
+    "a long build runs on the builder thread, and changes during it are coalesced into one "
+    "publication",
+    "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;  // Two changes then make a long build.
   publisher_fixture test(placement);
@@ -177,11 +179,11 @@ TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publi
   CHECK(test.builds_reported == 2);
   CHECK(test.published->count().publications == 2);
   CHECK(test.published->count().long_builds == 2);
-  CHECK(test.published->count().gathered == 2);
+  CHECK(test.published->count().coalesced == 2);
   test.close();
 }
 
-TEST_CASE("the rings have a member's old record until the batch with its new one is published",
+TEST_CASE("record_in_rings() returns a member's old record until the new one is published",
           "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
@@ -207,7 +209,7 @@ TEST_CASE("the rings have a member's old record until the batch with its new one
 }
 
 TEST_CASE(
-    "members share one builder thread, and changes that arrive before a build starts are in it",
+    "changes that arrive while a build waits for the shared builder thread are included in it",
     "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
@@ -222,11 +224,11 @@ TEST_CASE(
   other_build.set_value();
   test.run_until([&] { return test.delivered.size() == 6; });
   std::sort(test.delivered.begin(),
-            test.delivered.end());  // Events and completions have strands of their own.
+            test.delivered.end());  // Events and completions have separate strands.
   CHECK(test.delivered == std::vector<std::string>{"completed", "joined a", "joined b", "joined c",
                                                    "joined d", "ring of 4"});
   CHECK(test.published->count().long_builds == 1);
-  CHECK(test.published->count().gathered == 2);
+  CHECK(test.published->count().coalesced == 2);
   test.close();
 }
 
@@ -255,8 +257,10 @@ TEST_CASE("if no thread can be started, a ring is built on the protocol's thread
 }
 #endif
 
-TEST_CASE("the first change of a quiet ring is published at once, later ones gather for 0.3 s",
-          "[publisher]") {
+TEST_CASE(
+    "the first change after a quiet period is published immediately, and later ones coalesce for "
+    "0.3 s",
+    "[publisher]") {
   publisher_fixture test(placement_options::classic());
   const auto begin = test.now;
   test.published->submit(test.joining({"a"}));
@@ -278,19 +282,21 @@ TEST_CASE("the first change of a quiet ring is published at once, later ones gat
   CHECK(test.published->ring().size() == 4);
   test.at(begin + 600ms);
   CHECK(test.published->ring().size() == 5);
-  // And after a quiet time it is at once again.
+  // After a quiet period, a change is published immediately again.
   test.now = begin + 900ms;
   test.published->submit(test.joining({"f"}));
   CHECK(test.published->ring().size() == 6);
-  CHECK(test.published->count().gathered == 3);
+  CHECK(test.published->count().coalesced == 3);
   test.run();
   CHECK(test.delivered == std::vector<std::string>{"joined a", "ring of 1", "joined b", "joined c",
                                                    "joined d", "ring of 4", "joined e", "ring of 5",
                                                    "joined f", "ring of 6"});
 }
 
-TEST_CASE("after a long build a ring waits while changes go on, for ten builds and ten gatherings",
-          "[publisher]") {
+TEST_CASE(
+    "continuing changes extend coalescing to ten times the last build's duration, between 0.3 and "
+    "3 s",
+    "[publisher]") {
   const auto [build, patience] =
       GENERATE(table<std::chrono::milliseconds, std::chrono::milliseconds>(
           {{1ms, 300ms}, {30ms, 300ms}, {50ms, 500ms}, {300ms, 3000ms}, {10s, 3000ms}}));
@@ -302,7 +308,7 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
   test.at(test.now + build);
   test.run_until([&] { return test.last_fingerprint != 0; });
   const auto built = test.now;
-  auto last = built;  // Changes go on until then.
+  auto last = built;  // Changes continue until then.
   for (int i = 0; i < (pauses ? 5 : 100); ++i) {
     if (built + 50ms * i >= built + patience) break;
     last = built + 50ms * i;
@@ -311,7 +317,7 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
     test.published->expect_join();  // A join that begins then changes nothing.
   }
   const auto expected = std::clamp(last + 100ms, built + 300ms, built + patience);
-  // The publisher may be woken too early, and then asks to be woken again.
+  // The publisher may be woken too early, and then requests another wake-up.
   for (auto moment = last; moment < expected; moment += 1ms)
     test.at(moment);
   CHECK(test.published->ring().size() == 2);
@@ -320,15 +326,16 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
   test.close();
 }
 
-TEST_CASE("a change that moves no key is published at once, unless a delayed ring precedes it",
-          "[publisher]") {
+TEST_CASE(
+    "a change that moves no key is published immediately, unless a delayed ring change precedes it",
+    "[publisher]") {
   publisher_fixture test(placement_options::classic());
   test.published->submit(test.joining({"a"}));
   const auto suspicion_of_a = [&] {
-    const auto subject = record_of("a", member_state::suspect);
+    const auto record = record_of("a", member_state::suspect);
     detail::batch next;
-    const auto before = test.present.apply(subject);
-    next.changes.push_back({event_kind::suspected, {}, before, subject});
+    const auto before = test.present.apply(record);
+    next.changes.push_back({event_kind::suspected, {}, before, record});
     next.members = test.present.publish();
     next.ring_changes = test.present.take_ring_changes();
     return next;
@@ -336,7 +343,7 @@ TEST_CASE("a change that moves no key is published at once, unless a delayed rin
   test.published->submit(suspicion_of_a());
   CHECK(test.published->members()[0].state == member_state::suspect);
   CHECK(test.published->cluster_ring().owner("key")->state == member_state::suspect);
-  CHECK(test.published->count().gathered == 0);
+  CHECK(test.published->count().coalesced == 0);
   CHECK(test.ring_reports == 1);
   test.published->submit(test.joining({"b"}));
   test.published->submit(suspicion_of_a());
@@ -347,7 +354,7 @@ TEST_CASE("a change that moves no key is published at once, unless a delayed rin
                                                    "joined b", "suspected a", "ring of 2"});
 }
 
-TEST_CASE("a batch that completes an operation is published at once, with the delayed changes",
+TEST_CASE("a batch that completes an operation is published immediately, with the delayed changes",
           "[publisher]") {
   publisher_fixture test(placement_options::classic());
   test.published->submit(test.joining({"a"}));
@@ -363,12 +370,12 @@ TEST_CASE("a batch that completes an operation is published at once, with the de
   own.urgent = true;
   test.published->submit(std::move(own));
   CHECK(test.published->ring().size() == 4);
-  // The wake-up that the publisher has asked for finds nothing to do.
+  // The wake-up that the publisher has requested finds nothing to do.
   test.at(test.now + 300ms);
   CHECK(test.published->ring().version() == 3);
 }
 
-TEST_CASE("the members that a join finds are gathered until it completes, or for 0.3 s",
+TEST_CASE("the members that a join finds are coalesced until it completes, or for at most 0.3 s",
           "[publisher]") {
   const bool completes = GENERATE(true, false);
   publisher_fixture test(placement_options::classic());
@@ -393,7 +400,8 @@ TEST_CASE("the members that a join finds are gathered until it completes, or for
   CHECK(test.published->ring().version() == 1);
 }
 
-TEST_CASE("a ring that can't be built stays as it was, and that is logged", "[publisher]") {
+TEST_CASE("if a ring can't be built, the previous ring stays in use and the failure is logged",
+          "[publisher]") {
   publisher_fixture test(placement_options::classic());
   test.published->submit(test.joining({"a"}));
   lifering::swim::record_fields too_heavy;
@@ -430,8 +438,7 @@ TEST_CASE("closing publishes the delayed changes", "[publisher]") {
   CHECK(test.delivered.back() == "ring of 2");
 }
 
-TEST_CASE("a closed publisher's builder has done its work and leaves the executor alone",
-          "[publisher]") {
+TEST_CASE("close() waits for a running build, whose completions still run", "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
   publisher_fixture test(placement);
@@ -447,7 +454,7 @@ TEST_CASE("a closed publisher's builder has done its work and leaves the executo
   CHECK(completed == 1);
 }
 
-TEST_CASE("a publisher whose build waits for its turn closes at once, and builds the ring itself",
+TEST_CASE("close() builds the ring itself instead of waiting for a busy builder thread",
           "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;

@@ -3,7 +3,7 @@
 
 #include "net/rejection_log.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
+#include "support/log_recorder.hpp"
 
 using namespace std::chrono_literals;
 using lifering::connectivity;
@@ -11,7 +11,7 @@ using lifering::connectivity;
 namespace {
 
 struct logged_status {
-  lifering_test::log_memory log;
+  lifering_test::log_recorder log;
   lifering::cluster_detail::status_log status{{log.sink(), lifering::log_level::info}};
   const lifering::endpoint self = lifering::endpoint::v4({10, 0, 0, 1}, 7946);
   const lifering::endpoint peer = lifering::endpoint::v4({10, 0, 0, 2}, 7000);
@@ -20,7 +20,8 @@ struct logged_status {
 
 }  // namespace
 
-TEST_CASE("a datagram neither proves nor hides that a process has another key") {
+TEST_CASE(
+    "a wrong_key rejection counts as seen over TCP only after a connection, and then stays so") {
   lifering::net::rejection_log rejected;
   const auto address = *lifering::endpoint::parse("10.0.0.1:7946");
   rejected.add(lifering::errc::wrong_key, address, true);
@@ -42,17 +43,18 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
   CHECK(lines_after(connectivity::alone, 59s) == 0);
   CHECK(lines_after(connectivity::alone, 60s) == 1);
   CHECK(
-      test.log.says("still alone (no live peers). Failed to join through seed one: no address. "
-                    "Failed to join through seed two: refused."));
+      test.log.contains("still alone (no live peers). Failed to join through seed one: no address. "
+                        "Failed to join through seed two: refused."));
   CHECK(lines_after(connectivity::alone, 119s) == 1);
   CHECK(lines_after(connectivity::alone, 120s) == 2);
   CHECK(lines_after(connectivity::joined, 200s) == 2);
   CHECK(lines_after(connectivity::refused, 201s) == 3);
-  CHECK(test.log.says(
+  CHECK(test.log.contains(
       "owns no keys. Check that peers can reach its advertised address, 10.0.0.1:7946"));
 }
 
-TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts", "[status_log]") {
+TEST_CASE("a blocked protocol is logged immediately, and each minute while it stays blocked",
+          "[status_log]") {
   logged_status test;
   lifering::swim::record_fields peer;
   peer.name = "b";
@@ -67,17 +69,17 @@ TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts"
   CHECK(lines_after(0s, 0s) == 0);
   path.is_certain = true;
   CHECK(lines_after(1s, 1s) == 1);
-  CHECK(test.log.says("\"b\" at 10.0.0.2:7000 responds over TCP but not over UDP"));
-  CHECK(test.log.says("UDP port 7000 on the remote host and port 7946 on the local host"));
+  CHECK(test.log.contains("\"b\" at 10.0.0.2:7000 responds over TCP but not over UDP"));
+  CHECK(test.log.contains("UDP port 7000 on the remote host and port 7946 on the local host"));
   CHECK(lines_after(60s, 60s) == 1);
   CHECK(lines_after(60s, 61s) == 2);
   CHECK(lines_after(70s, 121s) == 2);
 }
 
-TEST_CASE("a flood of refused joins is one line with the cause", "[status_log]") {
+TEST_CASE("a flood of rejected joins is logged as one line with the cause", "[status_log]") {
   logged_status test;
   for (int i = 0; i < 100; ++i)
-    test.status.join_refused({"b", test.peer, "the cause"}, test.start);
+    test.status.join_rejected({"b", test.peer, "the cause"}, test.start);
   CHECK(test.log.lines() == std::vector<std::string>{
                                 "Rejected a join request from \"b\" at 10.0.0.2:7000: the cause."});
 }
@@ -108,7 +110,7 @@ TEST_CASE("the last 32 rejected senders are kept, each once", "[status_log]") {
   CHECK(rejected.entries().back().address.port == 0);
 }
 
-TEST_CASE("each event is logged with its words and its level", "[status_log]") {
+TEST_CASE("each event is logged with the expected text and level", "[status_log]") {
   using lifering::event_kind;
   std::string logged;
   const auto sink = [&](lifering::log_level level, std::string_view line) {
@@ -156,8 +158,8 @@ TEST_CASE("a blocked path of another transport is logged without mentioning UDP"
   const auto blocked = GENERATE(transport_protocol::udp, transport_protocol::tcp);
   const lifering::swim::blocked_path path{make_record(peer), blocked, test.start, true};
   test.status.blocked_paths({&path, 1}, test.self, test.start, "TLS");
-  CHECK(test.log.says("firewalls allow TLS port"));
-  CHECK_FALSE(test.log.says("UDP"));
+  CHECK(test.log.contains("firewalls allow TLS port"));
+  CHECK_FALSE(test.log.contains("UDP"));
 }
 
 TEST_CASE("at most eight blocked paths are logged in a minute, if seen within 5 s",

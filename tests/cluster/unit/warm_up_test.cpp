@@ -4,7 +4,8 @@
 
 #include "support/catch.hpp"
 
-TEST_CASE("a slow start takes ten equal steps, and begins anew after a drain", "[cluster]") {
+TEST_CASE("warm-up increases the weight in ten equal steps, and restarts after a drain",
+          "[cluster]") {
   using namespace std::chrono_literals;
   lifering::cluster_detail::warm_up_rule rule(90s);
   const lifering::base::time_point start(1h);

@@ -1,5 +1,6 @@
-// A user's program, as far as linking can tell: a ring of its own, a cluster of two that answers
-// on its own io_context, and an error code that must compare equal across the library's boundary.
+// Links what a user's program would: a standalone ring, a cluster of two members whose callbacks
+// run on the program's io_context, and an error code that must compare equal across the library's
+// boundary.
 #include <asio/bind_executor.hpp>
 #include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
@@ -50,7 +51,7 @@ bool ring_places_keys() {
   return ring.owner("user:12345") == "10.0.0.2:6379";
 }
 
-bool ring_places_keys_as_others_do() {
+bool compat_placements_match_other_systems() {
 #if defined(LIFERING_COMPAT)
   lifering::hash_ring proxy{lifering::compat::parse("nginx")};
   for (const char* node : {"127.0.0.1:9001", "127.0.0.2:9001", "127.0.0.3:9001"})
@@ -65,7 +66,7 @@ bool ring_places_keys_as_others_do() {
 }
 
 /// These placements compute with floating point, which a program's -ffast-math must not reach.
-bool no_flag_moves_a_key() {
+bool compiler_flags_change_no_owner() {
 #if defined(LIFERING_COMPAT)
   unsigned sum = 0;
   for (const char* rule : {"envoy_ring", "maglev:size=5003"}) {
@@ -100,7 +101,7 @@ bool error_codes_compare_equal() {
   return false;
 }
 
-bool two_members_meet_and_one_leaves() {
+bool a_member_joins_and_leaves() {
   auto options = lifering::options::local();
   options.name = "first";
   options.cluster = "package test";
@@ -117,22 +118,22 @@ bool two_members_meet_and_one_leaves() {
 #endif
   lifering::cluster second(options);
   second.start();
-  bool met = false;
-  bool told = false;
+  bool has_joined = false;
+  bool leave_acknowledged = false;
   const auto after_leave = [&](const lifering::result<lifering::leave_report>& left) {
-    told = left && left.value.acknowledged == 1;
+    leave_acknowledged = left && left.value.acknowledged == 1;
   };
   const auto after_join = [&](const lifering::result<>& joined) {
-    met = joined && second.members().size() == 2;
+    has_joined = joined && second.members().size() == 2;
     lifering::async_leave(second, asio::bind_executor(context, after_leave));
   };
   lifering::async_join(second, {lifering::monitor(first).local_address().to_string()},
                        asio::bind_executor(context, after_join));
   context.run();
-  return met && told;
+  return has_joined && leave_acknowledged;
 }
 
-bool members_meet_in_memory() {
+bool members_join_in_memory() {
   lifering::testing::network network;
   lifering::cluster first(network.options("first"));
   lifering::cluster second(network.options("second"));
@@ -164,7 +165,7 @@ bool a_key_is_held() {
 #endif
 }
 
-bool a_balancer_shows_its_metrics() {
+bool a_balancer_exports_its_metrics() {
 #if defined(LIFERING_BALANCER)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
   lifering::balancer balancer(alone);
@@ -185,15 +186,15 @@ bool holds(const char* what, bool (*rule)()) {
 }  // namespace
 
 int main() {
-  const bool all = holds("our own Asio works", our_own_asio_works) &&
-                   holds("a ring places keys", ring_places_keys) &&
-                   holds("a ring places keys as others do", ring_places_keys_as_others_do) &&
-                   holds("no flag moves a key", no_flag_moves_a_key) &&
-                   holds("error codes compare equal", error_codes_compare_equal) &&
-                   holds("members meet in memory", members_meet_in_memory) &&
-                   holds("a cache loads a key", a_cache_loads_a_key) &&
-                   holds("a key is held", a_key_is_held) &&
-                   holds("a balancer shows its metrics", a_balancer_shows_its_metrics) &&
-                   holds("two members meet and one leaves", two_members_meet_and_one_leaves);
+  const bool all =
+      holds("our own Asio works", our_own_asio_works) &&
+      holds("a ring places keys", ring_places_keys) &&
+      holds("compat placements match other systems", compat_placements_match_other_systems) &&
+      holds("compiler flags change no owner", compiler_flags_change_no_owner) &&
+      holds("error codes compare equal", error_codes_compare_equal) &&
+      holds("members join in memory", members_join_in_memory) &&
+      holds("a cache loads a key", a_cache_loads_a_key) && holds("a key is held", a_key_is_held) &&
+      holds("a balancer exports its metrics", a_balancer_exports_its_metrics) &&
+      holds("a member joins and leaves", a_member_joins_and_leaves);
   return all ? 0 : 1;
 }

@@ -115,20 +115,20 @@ void balanced_cluster::round(member_id at) {
     if (load > 0) loads.push_back({each.segment, load});
   }
   std::erase_if(self.flows, [](const flow& each) { return each.rate < 1e-9; });
-  self.machine->set_warming_up(net.at(at).life().status().is_warming_up);
+  self.machine->set_warming_up(net.at(at).lifecycle().status().is_warming_up);
   apply_effects(at, self.machine->begin_round(ring_of(at), loads));
 }
 
-void balanced_cluster::apply_effects(member_id at, std::optional<question> asked) {
+void balanced_cluster::apply_effects(member_id at, std::optional<question> query) {
   member& self = members_[at];
   if (auto wanted = self.machine->claims(); wanted != self.published) {
     self.published = std::move(wanted);
     set_claims(at, self.claims);
   }
-  if (!asked) return;
+  if (!query) return;
   const auto probe_timeout = cluster_options_of(setup_).profile.machine.timing.probe_timeout;
-  net.at(at).handle(swim::query_command{net.at(at).next_command(), *std::move(asked),
-                                        balancer_detail::question_timeout(probe_timeout)});
+  net.at(at).handle(swim::query_command{net.at(at).next_command(), *std::move(query),
+                                        balancer_detail::query_timeout(probe_timeout)});
 }
 
 void balanced_cluster::set_claims(member_id at, const ring_claims& claims) {
@@ -145,7 +145,7 @@ void balanced_cluster::set_claims(member_id at, const ring_claims& claims) {
 void balanced_cluster::restart(member_id at, int warm_up_seconds) {
   net.leave(at);
   net.world.after(std::chrono::seconds(1), [this, at, warm_up_seconds] {
-    if (net.running(at)) net.stop(at, presence::refusing);
+    if (net.running(at)) net.stop(at, presence::port_closed);
     net.initial(at).warm_up = std::chrono::seconds(warm_up_seconds);
     net.start(at);
     net.initial(at).warm_up = {};
@@ -165,11 +165,11 @@ void balanced_cluster::on_event(member_id at, const swim::member_changed&) {
 
 void balanced_cluster::on_query(member_id at, const swim::query_received& query) {
   later(at, {}, [this, at, query] {
-    // A question for the load needs no ring, and building rings is most of our work.
+    // A query for the load needs no ring, and building rings is most of our work.
     const ring_snapshot ring = query.payload.empty() ? empty_ring_ : ring_of(at);
-    auto reply = machine(at).answer(ring, query.from, query.payload);
+    auto reply = machine(at).handle_query(ring, query.from, query.payload);
     apply_effects(at, std::nullopt);
-    net.at(at).handle(swim::answer_command{query.ticket, std::move(reply)});
+    net.at(at).handle(swim::respond_command{query.query_id, std::move(reply)});
   });
 }
 
@@ -184,7 +184,7 @@ void balanced_cluster::on_query_ended(member_id at, const swim::query_ended& end
 void balanced_cluster::add_rate(const std::vector<member_id>& assignees, std::size_t tenant,
                                 double rate) {
   for (const member_id at : assignees) {
-    const double part = rate / static_cast<double>(routers_.size() * assignees.size());
+    const double rate_per_assignee = rate / static_cast<double>(routers_.size() * assignees.size());
     std::vector<flow>& flows = members_[at].flows;
     auto found = std::ranges::lower_bound(flows, tenant, {}, &flow::tenant);
     if (found == flows.end() || found->tenant != tenant)
@@ -192,8 +192,8 @@ void balanced_cluster::add_rate(const std::vector<member_id>& assignees, std::si
     flow& each = *found;
     each.requests += each.rate * seconds_of(net.world.now() - each.since);
     each.since = net.world.now();
-    each.rate += part;
-    members_[at].rate += part;
+    each.rate += rate_per_assignee;
+    members_[at].rate += rate_per_assignee;
   }
 }
 
@@ -233,19 +233,19 @@ void balanced_cluster::scale(double factor) {
 }
 
 void balanced_cluster::reroute(router& which, std::size_t tenant) {
-  const workload::tenant& subject = tenants()[tenant];
+  const workload::tenant& rerouted = tenants()[tenant];
   std::vector<member_id>& before = which.assignees[tenant];
   std::vector<member_id> now;
-  if (const claimed_segment* claim = which.ring.claim_of(subject.segment)) {
+  if (const claimed_segment* claim = which.ring.claim_of(rerouted.segment)) {
     for (const ring_node* each : claim->claimants)
       now.push_back(id_of_name(each->name));
-  } else if (const ring_node* owner = which.ring.owner(subject.key)) {
+  } else if (const ring_node* owner = which.ring.owner(rerouted.key)) {
     if (before.size() == 1 && before[0] == id_of_name(owner->name)) return;
     now.push_back(id_of_name(owner->name));
   }
   if (now == before) return;
-  add_rate(before, tenant, -subject.rate());
-  add_rate(now, tenant, subject.rate());
+  add_rate(before, tenant, -rerouted.rate());
+  add_rate(now, tenant, rerouted.rate());
   for (const member_id at : now) {
     if (setup_.cold_seconds == 0 || before.empty() || std::ranges::count(before, at) != 0) continue;
     std::ranges::lower_bound(members_[at].flows, tenant, {}, &flow::tenant)->cold_until =
@@ -256,7 +256,7 @@ void balanced_cluster::reroute(router& which, std::size_t tenant) {
         now, [&](member_id at) { return std::ranges::count(before, at) != 0; });
     const double moved =
         1 - static_cast<double>(stayed) / static_cast<double>(std::max(now.size(), before.size()));
-    load_moved += moved * subject.rate() / total_rate_;
+    load_moved += moved * rerouted.rate() / total_rate_;
     tenants_moved += moved / static_cast<double>(tenants().size());
   }
   before = std::move(now);

@@ -1,4 +1,4 @@
-// A simulated cluster in which every member runs the balancer's state machine. Questions and claims
+// A simulated cluster in which every member runs the balancer's state machine. Queries and claims
 // travel by the real protocol, and each member builds the real ring from its own view. Only the
 // requests are a model: they flow at their tenants' rates, and members count them with random
 // noise.
@@ -107,10 +107,10 @@ class balanced_cluster final : private observer {
   void on_query(member_id at, const swim::query_received& query) override;
   void on_query_ended(member_id at, const swim::query_ended& ended) override;
 
-  /// Runs an action later, unless the member's process has ended by then.
+  /// Runs an action later, unless the member's process has exited by then.
   void later(member_id at, duration wait, world::action action);
   void round(member_id at);
-  void apply_effects(member_id at, std::optional<question> asked);
+  void apply_effects(member_id at, std::optional<question> query);
   void follow_ring(router& which);
   void reroute(router& which, std::size_t tenant);
   void add_rate(const std::vector<member_id>& assignees, std::size_t tenant, double rate);

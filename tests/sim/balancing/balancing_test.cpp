@@ -29,7 +29,8 @@ std::size_t greatest_fan_out(const balanced_cluster& simulation) {
 
 }  // namespace
 
-TEST_CASE("balance comes within a minute of a start, a jump, a crash and a return", "[balancer]") {
+TEST_CASE("the load is balanced within a minute of a start, a load spike, a crash and a restart",
+          "[balancer]") {
   const std::uint32_t fan_out = GENERATE(1u, 8u);
   auto setup = small_cluster(fan_out, GENERATE(1u, 2u));
   CAPTURE(fan_out, setup.seed);
@@ -39,15 +40,16 @@ TEST_CASE("balance comes within a minute of a start, a jump, a crash and a retur
   simulation.jump(simulation.tenants().size() - 1, 1);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
   const member_id crashed = simulation.assignees(0)[0];
-  simulation.net.stop(crashed, presence::silent);
+  simulation.net.stop(crashed, presence::unreachable);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
   simulation.net.start(crashed);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
   CHECK(simulation.net.broken.count() == 0);
 }
 
-TEST_CASE("balance also comes with the profile wan and round trips of up to a second",
-          "[balancer]") {
+TEST_CASE(
+    "the load is balanced within three minutes with the wan profile and round trips of up to 1 s",
+    "[balancer]") {
   auto setup = small_cluster(8);
   setup.spans_continents = true;
   balanced_cluster simulation(setup);
@@ -55,7 +57,8 @@ TEST_CASE("balance also comes with the profile wan and round trips of up to a se
   CHECK(simulation.seconds_until_balanced(300) <= 180);
 }
 
-TEST_CASE("nothing moves at constant rates once the load is even", "[balancer]") {
+TEST_CASE("at constant request rates, almost no load moves once the cluster is balanced",
+          "[balancer]") {
   balanced_cluster simulation(small_cluster(GENERATE(1u, 8u)));
   simulation.run(300);
   const double before = simulation.load_moved;
@@ -64,7 +67,7 @@ TEST_CASE("nothing moves at constant rates once the load is even", "[balancer]")
   CHECK(simulation.load_moved - before < 0.0025);
 }
 
-TEST_CASE("a shared tenant that goes quiet leaves no claim and no stale load", "[balancer]") {
+TEST_CASE("a shared tenant that becomes idle leaves no claim and no stale load", "[balancer]") {
   auto setup = small_cluster(8, GENERATE(range(1u, 6u)));
   setup.members = GENERATE(5u, 8u);
   balanced_cluster simulation(setup);
@@ -92,7 +95,7 @@ TEST_CASE("members carry load in proportion to their weights, also at 10 % loss"
   CHECK(simulation.seconds_until_balanced(200) <= 90);
 }
 
-TEST_CASE("both parts of a partition balance, and the greatest fan-out holds after it",
+TEST_CASE("the load is balanced during a partition, and max_width still holds after it heals",
           "[balancer]") {
   const std::uint32_t fan_out = GENERATE(1u, 4u);
   balanced_cluster simulation(small_cluster(fan_out));
@@ -125,7 +128,7 @@ TEST_CASE("the members that share a tenant are in different zones", "[balancer]"
   CHECK(zones.size() == 3);
 }
 
-TEST_CASE("nothing moves below the least load, and no tenant stays shared there", "[balancer]") {
+TEST_CASE("below the minimum load, no tenant moves and no tenant stays shared", "[balancer]") {
   auto setup = small_cluster(8);
   setup.rate = 10;
   balanced_cluster simulation(setup);
@@ -139,7 +142,7 @@ TEST_CASE("nothing moves below the least load, and no tenant stays shared there"
   CHECK(greatest_fan_out(simulation) == 1);
 }
 
-TEST_CASE("paused members move nothing until they resume", "[balancer]") {
+TEST_CASE("paused balancers move no tenants until they resume", "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
   simulation.run(100);
   for (member_id at = 1; at <= 8; ++at)
@@ -154,7 +157,8 @@ TEST_CASE("paused members move nothing until they resume", "[balancer]") {
   CHECK(simulation.seconds_until_balanced(100) <= 60);
 }
 
-TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balancer]") {
+TEST_CASE("a pinned tenant stays on its member, and the member's other tenants move away",
+          "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
   simulation.set_claims(3, {.pins = {{simulation.tenants()[0].key, 0}}});
   simulation.run(120);
@@ -167,7 +171,7 @@ TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balan
                              simulation.tenants()[0].segment) == 0);
 }
 
-TEST_CASE("members that drain, pause or are dedicated take nothing", "[balancer]") {
+TEST_CASE("draining, paused and dedicated members accept no offers", "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
   simulation.net.set_phase(2, member_phase::draining);
   simulation.machine(3).set_paused(true);
@@ -178,8 +182,10 @@ TEST_CASE("members that drain, pause or are dedicated take nothing", "[balancer]
   CHECK(simulation.machine(5).accepted_offers() + simulation.machine(6).accepted_offers() > 0);
 }
 
-TEST_CASE("a member evacuates only after minutes, only if it may, and takes its tenants back",
-          "[balancer]") {
+TEST_CASE(
+    "an overloaded member evacuates after minutes if may_shed is set, and stops when its load "
+    "drops",
+    "[balancer]") {
   auto setup = small_cluster(1);
   setup.tenants = 4000;
   setup.skew = 0;
@@ -220,27 +226,31 @@ TEST_CASE("only one member evacuates, and it is the one with the largest tenant"
   CHECK(simulation.machine(simulation.assignees(2)[0]).claims().claims_only);
 }
 
-TEST_CASE("no hardship leaves the busiest member worse off than the ring alone", "[balancer]") {
-  const hardship kind = GENERATE(from_range(hardships().begin(), hardships().end()));
-  const double ring = run_hardship(kind, 5, 1, std::nullopt).p95;
+TEST_CASE(
+    "in every fault case, the busiest member's load is at most 1.15 times that without a balancer",
+    "[balancer]") {
+  const fault_case kind = GENERATE(from_range(fault_cases().begin(), fault_cases().end()));
+  const double ring = run_fault_case(kind, 5, 1, std::nullopt).p95;
   for (const std::uint32_t fan_out : {1u, 5u}) {
     CAPTURE(kind.name, fan_out);
-    CHECK(run_hardship(kind, 5, 1, balancer_options{.max_width = fan_out}).p95 <= 1.15 * ring);
+    CHECK(run_fault_case(kind, 5, 1, balancer_options{.max_width = fan_out}).p95 <= 1.15 * ring);
   }
 }
 
-TEST_CASE("a rollout with a slow start leaves the last old member under three times the mean",
+TEST_CASE("in a rollout with warm-up, the busiest member stays below three times the mean load",
           "[balancer]") {
-  const auto all = hardships();
-  const hardship& rollout = *std::ranges::find(all, std::string_view("rollout"), &hardship::name);
+  const auto all = fault_cases();
+  const fault_case& rollout =
+      *std::ranges::find(all, std::string_view("rollout"), &fault_case::name);
   // The weights alone give it 2.5 times the mean in the worst second, so single runs come close.
   double sum = 0;
   for (const std::uint64_t seed : {1u, 2u, 3u, 4u})
-    sum += run_hardship(rollout, 8, seed, balancer_options{.max_width = 8}).worst;
+    sum += run_fault_case(rollout, 8, seed, balancer_options{.max_width = 8}).worst;
   CHECK(sum / 4 < 2.9);
 }
 
-TEST_CASE("the moves end although each makes its tenant ten times as costly", "[balancer]") {
+TEST_CASE("tenants stop moving even if each move temporarily makes a tenant ten times as expensive",
+          "[balancer]") {
   auto setup = small_cluster(GENERATE(1u, 8u));
   setup.cold_seconds = GENERATE(20, 120);
   CAPTURE(setup.options->max_width, setup.cold_seconds);
@@ -252,7 +262,8 @@ TEST_CASE("the moves end although each makes its tenant ten times as costly", "[
   CHECK(simulation.load_moved - before < 0.001);
 }
 
-TEST_CASE("a pause reaches members that restart, and so does the resumption", "[balancer]") {
+TEST_CASE("a cluster-wide pause survives a rolling restart, and any member can end it",
+          "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
   simulation.machine(1).set_cluster_paused(true);
   simulation.run(10);
@@ -266,7 +277,7 @@ TEST_CASE("a pause reaches members that restart, and so does the resumption", "[
   CHECK(simulation.seconds_until_balanced(100) <= 60);
 }
 
-TEST_CASE("two large tenants of one member are separated", "[balancer]") {
+TEST_CASE("two large tenants on the same member are moved to different members", "[balancer]") {
   auto setup = small_cluster(1, GENERATE(1u, 2u));
   setup.skew = 0.3;
   balanced_cluster simulation(setup);
@@ -280,13 +291,14 @@ TEST_CASE("two large tenants of one member are separated", "[balancer]") {
   CHECK(simulation.assignees(neighbour) != simulation.assignees(0));
 }
 
-TEST_CASE("few members with large tenants become stable after a crash", "[balancer]") {
+TEST_CASE("a small cluster with large tenants rebalances after a crash, and then stays stable",
+          "[balancer]") {
   balancing_setup setup{.members = 5, .skew = 1.2, .seed = GENERATE(range(1u, 7u)), .segments = 14};
   CAPTURE(setup.seed);
   balanced_cluster simulation(setup);
   simulation.jump(simulation.tenants().size() - 1, 1);
   simulation.run(120);
-  simulation.net.stop(simulation.assignees(0)[0], presence::refusing);
+  simulation.net.stop(simulation.assignees(0)[0], presence::port_closed);
   CHECK(simulation.seconds_until_balanced(240) <= 60);
   const double before = simulation.load_moved;
   simulation.run(300);
@@ -307,7 +319,8 @@ TEST_CASE("a tenant that all members share makes none of them evacuate", "[balan
   }
 }
 
-TEST_CASE("a tenant whose share is too large for light members ends on heavy ones", "[balancer]") {
+TEST_CASE("a large tenant is not shared with a member whose weight is too low for its share",
+          "[balancer]") {
   auto setup = small_cluster(8, GENERATE(range(1u, 7u)));
   setup.members = 5;
   setup.tenants = 200;
@@ -320,7 +333,8 @@ TEST_CASE("a tenant whose share is too large for light members ends on heavy one
   CHECK(std::ranges::count(simulation.assignees(simulation.tenants().size() - 1), 5U) == 0);
 }
 
-TEST_CASE("the balance outlasts a temporary drop of all traffic", "[balancer]") {
+TEST_CASE("the load stays balanced during and after a temporary drop in all traffic",
+          "[balancer]") {
   const double factor = GENERATE(0.0001, 0.25);
   const int seconds = GENERATE(12, 120);
   CAPTURE(factor, seconds);

@@ -47,7 +47,7 @@ void rollout(balanced_cluster& simulation, member_id members, int second) {
   }
 }
 
-constexpr hardship all_hardships[] = {
+constexpr fault_case all_fault_cases[] = {
     {"bursts", 300, 0.5, 30, 500, bursts},
     {"large_bursts", 300, 0.5, 30, 300, large_bursts},
     {"long_bursts", 300, 0.5, 30, 1200, long_bursts},
@@ -60,8 +60,8 @@ constexpr hardship all_hardships[] = {
 
 }  // namespace
 
-std::span<const hardship> hardships() {
-  return all_hardships;
+std::span<const fault_case> fault_cases() {
+  return all_fault_cases;
 }
 
 double quantile(std::vector<double> values, double fraction) {
@@ -69,8 +69,8 @@ double quantile(std::vector<double> values, double fraction) {
   return values[static_cast<std::size_t>(fraction * static_cast<double>(values.size() - 1) + 0.5)];
 }
 
-hardship_figures run_hardship(const hardship& kind, member_id members, std::uint64_t seed,
-                              const std::optional<balancer_options>& options) {
+fault_case_figures run_fault_case(const fault_case& kind, member_id members, std::uint64_t seed,
+                                  const std::optional<balancer_options>& options) {
   balanced_cluster simulation({.members = members,
                                .tenants = kind.tenants_per_member * static_cast<int>(members),
                                .skew = kind.skew,

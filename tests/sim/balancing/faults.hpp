@@ -1,5 +1,5 @@
-// Circumstances in which a balancer can do harm. Its rule is that the busiest member's load is at
-// most 1.15 times as high as with the ring alone, at the 95th percentile of all seconds.
+// Fault cases in which a balancer could do harm. The requirement is that the busiest member's load
+// is at most 1.15 times as high as with the ring alone, at the 95th percentile of all seconds.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +11,7 @@
 
 namespace lifering::sim {
 
-struct hardship {
+struct fault_case {
   const char* name;
   int tenants_per_member;
   double skew;
@@ -23,17 +23,17 @@ struct hardship {
   bool drifts = false;
 };
 
-std::span<const hardship> hardships();
+std::span<const fault_case> fault_cases();
 
-struct hardship_figures {
+struct fault_case_figures {
   double p95 = 0;            ///< The 95th percentile of the busiest member's load over the mean.
   double worst = 0;          ///< The busiest member's load over the mean in the worst second.
   double tenants_moved = 0;  ///< How often a tenant has moved, in the mean.
 };
 
 /// Without `options` there is no balancer.
-hardship_figures run_hardship(const hardship& kind, member_id members, std::uint64_t seed,
-                              const std::optional<balancer_options>& options);
+fault_case_figures run_fault_case(const fault_case& kind, member_id members, std::uint64_t seed,
+                                  const std::optional<balancer_options>& options);
 
 double quantile(std::vector<double> values, double fraction);
 

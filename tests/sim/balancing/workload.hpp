@@ -89,13 +89,13 @@ class workload {
   /// of the analysis of the Azure Functions trace of 2019. The curve ends at 100,000.
   static double azure_top(double rank) {
     constexpr double ranks[] = {1, 2, 20, 200, 2000, 20000, 100000};
-    constexpr double parts[] = {0.033, 0.065, 0.22, 0.53, 0.865, 0.99, 1};
+    constexpr double fractions[] = {0.033, 0.065, 0.22, 0.53, 0.865, 0.99, 1};
     if (rank < 1) return 0;
     int i = 1;
     while (i < 6 && rank > ranks[i])
       ++i;
     const double along = std::log(rank / ranks[i - 1]) / std::log(ranks[i] / ranks[i - 1]);
-    return parts[i - 1] + (parts[i] - parts[i - 1]) * along;
+    return fractions[i - 1] + (fractions[i] - fractions[i - 1]) * along;
   }
 
   base::rng random_;

@@ -10,13 +10,13 @@ namespace {
 
 using swim::precedence;
 
-/// Clusters up to this size have every row looked at after every step.
-constexpr member_id rows_at_once = 8;
+/// Clusters up to this size have every entry checked after every step.
+constexpr member_id entries_per_step = 8;
 
 }  // namespace
 
-std::string_view check_row_order(const std::optional<precedence>& before,
-                                 const std::optional<precedence>& now) noexcept {
+std::string_view check_entry_order(const std::optional<precedence>& before,
+                                   const std::optional<precedence>& now) noexcept {
   if (!before) return {};
   if (!now) return is_present(before->state) ? "a present member was forgotten" : "";
   if (now->epoch < before->epoch) return "the recorded epoch fell";
@@ -33,8 +33,8 @@ std::string_view check_row_order(const std::optional<precedence>& before,
   return {};
 }
 
-std::string_view check_own_row(const std::optional<precedence>& own, bool leaving,
-                               bool is_rejected) noexcept {
+std::string_view check_own_entry(const std::optional<precedence>& own, bool leaving,
+                                 bool is_rejected) noexcept {
   if (!own) return "a running member doesn't list itself";
   if (is_rejected) {
     return own->state == member_state::failed ? "" : "a rejected member lists itself alive";
@@ -73,65 +73,65 @@ checkers::checkers(cluster& of, const views& from_events)
 
 void checkers::on_started(member_id which) {
   members_[which] = state{};
-  if (cluster_.size() <= rows_followed) members_[which].cells.resize(cluster_.size() + 1UL);
+  if (cluster_.size() <= max_tracked_members) members_[which].cells.resize(cluster_.size() + 1UL);
 }
 
-void checkers::on_step(member_id at, const swim::packet* heard) {
+void checkers::on_step(member_id at, const swim::packet* received) {
   if (!cluster_.running(at)) return;
   state& mine = members_[at];
-  check_row(at, at);
-  if (heard != nullptr) check_rows_heard(at, *heard);
-  // In larger clusters the rows take turns, so each is checked every few steps.
-  for (member_id i = 0; i < std::min(rows_at_once, cluster_.size()); ++i) {
-    check_row(at, mine.next_row);
-    mine.next_row = mine.next_row % cluster_.size() + 1;
+  check_entry(at, at);
+  if (received != nullptr) check_received_entries(at, *received);
+  // In larger clusters the entries take turns, so each is checked every few steps.
+  for (member_id i = 0; i < std::min(entries_per_step, cluster_.size()); ++i) {
+    check_entry(at, mine.next_entry);
+    mine.next_entry = mine.next_entry % cluster_.size() + 1;
   }
   check_sizes(at);
-  if (++mine.steps >= std::max<std::size_t>(cluster_.size() / rows_at_once, 1)) {
+  if (++mine.steps >= std::max<std::size_t>(cluster_.size() / entries_per_step, 1)) {
     mine.steps = 0;
     check_view(at);
   }
 }
 
-void checkers::check_rows_heard(member_id at, const swim::packet& heard) {
+void checkers::check_received_entries(member_id at, const swim::packet& received) {
   const auto check = [&](std::string_view name) {
-    const member_id subject = id_of_name(name);
-    if (subject != 0 && subject <= cluster_.size()) check_row(at, subject);
+    const member_id target = id_of_name(name);
+    if (target != 0 && target <= cluster_.size()) check_entry(at, target);
   };
-  check(heard.from.name);
-  for (const auto& item : heard.updates)
-    check(item.subject_name());
-  if (cluster_.size() <= rows_at_once) return;
-  if (const auto* part = std::get_if<swim::view_rows>(&heard.body)) {
-    for (const auto& row : part->rows)
-      if (row.subject) check(row.subject->name());
+  check(received.from.name);
+  for (const auto& item : received.updates)
+    check(item.member_name());
+  if (cluster_.size() <= entries_per_step) return;
+  if (const auto* chunk = std::get_if<swim::view_entries>(&received.body)) {
+    for (const auto& entry : chunk->entries)
+      if (entry.record) check(entry.record->name());
   }
 }
 
-void checkers::check_row(member_id at, member_id subject) {
+void checkers::check_entry(member_id at, member_id target) {
   ++checks_;
-  swim::view_row row;
+  swim::view_entry entry;
   std::optional<precedence> now;
-  if (cluster_.at(at).machine().find_member(names_[subject], row)) {
-    now = precedence{row.subject->epoch, row.incarnation, row.state, row.is_forced};
+  if (cluster_.at(at).machine().find_member(names_[target], entry)) {
+    now = precedence{entry.record->epoch, entry.incarnation, entry.state, entry.is_forced};
   }
-  if (names_[subject] == cluster_.at(at).options().name) {
+  if (names_[target] == cluster_.at(at).options().name) {
     const bool away = cluster_.at(at).stopping();
-    const bool is_rejected = cluster_.at(at).machine().out_of_ring();
-    if (const auto wrong = check_own_row(now, away, is_rejected); !wrong.empty()) {
+    const bool is_rejected = cluster_.at(at).machine().is_rejected();
+    if (const auto wrong = check_own_entry(now, away, is_rejected); !wrong.empty()) {
       cluster_.broken.add(at, std::string(wrong));
     }
   }
   auto& cells = members_[at].cells;
   if (cells.empty()) return;
-  cell& last = cells[subject];
+  cell& last = cells[target];
   const auto before =
       last.known
           ? std::optional(precedence{last.epoch, last.incarnation, last.state, last.is_forced})
           : std::nullopt;
-  const auto wrong = check_row_order(before, now);
+  const auto wrong = check_entry_order(before, now);
   if (!wrong.empty()) {
-    cluster_.broken.add(at, "about " + names_[subject] + ": " + std::string(wrong));
+    cluster_.broken.add(at, "about " + names_[target] + ": " + std::string(wrong));
   }
   last.known = now.has_value();
   if (!now) return;

@@ -1,8 +1,8 @@
 // The invariants, checked at every step of every run.
 //
-// Each rule is a pure function, so that its own test can hand it a bad history. The class below
-// gathers histories from a running cluster and passes them to the rules. Other invariants are
-// checked elsewhere: the order of events in views.hpp, one record per incarnation in
+// Each rule is a pure function, so that its own test can pass it an invalid history. The class
+// below collects histories from a running cluster and passes them to the rules. Other invariants
+// are checked elsewhere: the order of events in views.hpp, one record per incarnation in
 // record_pool.hpp, and the sizes of packets in cluster.cpp.
 #pragma once
 
@@ -20,14 +20,14 @@ namespace lifering::sim {
 
 // The rules. Each returns what is wrong, or nothing.
 
-/// A member's row about a peer never regresses. The order is epoch, then incarnation, then alive <
-/// suspect < failed; its own leave is final. A present member isn't forgotten.
-std::string_view check_row_order(const std::optional<swim::precedence>& before,
-                                 const std::optional<swim::precedence>& now) noexcept;
+/// A member's entry for a peer never regresses. The order is epoch, then incarnation, then alive <
+/// suspect < failed; its own leave is final. The entry of a present member is never removed.
+std::string_view check_entry_order(const std::optional<swim::precedence>& before,
+                                   const std::optional<swim::precedence>& now) noexcept;
 
 /// A running member lists itself as alive, or as left while it is leaving.
-std::string_view check_own_row(const std::optional<swim::precedence>& own, bool leaving,
-                               bool is_rejected = false) noexcept;
+std::string_view check_own_entry(const std::optional<swim::precedence>& own, bool leaving,
+                                 bool is_rejected = false) noexcept;
 
 /// The sizes of a member's tables, which must stay within their limits.
 struct table_sizes {
@@ -44,16 +44,16 @@ std::string_view check_view_sums(const views::sums& from_events, const views::su
 
 class checkers final : public observer {
  public:
-  /// Each row's history is checked in clusters up to this size. In larger ones that would take more
-  /// memory than the members themselves, so only their events are checked.
-  static constexpr member_id rows_followed = 3000;
+  /// Each entry's history is checked in clusters up to this size. In larger ones that would take
+  /// more memory than the members themselves, so only their events are checked.
+  static constexpr member_id max_tracked_members = 3000;
 
   checkers(cluster& of, const views& from_events);
 
   std::uint64_t checks() const noexcept { return checks_; }
 
   void on_started(member_id which) override;
-  void on_step(member_id at, const swim::packet* heard) override;
+  void on_step(member_id at, const swim::packet* received) override;
 
  private:
   struct cell {
@@ -64,13 +64,13 @@ class checkers final : public observer {
     bool known = false;
   };
   struct state {
-    std::vector<cell> cells;  // By subject.
-    member_id next_row = 1;
+    std::vector<cell> cells;  // By target.
+    member_id next_entry = 1;
     unsigned steps = 0;
   };
 
-  void check_row(member_id at, member_id subject);
-  void check_rows_heard(member_id at, const swim::packet& heard);
+  void check_entry(member_id at, member_id target);
+  void check_received_entries(member_id at, const swim::packet& received);
   void check_sizes(member_id at);
   void check_view(member_id at);
 

@@ -45,7 +45,7 @@ void disagreement::on_stopped(member_id which) {
   measure_soon();
 }
 
-void disagreement::look(member_id at) {
+void disagreement::update_ring(member_id at) {
   const std::size_t place = place_of_[at];
   if (place == max_watched) return;
   const std::uint64_t ring = cluster_.at(at).published().ring;

@@ -32,9 +32,9 @@ class disagreement final : public observer {
   double at_present() const noexcept { return present_; }
   std::uint64_t rings_built() const noexcept { return built_; }
 
-  void on_started(member_id which) override { look(which); }
+  void on_started(member_id which) override { update_ring(which); }
   void on_stopped(member_id which) override;
-  void on_published(member_id at) override { look(at); }
+  void on_published(member_id at) override { update_ring(at); }
 
  private:
   struct shared_ring {
@@ -43,7 +43,7 @@ class disagreement final : public observer {
   };
   using ring_pointer = std::shared_ptr<const shared_ring>;
 
-  void look(member_id at);
+  void update_ring(member_id at);
   ring_pointer ring_of(member_id at);
   void measure_soon();
   void measure();

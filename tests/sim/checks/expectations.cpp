@@ -41,7 +41,7 @@ expectations::expectations(const scenario& from, run_data run,
     const expectation& item = from.expectations[i];
     if (is_everywhere(item.what) || item.what == wanted::delivered_everywhere ||
         item.what == wanted::ready) {
-      run_.world.world.at(moment(item.moment + item.within), [this, i] { look_now(i); });
+      run_.world.world.at(moment(item.moment + item.within), [this, i] { evaluate_now(i); });
     }
     const bool counts_from =
         item.what == wanted::disagreement_at_most || item.what == wanted::ring_versions_at_most ||
@@ -52,8 +52,8 @@ expectations::expectations(const scenario& from, run_data run,
     }
     if (item.what == wanted::one_event_everywhere || item.what == wanted::changes_at_most ||
         item.what == wanted::no_failures_of) {
-      for (const member_id subject : item.targets.members(run_.world.size()))
-        run_.history.note_events_about(subject);
+      for (const member_id target : item.targets.members(run_.world.size()))
+        run_.history.note_events_about(target);
     }
     if (item.what == wanted::health_at_most) worst_health_[i] = 0;
   }
@@ -72,10 +72,10 @@ void expectations::on_step(member_id at, const swim::packet*) {
     }
 }
 
-std::vector<verdict> expectations::conclude() {
-  std::vector<verdict> result;
+std::vector<expectation_result> expectations::conclude() {
+  std::vector<expectation_result> result;
   for (item_id i = 0; i < scenario_.expectations.size(); ++i) {
-    verdict found = judge(i);
+    expectation_result found = evaluate(i);
     found.line = scenario_.expectations[i].line;
     found.text = to_text(scenario_.expectations[i]).substr(std::string_view("expect ").size());
     result.push_back(std::move(found));
@@ -83,16 +83,16 @@ std::vector<verdict> expectations::conclude() {
   return result;
 }
 
-verdict expectations::judge(item_id which) {
+expectation_result expectations::evaluate(item_id which) {
   const expectation& item = scenario_.expectations[which];
   switch (item.what) {
     case wanted::agree:
-      return judge_agreement(item);
+      return evaluate_agreement(item);
     case wanted::no_false_failures:
     case wanted::no_suspicions:
-      return judge_absence(item);
+      return evaluate_absence(item);
     case wanted::no_failures_of:
-      return judge_failures(item);
+      return evaluate_failures(item);
     case wanted::failed_everywhere:
     case wanted::left_everywhere:
     case wanted::joined_everywhere:
@@ -104,28 +104,28 @@ verdict expectations::judge(item_id which) {
       return early_[which];
     case wanted::one_event_everywhere:
     case wanted::changes_at_most:
-      return judge_events(item);
+      return evaluate_events(item);
     case wanted::ring_versions_at_most:
     case wanted::disagreement_at_most:
-    case wanted::rows_at_most:
+    case wanted::entries_at_most:
     case wanted::packets_at_most:
     case wanted::bytes_at_most:
     case wanted::link_packets_at_most:
     case wanted::tcp_probes_at_most:
     case wanted::health_at_most:
     case wanted::dampings_at_most:
-      return judge_amount(which);
+      return evaluate_amount(which);
     case wanted::isolated:
-      return judge_isolation(item);
+      return evaluate_isolation(item);
   }
   return {};
 }
 
-verdict expectations::judge_agreement(const expectation& item) const {
+expectation_result expectations::evaluate_agreement(const expectation& item) const {
   const auto later = std::upper_bound(disturbances_.begin(), disturbances_.end(), item.moment);
   const base::duration next = later == disturbances_.end() ? scenario_.until + duration{1} : *later;
   const time_point from = moment(std::min(item.moment + item.within, next - duration{1}));
-  verdict result;
+  expectation_result result;
   result.met = run_.history.agreed_throughout(from, moment(next));
   if (result.met) {
     // How long it really took: the start of the stretch of agreement that `from` lies in.
@@ -148,7 +148,7 @@ verdict expectations::judge_agreement(const expectation& item) const {
   return result;
 }
 
-verdict expectations::judge_absence(const expectation& item) const {
+expectation_result expectations::evaluate_absence(const expectation& item) const {
   const time_point after = moment(item.moment);
   const auto& failures = run_.history.false_failures();
   if (item.what == wanted::no_suspicions) {
@@ -162,34 +162,35 @@ verdict expectations::judge_absence(const expectation& item) const {
   std::string detail = std::to_string(count) + " false failures";
   const auto first = std::find_if(failures.begin(), failures.end(), is_after);
   if (first != failures.end()) {
-    detail += ", the first at " + to_string(first->at - world_begin) + ": " +
-              about(first->subject) + " at " + about(first->observer);
+    detail += ", the first at " + to_string(first->at - world_begin) + ": " + about(first->target) +
+              " at " + about(first->observer);
   }
   return {0, {}, count == 0, detail};
 }
 
 /// Among the listed members no failure is excused; at other observers the usual excuses apply.
-verdict expectations::judge_failures(const expectation& item) const {
+expectation_result expectations::evaluate_failures(const expectation& item) const {
   const time_point after = moment(item.moment);
-  const auto broken = [](member_id subject, member_id by, time_point at) {
+  const auto broken = [](member_id target, member_id by, time_point at) {
     const std::string when = to_string(at - world_begin);
-    return verdict{0, {}, false, about(by) + " had " + about(subject) + " failed at " + when};
+    return expectation_result{
+        0, {}, false, about(by) + " had " + about(target) + " failed at " + when};
   };
   for (const auto& one : run_.history.noted()) {
-    if (one.kind == event_kind::failed && one.at >= after && item.targets.contains(one.subject) &&
+    if (one.kind == event_kind::failed && one.at >= after && item.targets.contains(one.target) &&
         item.targets.contains(one.observer)) {
-      return broken(one.subject, one.observer, one.at);
+      return broken(one.target, one.observer, one.at);
     }
   }
   for (const auto& one : run_.history.false_failures()) {
-    if (one.at >= after && item.targets.contains(one.subject)) {
-      return broken(one.subject, one.observer, one.at);
+    if (one.at >= after && item.targets.contains(one.target)) {
+      return broken(one.target, one.observer, one.at);
     }
   }
   return {0, {}, true, "none of them failed"};
 }
 
-verdict expectations::judge_amount(item_id which) const {
+expectation_result expectations::evaluate_amount(item_id which) const {
   const expectation& item = scenario_.expectations[which];
   double seen = 0;
   auto limit = static_cast<double>(item.limit);
@@ -197,8 +198,8 @@ verdict expectations::judge_amount(item_id which) const {
   const snapshot from = base == baselines_.end() ? snapshot{} : base->second;
   const auto& sent = run_.sent.so_far();
   const auto seconds = static_cast<double>(sent.member_seconds - from.sent.member_seconds);
-  if (item.what == wanted::rows_at_most) {
-    seen = static_cast<double>(run_.history.max_rows());
+  if (item.what == wanted::entries_at_most) {
+    seen = static_cast<double>(run_.history.max_entries());
   } else if (item.what == wanted::health_at_most) {
     seen = static_cast<double>(worst_health_.at(which));
   } else if (item.what == wanted::dampings_at_most) {
@@ -229,34 +230,34 @@ verdict expectations::judge_amount(item_id which) const {
   return {0, {}, seen <= limit, with_places(seen)};
 }
 
-verdict expectations::judge_events(const expectation& item) const {
+expectation_result expectations::evaluate_events(const expectation& item) const {
   const member_id count = run_.world.size();
   std::map<std::pair<member_id, member_id>, std::uint64_t> events;
   for (const auto& one : run_.history.noted()) {
-    if (one.at < moment(item.moment) || one.observer == one.subject) continue;
+    if (one.at < moment(item.moment) || one.observer == one.target) continue;
     if (one.kind == event_kind::suspected || one.kind == event_kind::recovered) continue;
     if (item.what == wanted::changes_at_most && one.kind == event_kind::updated) continue;
-    ++events[{one.observer, one.subject}];
+    ++events[{one.observer, one.target}];
   }
   std::uint64_t most = 0;
-  for (const member_id subject : item.targets.members(count)) {
+  for (const member_id target : item.targets.members(count)) {
     for (member_id at = 1; at <= count; ++at) {
-      if (at == subject || item.targets.contains(at) || !counts_view_of(at, moment(item.moment)))
+      if (at == target || item.targets.contains(at) || !counts_view_of(at, moment(item.moment)))
         continue;
-      const std::uint64_t seen = events[{at, subject}];
+      const std::uint64_t seen = events[{at, target}];
       most = std::max(most, seen);
       if (item.what == wanted::one_event_everywhere ? seen != 1 : seen > item.limit) {
         return {0,
                 {},
                 false,
-                about(at) + " had " + std::to_string(seen) + " events about " + about(subject)};
+                about(at) + " had " + std::to_string(seen) + " events about " + about(target)};
       }
     }
   }
   return {0, {}, true, "at most " + std::to_string(most) + " events at one member"};
 }
 
-verdict expectations::judge_isolation(const expectation& item) const {
+expectation_result expectations::evaluate_isolation(const expectation& item) const {
   for (const member_id member : item.targets.members(run_.world.size())) {
     const auto at = run_.history.isolated_at(member);
     if (!at || *at < moment(item.moment) || *at > moment(item.moment + item.within)) {
@@ -278,26 +279,26 @@ bool expectations::counts_view_of(member_id which, time_point since) const {
          !run_.world.at(which).stopping() && started_[which] <= since;
 }
 
-void expectations::look_now(item_id which) {
+void expectations::evaluate_now(item_id which) {
   const expectation& item = scenario_.expectations[which];
   if (item.what == wanted::delivered_everywhere) {
-    early_[which] = judge_deliveries(which);
+    early_[which] = evaluate_deliveries(which);
     return;
   }
-  verdict result{0, {}, true, {}};
+  expectation_result result{0, {}, true, {}};
   std::uint64_t missed = 0;
-  for (const member_id subject : item.targets.members(run_.world.size())) {
+  for (const member_id target : item.targets.members(run_.world.size())) {
     if (item.what == wanted::ready) {
       const bool is_ready =
-          run_.world.running(subject) && run_.world.at(subject).published().is_ready();
-      if (!is_ready && missed++ == 0) result.detail = about(subject) + " is not ready";
+          run_.world.running(target) && run_.world.at(target).published().is_ready();
+      if (!is_ready && missed++ == 0) result.detail = about(target) + " is not ready";
       continue;
     }
     for (member_id at = 1; at <= run_.world.size(); ++at) {
-      if (at == subject || !counts_view_of(at, moment(item.moment))) continue;
-      const std::string lack = missing(item, at, subject);
-      if (lack.empty()) continue;
-      if (missed++ == 0) result.detail = about(at) + ": " + about(subject) + " " + lack;
+      if (at == target || !counts_view_of(at, moment(item.moment))) continue;
+      const std::string mismatch = missing(item, at, target);
+      if (mismatch.empty()) continue;
+      if (missed++ == 0) result.detail = about(at) + ": " + about(target) + " " + mismatch;
     }
   }
   result.met = missed == 0;
@@ -305,8 +306,8 @@ void expectations::look_now(item_id which) {
   early_[which] = result;
 }
 
-std::string expectations::missing(const expectation& item, member_id at, member_id subject) const {
-  const auto view_entry = run_.from_events.of(at, subject);
+std::string expectations::missing(const expectation& item, member_id at, member_id target) const {
+  const auto view_entry = run_.from_events.of(at, target);
   const std::string state = view_entry ? std::string(to_string(view_entry->state)) : "unknown";
   switch (item.what) {
     case wanted::failed_everywhere:
@@ -316,8 +317,8 @@ std::string expectations::missing(const expectation& item, member_id at, member_
     default:
       break;
   }
-  if (!run_.world.running(subject)) return "doesn't run";
-  const auto& own = run_.world.pool.intern(run_.world.at(subject).machine().self());
+  if (!run_.world.running(target)) return "doesn't run";
+  const auto& own = run_.world.pool.intern(run_.world.at(target).machine().self());
   if (!view_entry || !view_entry->present()) return "is " + state;
   if (view_entry->record->value->epoch != own.value->epoch) return "is known in an older instance";
   if (item.what == wanted::known_everywhere && view_entry->record->content != own.content) {
@@ -330,7 +331,7 @@ std::string expectations::missing(const expectation& item, member_id at, member_
   return {};
 }
 
-verdict expectations::judge_deliveries(item_id which) const {
+expectation_result expectations::evaluate_deliveries(item_id which) const {
   const expectation& item = scenario_.expectations[which];
   const auto found = run_.history.deliveries().find(item.text);
   member_set origin;

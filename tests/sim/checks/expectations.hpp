@@ -17,7 +17,7 @@
 
 namespace lifering::sim {
 
-struct verdict {
+struct expectation_result {
   int line = 0;
   std::string text;  ///< The expectation, as the scenario language writes it.
   bool met = false;
@@ -40,10 +40,10 @@ class expectations final : public observer {
   expectations(const scenario& from, run_data run, std::vector<base::duration> disturbances);
 
   /// To be called once, at the end of the run.
-  std::vector<verdict> conclude();
+  std::vector<expectation_result> conclude();
 
   void on_started(member_id which) override;
-  void on_step(member_id at, const swim::packet* heard) override;
+  void on_step(member_id at, const swim::packet* received) override;
 
  private:
   using item_id = std::size_t;
@@ -56,25 +56,25 @@ class expectations final : public observer {
     std::vector<std::uint64_t> versions;  // By member_id.
   };
 
-  verdict judge(item_id which);
-  verdict judge_agreement(const expectation& item) const;
-  verdict judge_absence(const expectation& item) const;
-  verdict judge_failures(const expectation& item) const;
-  verdict judge_amount(item_id which) const;
-  verdict judge_events(const expectation& item) const;
-  verdict judge_deliveries(item_id which) const;
-  verdict judge_isolation(const expectation& item) const;
+  expectation_result evaluate(item_id which);
+  expectation_result evaluate_agreement(const expectation& item) const;
+  expectation_result evaluate_absence(const expectation& item) const;
+  expectation_result evaluate_failures(const expectation& item) const;
+  expectation_result evaluate_amount(item_id which) const;
+  expectation_result evaluate_events(const expectation& item) const;
+  expectation_result evaluate_deliveries(item_id which) const;
+  expectation_result evaluate_isolation(const expectation& item) const;
 
-  void look_now(item_id which);
-  std::string missing(const expectation& item, member_id at, member_id subject) const;
+  void evaluate_now(item_id which);
+  std::string missing(const expectation& item, member_id at, member_id target) const;
   snapshot take_snapshot() const;
   bool counts_view_of(member_id which, time_point since) const;
 
   const scenario& scenario_;
   run_data run_;
   std::vector<base::duration> disturbances_;
-  std::map<item_id, verdict> early_;       // The verdicts that were reached during the run.
-  std::map<item_id, snapshot> baselines_;  // The state at the time of `after T`.
+  std::map<item_id, expectation_result> early_;  // The results that were determined during the run.
+  std::map<item_id, snapshot> baselines_;        // The state at the time of `after T`.
   std::map<item_id, std::uint64_t> worst_health_;
   std::vector<time_point> started_;  // By member_id.
 };

@@ -39,23 +39,23 @@ std::vector<member_id> reachability::update() {
       if (reaches[from][via]) reaches[from] |= reaches[via];
   }
   std::vector<member_id> newly_lost;
-  for (member_id subject = 1; subject <= size; ++subject) {
+  for (member_id target = 1; target <= size; ++target) {
     for (member_id at = 1; at <= size; ++at) {
-      time_point& since = lost_since_[at][subject];
-      if (!cluster_.running(at) || !cluster_.running(subject) ||
-          (reaches[at][subject] && reaches[subject][at])) {
+      time_point& since = lost_since_[at][target];
+      if (!cluster_.running(at) || !cluster_.running(target) ||
+          (reaches[at][target] && reaches[target][at])) {
         since = base::never;
       } else if (since == base::never) {
         since = cluster_.world.now();
-        if (newly_lost.empty() || newly_lost.back() != subject) newly_lost.push_back(subject);
+        if (newly_lost.empty() || newly_lost.back() != target) newly_lost.push_back(target);
       }
     }
   }
   return newly_lost;
 }
 
-time_point reachability::lost_since(member_id at, member_id subject) const noexcept {
-  return lost_since_.empty() ? base::never : lost_since_[at][subject];
+time_point reachability::lost_since(member_id at, member_id target) const noexcept {
+  return lost_since_.empty() ? base::never : lost_since_[at][target];
 }
 
 }  // namespace lifering::sim

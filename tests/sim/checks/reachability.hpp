@@ -16,12 +16,12 @@ class reachability {
 
   explicit reachability(const cluster& of);
 
-  /// Looks at the current faults. Returns the members that some member has lost since the last
+  /// Applies the current faults. Returns the members that some member has lost since the last
   /// call.
   std::vector<member_id> update();
 
-  /// Since when `at` and `subject` have been unable to exchange packets; `never` if they can.
-  time_point lost_since(member_id at, member_id subject) const noexcept;
+  /// Since when `at` and `target` have been unable to exchange packets; `never` if they can.
+  time_point lost_since(member_id at, member_id target) const noexcept;
 
  private:
   /// Whether packets get directly from one member to the other, over UDP or TCP.

@@ -7,7 +7,7 @@ namespace lifering::sim {
 run_history::run_history(cluster& of, const views& from_events)
     : cluster_(of),
       from_events_(from_events),
-      noted_subjects_(of.size() + std::size_t{1}),
+      noted_targets_(of.size() + std::size_t{1}),
       agreement_changes_{{world_begin, false}},
       isolated_(of.size() + std::size_t{1}) {}
 
@@ -59,11 +59,11 @@ void run_history::on_started(member_id which) {
     settle(history);
     history.closed = true;
   }
-  look();
+  update_agreement();
 }
 
 void run_history::on_stopped(member_id) {
-  look();
+  update_agreement();
 }
 
 void run_history::on_event(member_id at, const swim::member_changed& what) {
@@ -73,38 +73,38 @@ void run_history::on_event(member_id at, const swim::member_changed& what) {
     if (!isolated_[at]) isolated_[at] = cluster_.world.now();
     return;
   }
-  if (!what.subject) return;
-  const member_id subject = id_of_name(what.subject->name());
-  if (subject == 0 || subject > cluster_.size()) return;
+  if (!what.record) return;
+  const member_id target = id_of_name(what.record->name());
+  if (target == 0 || target > cluster_.size()) return;
   if (what.kind == event_kind::suspected) suspicions_.push_back(cluster_.world.now());
-  if (what.kind == event_kind::failed) failed(at, subject, what.subject->epoch);
-  if (noted_subjects_[subject]) {
-    noted_.push_back({cluster_.world.now(), at, subject, what.kind});
+  if (what.kind == event_kind::failed) failed(at, target, what.record->epoch);
+  if (noted_targets_[target]) {
+    noted_.push_back({cluster_.world.now(), at, target, what.kind});
   }
 }
 
-void run_history::failed(member_id at, member_id subject, std::uint64_t epoch) {
+void run_history::failed(member_id at, member_id target, std::uint64_t epoch) {
   const time_point now = cluster_.world.now();
   for (auto& history : crashes_) {
-    if (history.closed || history.member != subject || history.epoch != epoch) continue;
+    if (history.closed || history.member != target || history.epoch != epoch) continue;
     history.last = now - history.at;
     if (!history.first) history.first = history.last;
   }
   // The failure of a stopped member or of an older epoch is never false.
-  if (!cluster_.running(subject)) return;
-  if (cluster_.at(subject).machine().self()->epoch != epoch) return;
-  if (!cluster_.faults.excuses(now, at, subject)) false_failures_.push_back({now, at, subject});
+  if (!cluster_.running(target)) return;
+  if (cluster_.at(target).machine().self()->epoch != epoch) return;
+  if (!cluster_.faults.excuses(now, at, target)) false_failures_.push_back({now, at, target});
 }
 
 void run_history::on_step(member_id at, const swim::packet*) {
   if (cluster_.running(at)) {
     const auto& machine = cluster_.at(at).machine();
-    max_rows_ = std::max(max_rows_, machine.present_members() + machine.tombstones());
+    max_entries_ = std::max(max_entries_, machine.present_members() + machine.tombstones());
   }
-  look();
+  update_agreement();
 }
 
-void run_history::look() {
+void run_history::update_agreement() {
   max_rings_ = std::max(max_rings_, from_events_.distinct_rings());
   const bool agreed = from_events_.agreed();
   if (agreed == agreement_changes_.back().agreed) return;
@@ -117,9 +117,9 @@ void run_history::look() {
 }
 
 void run_history::on_user_message(member_id at, const swim::user_received& what) {
-  auto& heard = deliveries_[what.payload];
-  heard.resize(cluster_.size() + std::size_t{1});
-  ++heard[at];
+  auto& count_by_member = deliveries_[what.payload];
+  count_by_member.resize(cluster_.size() + std::size_t{1});
+  ++count_by_member[at];
 }
 
 }  // namespace lifering::sim

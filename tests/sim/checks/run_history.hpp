@@ -15,7 +15,7 @@
 
 namespace lifering::sim {
 
-/// One crash or vanishing, and how it became known. Times are from the crash.
+/// One crash or power-off, and when it was detected. Times are from the crash.
 struct crash_record {
   member_id member = 0;
   time_point at{};
@@ -29,14 +29,14 @@ struct crash_record {
 struct false_failure {
   time_point at;
   member_id observer;
-  member_id subject;
+  member_id target;
 };
 
 /// An event that one of the expectations wants to count later.
 struct noted_event {
   time_point at;
   member_id observer;
-  member_id subject;
+  member_id target;
   event_kind kind;
 };
 
@@ -48,7 +48,7 @@ class run_history final : public observer {
 
   void crashed(member_id which, std::uint64_t epoch);
   /// Keep the events about this member, one by one.
-  void note_events_about(member_id subject) { noted_subjects_[subject] = true; }
+  void note_events_about(member_id target) { noted_targets_[target] = true; }
 
   // Read by reports and expectations.
 
@@ -75,9 +75,9 @@ class run_history final : public observer {
   std::optional<time_point> agreed_since() const;
 
   std::size_t max_distinct_rings() const noexcept { return max_rings_; }
-  std::size_t max_rows() const noexcept { return max_rows_; }
+  std::size_t max_entries() const noexcept { return max_entries_; }
 
-  /// How often each member heard a broadcast, by payload.
+  /// How often each member received a broadcast, by payload.
   const std::map<std::string, std::vector<std::uint32_t>>& deliveries() const noexcept {
     return deliveries_;
   }
@@ -86,14 +86,14 @@ class run_history final : public observer {
   void on_started(member_id which) override;
   void on_stopped(member_id which) override;
   void on_event(member_id at, const swim::member_changed& what) override;
-  void on_step(member_id at, const swim::packet* heard) override;
-  void on_published(member_id) override { look(); }
+  void on_step(member_id at, const swim::packet* received) override;
+  void on_published(member_id) override { update_agreement(); }
   void on_user_message(member_id at, const swim::user_received& what) override;
 
  private:
-  void failed(member_id at, member_id subject, std::uint64_t epoch);
+  void failed(member_id at, member_id target, std::uint64_t epoch);
   void settle(crash_record& history) const;
-  void look();
+  void update_agreement();
 
   cluster& cluster_;
   const views& from_events_;
@@ -101,13 +101,13 @@ class run_history final : public observer {
   std::vector<false_failure> false_failures_;
   std::array<std::uint64_t, static_cast<std::size_t>(event_kind::declared_failed) + 1> events_{};
   std::vector<time_point> suspicions_;
-  std::vector<bool> noted_subjects_;
+  std::vector<bool> noted_targets_;
   std::vector<noted_event> noted_;
   std::vector<agreement_change> agreement_changes_;
   std::map<std::string, std::vector<std::uint32_t>> deliveries_;
   std::vector<std::optional<time_point>> isolated_;
   std::size_t max_rings_ = 0;
-  std::size_t max_rows_ = 0;
+  std::size_t max_entries_ = 0;
 };
 
 }  // namespace lifering::sim

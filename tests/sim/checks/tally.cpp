@@ -34,11 +34,11 @@ counts tally::all() const {
   result["datagrams_too_large"] = net.too_large;
   result["datagrams_congested"] = net.congested;
   result["datagrams_overrun"] = net.overrun;
-  result["datagrams_refused"] = net.refused;
+  result["datagrams_refused"] = net.port_closed;
   const stream_counters& streams = cluster_.streams.counters();
   result["streams_opened"] = streams.opened;
   result["streams_accepted"] = streams.accepted;
-  result["streams_refused"] = streams.refused;
+  result["streams_refused"] = streams.port_closed;
   result["streams_timed_out"] = streams.timed_out;
   result["streams_reset"] = streams.reset;
   result["stream_frames"] = streams.frames;

@@ -48,11 +48,11 @@ views::views(cluster& of)
       members_(of.size() + std::size_t{1}),
       true_content_(of.size() + std::size_t{1}) {}
 
-std::optional<views::view_entry> views::of(member_id at, member_id subject) const {
+std::optional<views::view_entry> views::of(member_id at, member_id target) const {
   const auto& entries = members_[at].entries;
-  if (subject >= entries.size() || entries[subject] == 0) return std::nullopt;
-  return view_entry{&cluster_.pool.at((entries[subject] >> 2) - 1),
-                    static_cast<member_state>(entries[subject] & 3)};
+  if (target >= entries.size() || entries[target] == 0) return std::nullopt;
+  return view_entry{&cluster_.pool.at((entries[target] >> 2) - 1),
+                    static_cast<member_state>(entries[target] & 3)};
 }
 
 bool views::agreed() const {
@@ -104,10 +104,10 @@ void views::on_stopped(member_id which) {
 
 void views::on_event(member_id at, const swim::member_changed& what) {
   if (what.kind == event_kind::isolated || what.kind == event_kind::declared_failed) return;
-  const pooled_record& known = cluster_.pool.intern(what.subject);
+  const pooled_record& known = cluster_.pool.intern(what.record);
   if (known.member == 0 || known.member > cluster_.size()) {
     cluster_.broken.add(
-        at, "an event about \"" + std::string(what.subject->name()) + "\", which nobody started");
+        at, "an event about \"" + std::string(what.record->name()) + "\", which nobody started");
     return;
   }
   const auto before = of(at, known.member);
@@ -136,10 +136,10 @@ void views::on_published(member_id at) {
   move(rings_, std::exchange(members_[at].published, ring), ring);
 }
 
-void views::set_entry(member_id at, member_id subject, const pooled_record& record,
+void views::set_entry(member_id at, member_id target, const pooled_record& record,
                       member_state now) {
   state& holder = members_[at];
-  if (const auto before = of(at, subject); before && before->present()) {
+  if (const auto before = of(at, target); before && before->present()) {
     holder.content -= before->record->content;
     holder.share -= before->record->share;
     --holder.present;
@@ -150,14 +150,14 @@ void views::set_entry(member_id at, member_id subject, const pooled_record& reco
     ++holder.present;
   }
   LIFERING_CHECK(record.index < (std::uint32_t{1} << 30) - 1);
-  holder.entries[subject] = ((record.index + 1) << 2) | static_cast<std::uint32_t>(now);
+  holder.entries[target] = ((record.index + 1) << 2) | static_cast<std::uint32_t>(now);
 }
 
 void views::follow_self(member_id at) {
   // A member has no event of its own arrival or of its own new epoch.
   state& own_view = members_[at];
   const auto& record = cluster_.at(at).machine().self();
-  const bool is_rejected = cluster_.at(at).machine().out_of_ring();
+  const bool is_rejected = cluster_.at(at).machine().is_rejected();
   if (record.get() == own_view.self && is_rejected == own_view.is_rejected) return;
   own_view.self = record.get();
   own_view.is_rejected = is_rejected;

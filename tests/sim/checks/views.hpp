@@ -29,8 +29,8 @@ class views final : public observer {
     member_state state;
     bool present() const noexcept { return is_present(state); }
   };
-  /// The last event that member `at` had about `subject`, or nothing if it had none.
-  std::optional<view_entry> of(member_id at, member_id subject) const;
+  /// The last event that member `at` had about `target`, or nothing if it had none.
+  std::optional<view_entry> of(member_id at, member_id target) const;
 
   // Sums over the present members of a view: equal exactly when the views are equal.
   std::uint64_t content(member_id at) const noexcept { return members_[at].content; }
@@ -59,7 +59,7 @@ class views final : public observer {
   void on_started(member_id which) override;
   void on_stopped(member_id which) override;
   void on_event(member_id at, const swim::member_changed& what) override;
-  void on_step(member_id at, const swim::packet* heard) override;
+  void on_step(member_id at, const swim::packet* received) override;
   void on_published(member_id at) override;
 
  private:
@@ -71,11 +71,11 @@ class views final : public observer {
     std::uint64_t published = 0;
     const swim::record* self = nullptr;
     bool is_rejected = false;
-    std::vector<std::uint32_t> entries;  // By subject: record index + 1 and two bits of state.
+    std::vector<std::uint32_t> entries;  // By target: record index + 1 and two bits of state.
   };
   using count_by_hash = std::map<std::uint64_t, std::uint32_t>;
 
-  void set_entry(member_id at, member_id subject, const pooled_record& record, member_state now);
+  void set_entry(member_id at, member_id target, const pooled_record& record, member_state now);
   void follow_self(member_id at);
   static void move(count_by_hash& in, std::uint64_t from, std::uint64_t to);
 

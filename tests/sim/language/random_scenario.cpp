@@ -15,35 +15,35 @@ using kind = scenario_action::kind;
 using namespace std::chrono_literals;
 
 constexpr std::string_view fault_names[] = {
-    "loss",   "duplicate", "reorder",     "crash",     "vanish",        "restart",
-    "cut",    "flap",      "member_loss", "pause",     "block",         "leave",
-    "weight", "metadata",  "broadcast",   "moved",     "jerk",          "joining",
-    "ready",  "drain",     "forget",      "encrypted", "misconfigured", "latency",
+    "loss",     "duplicate", "reorder",     "crash",     "power-off",     "restart",
+    "cut",      "flap",      "member_loss", "pause",     "block",         "leave",
+    "weight",   "metadata",  "broadcast",   "moved",     "stutter",       "joining",
+    "uncordon", "drain",     "force-leave", "encrypted", "misconfigured", "latency",
 };
 
 /// No expression may draw twice, because compilers evaluate operands in different orders and a seed
 /// must give the same scenario everywhere.
-class drawer {
+class scenario_generator {
  public:
-  drawer(const scenario& given, std::uint64_t seed)
-      : part_(*given.random),
+  scenario_generator(const scenario& given, std::uint64_t seed)
+      : options_(*given.random),
         random_(ring_detail::hash64(seed).add(std::uint64_t{7}).value()),
         result_(given) {}
 
   scenario draw() {
     // Most faults that we have met need a small cluster, and those runs are also the quickest.
     const member_id largest = random_.chance(1, 10)
-                                  ? part_.max_members
-                                  : std::clamp(7U, part_.min_members, part_.max_members);
+                                  ? options_.max_members
+                                  : std::clamp(7U, options_.min_members, options_.max_members);
     result_.member_count =
-        part_.min_members +
-        static_cast<member_id>(random_.below(largest - part_.min_members + 1ULL));
-    result_.masked = part_.masked;
+        options_.min_members +
+        static_cast<member_id>(random_.below(largest - options_.min_members + 1ULL));
+    result_.masked = options_.masked;
     result_.random.reset();
     draw_settings();
     draw_network();
-    draw_story();
-    calm_down();
+    draw_fault_pattern();
+    heal_all_faults();
     std::stable_sort(
         result_.actions.begin(), result_.actions.end(),
         [](const scenario_action& a, const scenario_action& b) { return a.at < b.at; });
@@ -52,12 +52,13 @@ class drawer {
 
  private:
   bool masked(std::string_view fault) const {
-    return std::find(part_.masked.begin(), part_.masked.end(), fault) != part_.masked.end();
+    return std::find(options_.masked.begin(), options_.masked.end(), fault) !=
+           options_.masked.end();
   }
 
   void add(std::string_view fault, scenario_action what) {
-    if (what.at >= part_.length) return;
-    if (what.length) what.length = std::min(*what.length, part_.length - what.at);
+    if (what.at >= options_.length) return;
+    if (what.length) what.length = std::min(*what.length, options_.length - what.at);
     end_ = std::max(end_, what.at + what.length.value_or(0s));
     if (!masked(fault)) result_.actions.push_back(std::move(what));
   }
@@ -99,7 +100,7 @@ class drawer {
 
   /// Whole tenths of a second within the time of faults, the last tenth of it left out.
   base::duration draw_time() {
-    const auto tenths = static_cast<std::uint64_t>(part_.length / 100ms) * 9 / 10;
+    const auto tenths = static_cast<std::uint64_t>(options_.length / 100ms) * 9 / 10;
     return 100ms * static_cast<std::int64_t>(random_.below(tenths + 1));
   }
   base::duration draw_length(std::int64_t max_tenths) {
@@ -127,7 +128,7 @@ class drawer {
       drawn.add(each);
     return drawn;
   }
-  /// The length of a fault. Some outlast the longest failover, so that its deadline is checked.
+  /// The length of a fault. Some exceed the longest failover, so that its deadline is checked.
   base::duration draw_fault_length(std::int64_t max_tenths) {
     return random_.chance(1, 6) ? guaranteed::any_failover + draw_gap(10s) + 1s
                                 : draw_length(max_tenths);
@@ -184,38 +185,38 @@ class drawer {
     result_.start_apart = 50ms * static_cast<std::int64_t>(random_.below(5));
   }
 
-  /// Most guarantees have a condition, such as that only one member is sick. Faults that are drawn
-  /// independently would rarely meet it, so most runs follow a story.
-  void draw_story() {
-    const std::uint64_t story = random_.below(100);
-    if (story < 15) {
+  /// Most guarantees have a condition, such as that only one member is faulty. Faults that are
+  /// drawn independently would rarely meet it, so most runs follow a pattern.
+  void draw_fault_pattern() {
+    const std::uint64_t pattern = random_.below(100);
+    if (pattern < 15) {
       const std::uint64_t count = 2 + random_.below(8);
       return draw_planned_changes(draw_begin(), count);
     }
-    if (story < 32) return draw_outage(draw_begin());
-    if (story < 36) {
-      draw_sick_member(draw_member());
+    if (pattern < 32) return draw_outage(draw_begin());
+    if (pattern < 36) {
+      draw_faulty_member(draw_member());
       return draw_outage(end_ + draw_gap(10s));
     }
-    if (story < 60) return draw_sick_member(draw_member());
-    if (story < 70) {
-      draw_sick_member(draw_member());
-      return draw_sick_member(draw_member());
+    if (pattern < 60) return draw_faulty_member(draw_member());
+    if (pattern < 70) {
+      draw_faulty_member(draw_member());
+      return draw_faulty_member(draw_member());
     }
-    if (story < 79) return draw_partition();
-    if (story < 83) return draw_flapping();
-    if (story < 87) return draw_misconfigured();
-    if (story < 89) return draw_stalled_rollout();
-    if (story < 91) return draw_mixed_start();
+    if (pattern < 79) return draw_partition();
+    if (pattern < 83) return draw_flapping();
+    if (pattern < 87) return draw_misconfigured();
+    if (pattern < 89) return draw_stalled_rollout();
+    if (pattern < 91) return draw_mixed_start();
     draw_stops();
     draw_network_faults();
     draw_stalls();
     draw_changes();
-    draw_jerks();
+    draw_stutters();
     draw_roles();
   }
 
-  /// Joins, drains and leaves, as in a rollout or a change of scale, and also several at once.
+  /// Joins, drains and leaves, as in a rollout or a change of scale, and also several concurrently.
   void draw_planned_changes(base::duration at, std::uint64_t count) {
     for (; count > 0; --count) {
       const member_set one(draw_member());
@@ -223,7 +224,7 @@ class drawer {
       if (random_.chance(1, 4)) {
         add("drain", action(kind::drain, at, one));
         end_ = std::max(end_, at + guaranteed::drain + 2s);
-        if (random_.chance(2, 3)) add("ready", action(kind::ready, at + draw_gap(5s), one));
+        if (random_.chance(2, 3)) add("uncordon", action(kind::uncordon, at + draw_gap(5s), one));
         continue;
       }
       add("leave", action(kind::leave, at, one));
@@ -234,24 +235,25 @@ class drawer {
   }
 
   void draw_stop(base::duration at, member_set targets) {
-    const bool vanishes = random_.chance(1, 2);
-    add(vanishes ? "vanish" : "crash", action(vanishes ? kind::vanish : kind::crash, at, targets));
+    const bool powers_off = random_.chance(1, 2);
+    add(powers_off ? "power-off" : "crash",
+        action(powers_off ? kind::power_off : kind::crash, at, targets));
   }
 
-  /// One member or several stop without a word, and nobody restarts them for a while.
+  /// One member or several stop without leaving, and nobody restarts them for a while.
   void draw_outage(base::duration at) {
-    const std::uint64_t story = random_.below(7);
-    draw_stop(at, story == 0  ? all_but(draw_member())
-                  : story < 3 ? draw_any_number()
-                              : member_set(draw_member()));
-    if (story == 4) draw_planned_changes(at, 2);
-    for (std::uint64_t left = story == 3 ? 1 + draw_count(4) : 0; left > 0; --left) {
+    const std::uint64_t pattern = random_.below(7);
+    draw_stop(at, pattern == 0  ? all_but(draw_member())
+                  : pattern < 3 ? draw_any_number()
+                                : member_set(draw_member()));
+    if (pattern == 4) draw_planned_changes(at, 2);
+    for (std::uint64_t left = pattern == 3 ? 1 + draw_count(4) : 0; left > 0; --left) {
       at += draw_gap(3s);
       draw_stop(at, member_set(draw_member()));
     }
     // In some runs the members restart while the survivors still list their predecessors.
     const base::duration deadline =
-        story < 5 ? guaranteed::any_failover : guaranteed::unresponsive_member;
+        pattern < 5 ? guaranteed::any_failover : guaranteed::unresponsive_member;
     end_ += random_.chance(1, 4) ? draw_gap(deadline) : deadline + 3s;
   }
 
@@ -269,45 +271,46 @@ class drawer {
     return cut;
   }
 
-  void draw_sick_member(member_id sick) {
-    const member_set alone(sick);
+  void draw_faulty_member(member_id faulty) {
+    const member_set alone(faulty);
     const base::duration began = draw_begin();
     const base::duration length = draw_fault_length(450);
     if (random_.chance(1, 4)) {
-      draw_stall(began, sick, length);
+      draw_stall(began, faulty, length);
     } else if (random_.chance(1, 5)) {
-      draw_loss(began, sick, length, 10'000 * static_cast<ppm>(70 + random_.below(31)));
+      draw_loss(began, faulty, length, 10'000 * static_cast<ppm>(70 + random_.below(31)));
     } else {
       const member_set peers = random_.chance(1, 5) ? draw_some() : member_set::all();
       scenario_action cut = draw_cut(began, alone, peers, length);
-      draw_onset(sick, cut);
+      draw_onset(faulty, cut);
       add("cut", cut);
     }
     for (std::uint64_t left = draw_count(3); left > 0; --left)
-      draw_mishap(began + draw_gap(length), sick);
+      draw_overlapping_event(began + draw_gap(length), faulty);
   }
 
-  /// Delays the cut, and lets it come on gradually: with loss, with a flicker, or link by link.
-  void draw_onset(member_id sick, scenario_action& cut) {
+  /// Delays the cut, and lets it come on gradually: with loss, with a brief recovery, or link by
+  /// link.
+  void draw_onset(member_id faulty, scenario_action& cut) {
     const base::duration began = cut.at;
     const base::duration length = draw_length(120);
     const std::uint64_t onset = random_.below(6);
     if (onset > 2) return;
     cut.at += length + (onset == 1 ? 10ms + draw_gap(1s) : 0ms);
     if (onset == 0)
-      return draw_loss(began, sick, length, 100'000 * static_cast<ppm>(3 + random_.below(7)));
+      return draw_loss(began, faulty, length, 100'000 * static_cast<ppm>(3 + random_.below(7)));
     scenario_action earlier = cut;
     earlier.at = began;
     earlier.length = length;
     if (onset == 2)
-      (cut.targets == member_set(sick) ? earlier.other : earlier.targets) =
-          member_set(draw_other(sick));
+      (cut.targets == member_set(faulty) ? earlier.other : earlier.targets) =
+          member_set(draw_other(faulty));
     add("cut", earlier);
   }
 
   /// The member loses that share of its packets in one direction, or in both.
-  void draw_loss(base::duration at, member_id sick, base::duration length, ppm share) {
-    scenario_action loss = action(kind::loss_in, at, member_set(sick), length);
+  void draw_loss(base::duration at, member_id faulty, base::duration length, ppm share) {
+    scenario_action loss = action(kind::loss_in, at, member_set(faulty), length);
     loss.loss = share;
     const std::uint64_t ways = 1 + random_.below(3);
     if (ways & 1) add("member_loss", loss);
@@ -315,29 +318,29 @@ class drawer {
     if (ways & 2) add("member_loss", loss);
   }
 
-  void draw_stall(base::duration at, member_id sick, base::duration length) {
-    const kind what = one_of({kind::pause, kind::pause, kind::block, kind::jerk});
-    scenario_action stall = action(what, at, member_set(sick), length);
-    if (what == kind::jerk) {
+  void draw_stall(base::duration at, member_id faulty, base::duration length) {
+    const kind what = one_of({kind::pause, kind::pause, kind::block, kind::stutter});
+    scenario_action stall = action(what, at, member_set(faulty), length);
+    if (what == kind::stutter) {
       stall.awake = 10ms * static_cast<std::int64_t>(1 + random_.below(20));
       stall.asleep = 10ms * static_cast<std::int64_t>(1 + random_.below(150));
     }
-    add(what == kind::pause ? "pause" : what == kind::block ? "block" : "jerk", stall);
+    add(what == kind::pause ? "pause" : what == kind::block ? "block" : "stutter", stall);
   }
 
-  /// Something else that happens while a member is sick.
-  void draw_mishap(base::duration at, member_id sick) {
-    const member_set peer(draw_other(sick));
-    const std::uint64_t mishap = random_.below(6);
-    if (mishap == 5) {  // The operator takes the member for the last survivor.
-      scenario_action forget = action(kind::forget, at, all_but(sick));
-      forget.other = member_set(sick);
-      return add("forget", forget);
+  /// Something else that happens while a member is faulty.
+  void draw_overlapping_event(base::duration at, member_id faulty) {
+    const member_set peer(draw_other(faulty));
+    const std::uint64_t choice = random_.below(6);
+    if (choice == 5) {  // The operator mistakes it for the last survivor.
+      scenario_action force_leave = action(kind::force_leave, at, all_but(faulty));
+      force_leave.other = member_set(faulty);
+      return add("force-leave", force_leave);
     }
-    if (mishap < 2) return draw_stall(at, sick, draw_length(100));
-    if (mishap == 2) return draw_planned_changes(at, 1);
+    if (choice < 2) return draw_stall(at, faulty, draw_length(100));
+    if (choice == 2) return draw_planned_changes(at, 1);
     draw_stop(at, peer);
-    if (mishap == 3) add("restart", action(kind::restart, at + draw_gap(10s), peer));
+    if (choice == 3) add("restart", action(kind::restart, at + draw_gap(10s), peer));
   }
 
   void draw_partition() {
@@ -353,14 +356,14 @@ class drawer {
       cut.flag = true;
     }
     add("cut", cut);
-    const member_id unlucky = draw_member();
-    if (random_.chance(1, 4)) draw_mishap(at + draw_gap(length), unlucky);
+    const member_id affected = draw_member();
+    if (random_.chance(1, 4)) draw_overlapping_event(at + draw_gap(length), affected);
   }
 
-  /// Members fail again and again, and then one is cut off or the others go away.
+  /// Members fail again and again, and then one is isolated or the others go away.
   void draw_flapping() {
-    const member_id sick = draw_member();
-    const member_set flapping = random_.chance(1, 4) ? draw_some() : member_set(sick);
+    const member_id faulty = draw_member();
+    const member_set flapping = random_.chance(1, 4) ? draw_some() : member_set(faulty);
     const kind fault = one_of({kind::pause, kind::cut});
     base::duration at = draw_begin();
     for (std::uint64_t left = 2 + random_.below(3); left > 0; --left) {
@@ -373,12 +376,12 @@ class drawer {
     }
     if (random_.chance(1, 4)) {
       set("flap_damping_time", "10s");  // So that it elapses around the time of the cut.
-      scenario_action cut = action(kind::cut, at + draw_gap(6s), member_set(sick));
+      scenario_action cut = action(kind::cut, at + draw_gap(6s), member_set(faulty));
       cut.other = member_set::all();
       cut.length = draw_fault_length(500);
       return add("cut", cut);
     }
-    const member_set others = all_but(sick, random_.chance(1, 2) ? draw_member() : 0);
+    const member_set others = all_but(faulty, random_.chance(1, 2) ? draw_member() : 0);
     const kind how = one_of({kind::leave, kind::drain, kind::crash});
     if (others != member_set{})
       add(how == kind::leave   ? "leave"
@@ -389,7 +392,7 @@ class drawer {
   }
 
   /// Wrong settings or, if `namesake` is not 0, perhaps that member's name.
-  misconfiguration draw_mistake(member_id namesake) {
+  misconfiguration draw_misconfiguration(member_id namesake) {
     using wrong = misconfiguration::kind;
     const wrong what = one_of({wrong::settings, wrong::transport, wrong::name});
     if (masked("misconfigured")) return {};
@@ -398,16 +401,16 @@ class drawer {
   }
 
   /// Starts a member. Only the first one with a duplicate name gets that name.
-  void add_start(base::duration at, member_id which, misconfiguration& mistake) {
+  void add_start(base::duration at, member_id which, misconfiguration& misconfig) {
     scenario_action start = action(kind::restart, at, member_set(which));
-    start.mistake = mistake;
-    if (mistake.namesake != 0) mistake = {};
+    start.misconfig = misconfig;
+    if (misconfig.namesake != 0) misconfig = {};
     add("", start);
   }
 
   /// Stops the misconfigured members once the deadline `wait` has been checked.
-  void remove_misconfigured(const member_set& odd, base::duration wait) {
-    add("", action(kind::crash, std::min(end_ + wait + 3s, part_.length - 1ms), odd));
+  void remove_misconfigured(const member_set& misconfigured, base::duration wait) {
+    add("", action(kind::crash, std::min(end_ + wait + 3s, options_.length - 1ms), misconfigured));
   }
 
   /// Newcomers have the wrong settings, and perhaps their network fails, or comes late.
@@ -415,62 +418,62 @@ class drawer {
     const member_id serving = draw_member();
     const member_id first = draw_other(serving);
     const member_id second = random_.chance(1, 2) ? draw_other(serving) : first;
-    member_set odd(std::min(first, second));
-    if (second != first) odd.add(std::max(first, second));
+    member_set misconfigured(std::min(first, second));
+    if (second != first) misconfigured.add(std::max(first, second));
     // In a rollout of a single replica, only one member is running when the newcomers start.
-    result_.absent = random_.chance(1, 3) ? all_but(serving) : odd;
+    result_.absent = random_.chance(1, 3) ? all_but(serving) : misconfigured;
     if (random_.chance(1, 2)) result_.seeds = member_set(1, result_.member_count);
     base::duration began = draw_begin();
     began += draw_gap(15s);
-    misconfiguration mistake = draw_mistake(serving);
-    add_start(began, first, mistake);
-    if (second != first) add_start(began + draw_gap(1s), second, mistake);
+    misconfiguration misconfig = draw_misconfiguration(serving);
+    add_start(began, first, misconfig);
+    if (second != first) add_start(began + draw_gap(1s), second, misconfig);
     const base::duration at = random_.chance(1, 2) ? began - 1s : began + 21s;
     base::duration length = draw_length(200);
     length += one_of({0s, 25s});
-    const scenario_action cut = draw_cut(at, odd, all_but(first, second), length);
+    const scenario_action cut = draw_cut(at, misconfigured, all_but(first, second), length);
     if (random_.chance(3, 4)) add("cut", cut);
-    remove_misconfigured(odd, guaranteed::unready_when_rejected);
+    remove_misconfigured(misconfigured, guaranteed::unready_when_rejected);
   }
 
   /// A rollout stalls on a misconfigured member, and then the good members restart.
   void draw_stalled_rollout() {
-    const member_id odd = draw_member();
-    result_.absent = member_set(odd);
+    const member_id misconfigured = draw_member();
+    result_.absent = member_set(misconfigured);
     result_.seeds = member_set(1, result_.member_count);
-    misconfiguration mistake = draw_mistake(0);
-    add_start(draw_begin(), odd, mistake);
-    add("crash", action(kind::crash, end_ + draw_gap(10s), all_but(odd)));
-    add("", action(kind::restart, end_ + draw_gap(3s) + 1ms, all_but(odd)));
-    remove_misconfigured(member_set(odd), guaranteed::convergence);
+    misconfiguration misconfig = draw_misconfiguration(0);
+    add_start(draw_begin(), misconfigured, misconfig);
+    add("crash", action(kind::crash, end_ + draw_gap(10s), all_but(misconfigured)));
+    add("", action(kind::restart, end_ + draw_gap(3s) + 1ms, all_but(misconfigured)));
+    remove_misconfigured(member_set(misconfigured), guaranteed::convergence);
   }
 
   /// A cold start in which some members have other settings than the rest.
   void draw_mixed_start() {
     result_.absent = result_.seeds = member_set(1, result_.member_count);
-    const member_set odd = draw_any_number();
+    const member_set misconfigured = draw_any_number();
     misconfiguration none;
-    misconfiguration mistake = draw_mistake(odd.contains(1) ? 0 : 1);
+    misconfiguration misconfig = draw_misconfiguration(misconfigured.contains(1) ? 0 : 1);
     const base::duration spread = one_of<base::duration>({0s, 100ms, 3s, 12s});
     for (member_id each = 1; each <= result_.member_count; ++each)
-      add_start(draw_gap(spread), each, odd.contains(each) ? mistake : none);
-    remove_misconfigured(odd, guaranteed::convergence);
+      add_start(draw_gap(spread), each, misconfigured.contains(each) ? misconfig : none);
+    remove_misconfigured(misconfigured, guaranteed::convergence);
   }
 
-  /// Crashes, each followed by a restart at some later time; the calm phase starts the rest.
+  /// Crashes, each followed by a restart at some later time; heal_all_faults() starts the rest.
   void draw_stops() {
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
       scenario_action stop;
       stop.at = draw_time();
-      const bool vanishes = random_.chance(1, 2);
-      stop.what = vanishes ? kind::vanish : kind::crash;
+      const bool powers_off = random_.chance(1, 2);
+      stop.what = powers_off ? kind::power_off : kind::crash;
       stop.targets = random_.chance(1, 4) ? draw_any_number() : draw_some();
       scenario_action restart;
       restart.what = kind::restart;
       restart.targets = stop.targets;
       restart.at = stop.at + draw_length(300);
       restart.flag = random_.chance(1, 4) && !masked("moved");
-      add(vanishes ? "vanish" : "crash", stop);
+      add(powers_off ? "power-off" : "crash", stop);
       add("restart", restart);
     }
   }
@@ -493,7 +496,7 @@ class drawer {
       cut.targets = member_set(flapping);
       cut.other = member_set::all();
       cut.length = flap_time;
-      if (cut.at + flap_time < part_.length) add("flap", cut);
+      if (cut.at + flap_time < options_.length) add("flap", cut);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
       scenario_action loss = draw_of_some(random_.chance(1, 2) ? kind::loss_in : kind::loss_out);
@@ -534,17 +537,17 @@ class drawer {
     }
   }
 
-  void draw_jerks() {
+  void draw_stutters() {
     for (std::uint64_t left = draw_count(3); left > 0; --left) {
-      scenario_action item = draw_of_some(kind::jerk);
+      scenario_action item = draw_of_some(kind::stutter);
       item.length = draw_length(300);
       item.awake = 10ms * static_cast<std::int64_t>(1 + random_.below(20));
       item.asleep = 10ms * static_cast<std::int64_t>(1 + random_.below(150));
-      add("jerk", item);
+      add("stutter", item);
     }
   }
 
-  /// Members that start unready, drain, or are forgotten by an operator.
+  /// Members that start unready, drain, or are force-left by an operator.
   void draw_roles() {
     const bool some_join = random_.chance(1, 4);
     const member_set joining = draw_some();
@@ -552,21 +555,21 @@ class drawer {
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
       scenario_action item;
       const bool drains = random_.chance(1, 2);
-      item.what = drains ? kind::drain : kind::ready;
+      item.what = drains ? kind::drain : kind::uncordon;
       item.at = draw_time();
       item.targets = draw_some();
-      add(drains ? "drain" : "ready", item);
+      add(drains ? "drain" : "uncordon", item);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
-      scenario_action item = draw_of_some(kind::forget);
+      scenario_action item = draw_of_some(kind::force_leave);
       item.other = random_.chance(1, 2) ? member_set::all() : draw_some();
-      add("forget", item);
+      add("force-leave", item);
     }
   }
 
   /// Heals all faults, and in most runs restarts the stopped members. Once each, so that retries
   /// can't hide a member that is stuck.
-  void calm_down() {
+  void heal_all_faults() {
     result_.actions.push_back(action(kind::heal, end_, {}));
     scenario_action restart = action(kind::restart, end_ + 100ms, {1, result_.member_count});
     restart.flag = random_.chance(1, 3) && !masked("moved");
@@ -576,16 +579,16 @@ class drawer {
     result_.ends_when_settled = true;
   }
 
-  const random_part& part_;
+  const random_options& options_;
   base::rng random_;
   scenario result_;
-  base::duration end_{};  ///< When the story ends, with or without the masked faults.
+  base::duration end_{};  ///< When the last fault ends, with or without the masked faults.
 };
 
 }  // namespace
 
 scenario drawn_from(const scenario& given, std::uint64_t seed) {
-  return given.random ? drawer(given, seed).draw() : given;
+  return given.random ? scenario_generator(given, seed).draw() : given;
 }
 
 std::string unknown_fault(const std::vector<std::string>& names) {

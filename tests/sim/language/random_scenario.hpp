@@ -9,9 +9,9 @@
 
 namespace lifering::sim {
 
-/// Makes a scenario with a `random` line concrete: a size, settings, a network and a story of
+/// Makes a scenario with a `random` line concrete: a size, settings, a network and a sequence of
 /// faults and commands. Each fault is drawn whether or not it is masked, so that a masked one
-/// leaves all the others as they were. At the end everything is healed, and the run goes on until
+/// leaves all the others as they were. At the end everything is healed, and the run continues until
 /// the cluster has settled. One without a `random` line is returned as it is.
 scenario drawn_from(const scenario& given, std::uint64_t seed);
 

@@ -21,14 +21,14 @@ namespace lifering::sim {
 struct scenario_action {
   enum class kind : std::uint8_t {
     crash,
-    vanish,
+    power_off,
     cut,      ///< One way or, with `flag`, both.
-    refuse,   ///< Like `cut`, but the sender gets a refusal.
+    refuse,   ///< Like `cut`, but to the sender the port appears closed.
     unroute,  ///< Like `cut`, but the sender gets an error.
     loss_out,
     loss_in,
     pause,
-    jerk,      ///< Paused again and again: awake for `awake`, asleep for `asleep`.
+    stutter,   ///< Paused again and again: awake for `awake`, asleep for `asleep`.
     throttle,  ///< Runs for at most `awake` in each period of `awake` + `asleep`.
     link,      ///< Puts `link` between `targets` and `other`.
     block,
@@ -40,10 +40,10 @@ struct scenario_action {
     leave,
     set_weight,
     metadata,
-    ready,
+    uncordon,
     drain,
     broadcast,
-    forget,  ///< `other` forgets `targets`.
+    force_leave,  ///< `other` force-leaves `targets`.
   };
 
   kind what{};
@@ -57,7 +57,7 @@ struct scenario_action {
   ppm loss = 0;
   sim::protocol protocol{};  ///< The protocol that a cut blocks.
   bool flag = false;
-  misconfiguration mistake{};  ///< For `start` and `restart`.
+  misconfiguration misconfig{};  ///< For `start` and `restart`.
   lifering::weight weight{};
   std::string text;
 
@@ -84,7 +84,7 @@ struct expectation {
     changes_at_most,
     ring_versions_at_most,
     disagreement_at_most,
-    rows_at_most,
+    entries_at_most,
     packets_at_most,
     bytes_at_most,
     link_packets_at_most,
@@ -110,12 +110,12 @@ struct expectation {
 };
 
 /// `random 2..40 for 60s`: sizes and faults are drawn from the seed.
-struct random_part {
+struct random_options {
   member_id min_members = 2;
   member_id max_members = 40;
   base::duration length{};
   std::vector<std::string> masked;  ///< Faults that are drawn, but don't happen.
-  friend bool operator==(const random_part&, const random_part&) = default;
+  friend bool operator==(const random_options&, const random_options&) = default;
 };
 
 struct scenario {
@@ -124,7 +124,7 @@ struct scenario {
   bool formed = false;
   base::duration start_apart{};
   member_set absent;  ///< These members don't start by themselves.
-  /// After each start, these members own nothing until they get the command `ready`.
+  /// After each start, these members own nothing until they get the command `uncordon`.
   member_set joining;
   /// These members start in the phase `joining`, and call serve_when_joined().
   member_set serving_when_joined;
@@ -136,7 +136,7 @@ struct scenario {
   unsigned zones = 0;                    ///< Members are spread over this many.
   base::duration until{};
   bool ends_when_settled = false;  ///< The run may end earlier; see guarantees::is_settled().
-  std::optional<random_part> random;
+  std::optional<random_options> random;
   /// The faults that were masked when the scenario was drawn, for the replay command.
   std::vector<std::string> masked;
   std::vector<scenario_action> actions;

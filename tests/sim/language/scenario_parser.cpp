@@ -1,4 +1,4 @@
-// From text to a scenario. Every fault is reported with its line.
+// From text to a scenario. Every error is reported with its line.
 #include <algorithm>
 #include <fstream>
 #include <iterator>
@@ -123,8 +123,8 @@ scenario_action read_action(line_reader& line) {
   };
   if (verb == "crash") {
     simple(kind::crash);
-  } else if (verb == "vanish") {
-    simple(kind::vanish);
+  } else if (verb == "power-off") {
+    simple(kind::power_off);
   } else if (verb == "cut" || verb == "refuse" || verb == "unroute") {
     result.what = verb == "cut" ? kind::cut : verb == "refuse" ? kind::refuse : kind::unroute;
     read_cut(line, result);
@@ -133,8 +133,8 @@ scenario_action read_action(line_reader& line) {
   } else if (verb == "pause" || verb == "block") {
     simple(verb == "pause" ? kind::pause : kind::block);
     read_length(line, result, true);
-  } else if (verb == "jerk") {
-    simple(kind::jerk);
+  } else if (verb == "stutter") {
+    simple(kind::stutter);
     line.expect("awake");
     result.awake = line.take_duration("duration");
     line.expect("asleep");
@@ -149,11 +149,11 @@ scenario_action read_action(line_reader& line) {
     result.what = kind::heal;
   } else if (verb == "start") {
     simple(kind::start);
-    result.mistake = read_misconfiguration(line);
+    result.misconfig = read_misconfiguration(line);
   } else if (verb == "restart") {
     simple(kind::restart);
     result.flag = line.accept("moved");
-    result.mistake = read_misconfiguration(line);
+    result.misconfig = read_misconfiguration(line);
   } else if (verb == "readdress") {
     simple(kind::readdress);
     result.flag = line.accept("unnoticed");
@@ -167,15 +167,15 @@ scenario_action read_action(line_reader& line) {
   } else if (verb == "metadata") {
     simple(kind::metadata);
     read_metadata(line, result);
-  } else if (verb == "ready") {
-    simple(kind::ready);
+  } else if (verb == "uncordon") {
+    simple(kind::uncordon);
   } else if (verb == "drain") {
     simple(kind::drain);
   } else if (verb == "broadcast") {
     simple(kind::broadcast);
     result.text = line.take_quoted("the message");
-  } else if (verb == "forget") {
-    simple(kind::forget);
+  } else if (verb == "force-leave") {
+    simple(kind::force_leave);
     line.expect("by");
     result.other = line.take_members();
   } else {
@@ -211,8 +211,8 @@ void read_at_most(line_reader& line, expectation& to) {
   if (!is_number) line.fail("\"" + amount + "\" is no amount");
   to.limit = std::stoull(amount);
   const std::string what = line.take_word("what there may be");
-  if (what == "rows") {
-    to.what = wanted::rows_at_most;
+  if (what == "entries") {
+    to.what = wanted::entries_at_most;
     return;
   }
   if (what == "packets" || what == "bytes") {
@@ -324,7 +324,7 @@ void read_members(line_reader& line, scenario& to) {
 }
 
 void read_random(line_reader& line, scenario& to) {
-  random_part part;
+  random_options random;
   const std::string word = line.take_word("a range of sizes");
   const auto dots = word.find("..");
   const auto min = member_set::parse(word.substr(0, dots));
@@ -332,19 +332,19 @@ void read_random(line_reader& line, scenario& to) {
   if (!min || !max || min->greatest() < 2 || min->greatest() > max->greatest()) {
     line.fail("\"" + word + "\" is no range of sizes; 2..40 would be");
   }
-  part.min_members = min->greatest();
-  part.max_members = max->greatest();
+  random.min_members = min->greatest();
+  random.max_members = max->greatest();
   line.expect("for");
-  part.length = line.take_duration("duration");
-  if (part.length <= base::duration::zero()) line.fail("faults take some time");
+  random.length = line.take_duration("duration");
+  if (random.length <= base::duration::zero()) line.fail("faults take some time");
   if (line.accept("mask")) {
     while (!line.empty())
-      part.masked.push_back(line.take_word("a fault"));
-    if (const auto unknown = unknown_fault(part.masked); !unknown.empty()) {
+      random.masked.push_back(line.take_word("a fault"));
+    if (const auto unknown = unknown_fault(random.masked); !unknown.empty()) {
       line.fail("\"" + unknown + "\" is no fault that is drawn");
     }
   }
-  to.random = part;
+  to.random = random;
 }
 
 void read_setting(const std::string& word, line_reader& line, scenario& to) {

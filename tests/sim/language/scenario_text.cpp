@@ -57,11 +57,11 @@ std::string settings_text(const scenario& from) {
   return text;
 }
 
-std::string suffix_of(const misconfiguration& mistake) {
+std::string suffix_of(const misconfiguration& misconfig) {
   using wrong = misconfiguration::kind;
-  if (mistake.what == wrong::name) return " as " + std::to_string(mistake.namesake);
-  if (mistake.what == wrong::transport) return " misconfigured transport";
-  return mistake ? " misconfigured" : "";
+  if (misconfig.what == wrong::name) return " as " + std::to_string(misconfig.namesake);
+  if (misconfig.what == wrong::transport) return " misconfigured transport";
+  return misconfig ? " misconfigured" : "";
 }
 
 }  // namespace
@@ -73,8 +73,8 @@ std::string to_text(const scenario_action& from) {
   switch (from.what) {
     case kind::crash:
       return text.append("crash ").append(targets);
-    case kind::vanish:
-      return text.append("vanish ").append(targets);
+    case kind::power_off:
+      return text.append("power-off ").append(targets);
     case kind::cut:
     case kind::refuse:
     case kind::unroute:
@@ -94,8 +94,8 @@ std::string to_text(const scenario_action& from) {
     case kind::pause:
       text.append("pause ").append(targets);
       break;
-    case kind::jerk:
-      text.append("jerk ").append(targets).append(" awake ").append(to_string(from.awake));
+    case kind::stutter:
+      text.append("stutter ").append(targets).append(" awake ").append(to_string(from.awake));
       text.append(" asleep ").append(to_string(from.asleep));
       break;
     case kind::throttle:
@@ -117,7 +117,7 @@ std::string to_text(const scenario_action& from) {
     case kind::start:
     case kind::restart:
       text.append(from.what == kind::start ? "start " : "restart ").append(targets);
-      return text.append(from.flag ? " moved" : "").append(suffix_of(from.mistake));
+      return text.append(from.flag ? " moved" : "").append(suffix_of(from.misconfig));
     case kind::readdress:
       return text.append("readdress ").append(targets).append(from.flag ? " unnoticed" : "");
     case kind::stale_flows:
@@ -128,14 +128,17 @@ std::string to_text(const scenario_action& from) {
       return text.append("weight ").append(targets).append(" ").append(to_string(from.weight));
     case kind::metadata:
       return text.append("metadata ").append(targets).append(" ").append(in_quotes(from.text));
-    case kind::ready:
-      return text.append("ready ").append(targets);
+    case kind::uncordon:
+      return text.append("uncordon ").append(targets);
     case kind::drain:
       return text.append("drain ").append(targets);
     case kind::broadcast:
       return text.append("broadcast ").append(targets).append(" ").append(in_quotes(from.text));
-    case kind::forget:
-      return text.append("forget ").append(targets).append(" by ").append(from.other.to_string());
+    case kind::force_leave:
+      return text.append("force-leave ")
+          .append(targets)
+          .append(" by ")
+          .append(from.other.to_string());
   }
   if (from.length) text.append(" for ").append(to_string(*from.length));
   return text;
@@ -180,8 +183,8 @@ std::string to_text(const expectation& from) {
     case wanted::disagreement_at_most:
       text.append("at most ").append(to_string(from.within)).append(" disagreement");
       return text.append(after(from));
-    case wanted::rows_at_most:
-      return text.append("at most ").append(limit).append(" rows");
+    case wanted::entries_at_most:
+      return text.append("at most ").append(limit).append(" entries");
     case wanted::packets_at_most:
       text.append("at most ").append(limit).append(" packets per second");
       return text.append(after(from));

@@ -1,4 +1,4 @@
-// Every invariant is shown a bad history and must fire, and a good one and must not.
+// Each invariant's checker must report an invalid history, and accept a valid one.
 #include "sim/checks/checkers.hpp"
 
 #include <optional>
@@ -22,12 +22,12 @@ constexpr auto failed = member_state::failed;
 constexpr auto left = member_state::left;
 
 std::string_view record_rule(precedence before, precedence now) {
-  return check_row_order(before, now);
+  return check_entry_order(before, now);
 }
 
 }  // namespace
 
-TEST_CASE("a recorded incarnation that falls is found", "[sim][checkers]") {
+TEST_CASE("the checker reports an entry whose incarnation decreases", "[sim][checkers]") {
   CHECK(record_rule({1, 5, alive}, {1, 4, alive}) == "the recorded incarnation fell");
   CHECK(record_rule({1, 5, failed}, {1, 4, failed}) == "the recorded incarnation fell");
   CHECK(record_rule({1, 5, alive}, {1, 5, alive}).empty());
@@ -36,12 +36,14 @@ TEST_CASE("a recorded incarnation that falls is found", "[sim][checkers]") {
   CHECK(record_rule({1, 5, alive}, {2, 1, alive}).empty());
 }
 
-TEST_CASE("a recorded epoch that falls is found", "[sim][checkers]") {
+TEST_CASE("the checker reports an entry whose epoch decreases", "[sim][checkers]") {
   CHECK(record_rule({2, 1, alive}, {1, 9, alive}) == "the recorded epoch fell");
   CHECK(record_rule({2, 1, left}, {1, 9, alive}) == "the recorded epoch fell");
 }
 
-TEST_CASE("a revival without newer evidence is found", "[sim][checkers]") {
+TEST_CASE(
+    "the checker reports a member that becomes alive again without a newer incarnation or epoch",
+    "[sim][checkers]") {
   CHECK_FALSE(record_rule({1, 5, failed}, {1, 5, alive}).empty());
   CHECK_FALSE(record_rule({1, 5, failed}, {1, 5, suspect}).empty());
   CHECK(record_rule({1, 5, failed}, {1, 6, alive}).empty());
@@ -50,32 +52,35 @@ TEST_CASE("a revival without newer evidence is found", "[sim][checkers]") {
   CHECK(record_rule({1, 5, suspect}, {1, 6, alive}).empty());
 }
 
-TEST_CASE("an epoch that has left cannot become present again", "[sim][checkers]") {
+TEST_CASE("the checker reports a member that has left and changes its state in the same epoch",
+          "[sim][checkers]") {
   CHECK_FALSE(record_rule({1, 5, left}, {1, 6, alive}).empty());
   CHECK_FALSE(record_rule({1, 5, left}, {1, 6, failed}).empty());
   CHECK(record_rule({1, 5, left}, {2, 1, alive}).empty());
   CHECK(record_rule({1, 5, failed}, {1, 5, left}).empty());
 }
 
-TEST_CASE("a present member that is forgotten is found, a tombstone may go", "[sim][checkers]") {
-  CHECK_FALSE(check_row_order(precedence{1, 5, alive}, std::nullopt).empty());
-  CHECK_FALSE(check_row_order(precedence{1, 5, suspect}, std::nullopt).empty());
-  CHECK(check_row_order(precedence{1, 5, failed}, std::nullopt).empty());
-  CHECK(check_row_order(precedence{1, 5, left}, std::nullopt).empty());
-  CHECK(check_row_order(std::nullopt, precedence{1, 5, failed}).empty());
+TEST_CASE("the checker reports the removal of a present member's entry, but not of a tombstone",
+          "[sim][checkers]") {
+  CHECK_FALSE(check_entry_order(precedence{1, 5, alive}, std::nullopt).empty());
+  CHECK_FALSE(check_entry_order(precedence{1, 5, suspect}, std::nullopt).empty());
+  CHECK(check_entry_order(precedence{1, 5, failed}, std::nullopt).empty());
+  CHECK(check_entry_order(precedence{1, 5, left}, std::nullopt).empty());
+  CHECK(check_entry_order(std::nullopt, precedence{1, 5, failed}).empty());
 }
 
-TEST_CASE("a running member that lists itself dead is found", "[sim][checkers]") {
-  CHECK_FALSE(check_own_row(precedence{1, 1, failed}, false).empty());
-  CHECK_FALSE(check_own_row(precedence{1, 1, left}, false).empty());
-  CHECK_FALSE(check_own_row(std::nullopt, false).empty());
-  CHECK(check_own_row(precedence{1, 1, alive}, false).empty());
-  CHECK(check_own_row(precedence{1, 1, failed}, false, true).empty());
-  CHECK_FALSE(check_own_row(precedence{1, 1, alive}, false, true).empty());
-  CHECK(check_own_row(precedence{1, 1, left}, true).empty());
+TEST_CASE("the checker reports a running member that lists itself as failed or left, or not at all",
+          "[sim][checkers]") {
+  CHECK_FALSE(check_own_entry(precedence{1, 1, failed}, false).empty());
+  CHECK_FALSE(check_own_entry(precedence{1, 1, left}, false).empty());
+  CHECK_FALSE(check_own_entry(std::nullopt, false).empty());
+  CHECK(check_own_entry(precedence{1, 1, alive}, false).empty());
+  CHECK(check_own_entry(precedence{1, 1, failed}, false, true).empty());
+  CHECK_FALSE(check_own_entry(precedence{1, 1, alive}, false, true).empty());
+  CHECK(check_own_entry(precedence{1, 1, left}, true).empty());
 }
 
-TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") {
+TEST_CASE("the checker reports tables and queues that exceed their limits", "[sim][checkers]") {
   swim::config limits;
   limits.limits.members = 10;
   limits.limits.tombstones = 16;
@@ -88,14 +93,16 @@ TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") 
   CHECK_FALSE(check_limits({10, 16, 0, 0, 9}, limits).empty());
 }
 
-TEST_CASE("a ring that isn't the function of the members is found", "[sim][checkers]") {
+TEST_CASE("the checker reports a view or ring from events that differs from the member table",
+          "[sim][checkers]") {
   CHECK(check_view_sums({1, 2, 3}, {1, 2, 3}).empty());
   CHECK_FALSE(check_view_sums({1, 2, 3}, {1, 9, 3}).empty());
   CHECK_FALSE(check_view_sums({1, 2, 3}, {9, 2, 3}).empty());
   CHECK_FALSE(check_view_sums({1, 2, 3}, {1, 2, 4}).empty());
 }
 
-TEST_CASE("events of a member that don't alternate are found", "[sim][checkers]") {
+TEST_CASE("the checker reports an event that can't follow the member's previous state",
+          "[sim][checkers]") {
   using k = event_kind;
   CHECK(misplaced_event(k::joined, std::nullopt, alive).empty());
   CHECK(misplaced_event(k::joined, failed, alive).empty());
@@ -118,16 +125,18 @@ TEST_CASE("events of a member that don't alternate are found", "[sim][checkers]"
   CHECK_FALSE(misplaced_event(k::left, left, left).empty());
 }
 
-TEST_CASE("a present member may report that it is superseded or isolated", "[sim][checkers]") {
+TEST_CASE("the checker allows superseded and isolated events about a present member",
+          "[sim][checkers]") {
   CHECK(misplaced_event(event_kind::superseded, alive, alive).empty());
   CHECK(misplaced_event(event_kind::isolated, alive, alive).empty());
 }
 
-TEST_CASE("a left member reported failed is found", "[sim][checkers]") {
+TEST_CASE("the checker reports a failed event about a member that has left", "[sim][checkers]") {
   CHECK(misplaced_event(event_kind::failed, left, failed) == "failed, though it had left");
 }
 
-TEST_CASE("two values of one incarnation are found", "[sim][checkers]") {
+TEST_CASE("the record pool reports two different records with the same incarnation",
+          "[sim][checkers]") {
   int conflicts = 0;
   record_pool pool([&](const swim::record&, const swim::record&) { ++conflicts; });
   swim::record_fields one;
@@ -147,7 +156,7 @@ TEST_CASE("two values of one incarnation are found", "[sim][checkers]") {
   CHECK(conflicts == 1);
 }
 
-TEST_CASE("views are equal by content, not by incarnation", "[sim]") {
+TEST_CASE("a record's hashes depend on its weight and phase, but not on its incarnation", "[sim]") {
   record_pool pool([](const swim::record&, const swim::record&) {});
   swim::record_fields one;
   one.name = "node-1";

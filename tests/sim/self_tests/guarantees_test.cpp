@@ -1,5 +1,5 @@
 // Each guarantee's checker can fail. Every case runs a scenario twice: as it is, and with a member
-// that secretly behaves otherwise than the scenario says.
+// that deviates from the scenario without the checkers' knowledge.
 #include "sim/checks/guarantees.hpp"
 
 #include <fstream>
@@ -18,8 +18,8 @@ using namespace lifering::sim;
 using namespace std::chrono_literals;
 
 /// Checks that the scenario passes, and that it has a violation with these words after `sabotage`.
-void check_noticed(const std::string& text, const std::string& words,
-                   const std::function<void(sim::cluster&)>& sabotage) {
+void check_detected(const std::string& text, const std::string& words,
+                    const std::function<void(sim::cluster&)>& sabotage) {
   const scenario read = parse_scenario(text, "test");
   CHECK(simulation(read, 1).run().passed());
   simulation broken(read, 1);
@@ -43,18 +43,19 @@ void falsify(sim::cluster& all, duration at, member_id which,
 void set_phase_secretly(sim::cluster& all, duration at, member_id which, member_phase phase) {
   all.world.at(world_begin + at, [&all, which, phase] {
     simulated_member& member = all.at(which);
-    member.call([&](auto& life, time_point) { life.set_phase(member.next_command(), phase); });
+    member.call(
+        [&](auto& lifecycle, time_point) { lifecycle.set_phase(member.next_command(), phase); });
   });
 }
 
-/// Makes `at` receive an update about `subject` from member 1.
+/// Makes `at` receive an update about `target` from member 1.
 void forge(sim::cluster& all, duration time, member_id at, swim::update item) {
   all.world.at(world_begin + time, [&all, at, item]() mutable {
     const swim::record& sender = *all.at(1).machine().self();
-    swim::view_row subject;
-    all.at(at).machine().find_member(item.name, subject);
-    item.epoch = subject.subject->epoch;
-    item.incarnation = subject.incarnation;
+    swim::view_entry entry;
+    all.at(at).machine().find_member(item.name, entry);
+    item.epoch = entry.record->epoch;
+    item.incarnation = entry.incarnation;
     item.accuser = sender.name();
     item.accuser_epoch = sender.epoch;
     swim::packet forged;
@@ -66,138 +67,143 @@ void forge(sim::cluster& all, duration time, member_id at, swim::update item) {
 }
 
 const swim::update crash_of_2{
-    .kind = swim::update_kind::failed, .name = "node-2", .refused = true, .accuser_count = 3};
+    .kind = swim::update_kind::failed, .name = "node-2", .port_closed = true, .accuser_count = 3};
 
 TEST_CASE("a member that never finds its cluster violates Convergence", "[guarantees]") {
   // The seed starts last, or the missing wait for it would end the run with another violation.
-  check_noticed("nodes 3\nabsent 1\nat 1s start 1\nuntil 63s", "Convergence: 2 member lists",
-                [](sim::cluster& all) { all.initial(3).seeds.clear(); });
+  check_detected("nodes 3\nabsent 1\nat 1s start 1\nuntil 63s", "Convergence: 2 member lists",
+                 [](sim::cluster& all) { all.initial(3).seeds.clear(); });
 }
 
-TEST_CASE("a member that doesn't serve as requested violates Convergence", "[guarantees]") {
-  check_noticed("nodes 3\nuntil 66s", "Convergence: node-2 owns no keys",
-                [](sim::cluster& all) { set_phase_secretly(all, 5s, 2, member_phase::draining); });
-  check_noticed("nodes 3\nat 2s drain 2\nuntil 70s", "Convergence: node-2 serves",
-                [](sim::cluster& all) { set_phase_secretly(all, 9s, 2, member_phase::serving); });
-  check_noticed("nodes 3\nuntil 66s", "Convergence: node-2 is not ready", [](sim::cluster& all) {
+TEST_CASE("a member whose phase or readiness differs from the requested one violates Convergence",
+          "[guarantees]") {
+  check_detected("nodes 3\nuntil 66s", "Convergence: node-2 owns no keys",
+                 [](sim::cluster& all) { set_phase_secretly(all, 5s, 2, member_phase::draining); });
+  check_detected("nodes 3\nat 2s drain 2\nuntil 70s", "Convergence: node-2 serves",
+                 [](sim::cluster& all) { set_phase_secretly(all, 9s, 2, member_phase::serving); });
+  check_detected("nodes 3\nuntil 66s", "Convergence: node-2 is not ready", [](sim::cluster& all) {
     for (duration at = 5s; at < 66s; at += 1ms)
       falsify(all, at - 1ns, 2, [](published_view& shown) { shown.ready_since = base::never; });
   });
 }
 
 TEST_CASE("endless flap damping violates Convergence", "[guarantees]") {
-  check_noticed("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 160s or settled",
-                "Convergence: flap damping still drains it",
-                [](sim::cluster& all) { all.initial(5).protocol.flap_damping_time = 1h; });
+  check_detected("nodes 5\nat 5s pause 5 for 8s\nat 17s pause 5 for 8s\nuntil 160s or settled",
+                 "Convergence: flap damping still drains it",
+                 [](sim::cluster& all) { all.initial(5).protocol.flap_damping_time = 1h; });
 }
 
-TEST_CASE("a survivor of a crash that isn't ready violates Failover", "[guarantees]") {
-  check_noticed("nodes 3\nat 5s crash 2\nuntil 9s", "it became unready after peers crashed",
-                [](sim::cluster& all) { set_phase_secretly(all, 6s, 1, member_phase::draining); });
+TEST_CASE("a member that becomes unready after a peer crashes violates Failover", "[guarantees]") {
+  check_detected("nodes 3\nat 5s crash 2\nuntil 9s", "it became unready after peers crashed",
+                 [](sim::cluster& all) { set_phase_secretly(all, 6s, 1, member_phase::draining); });
 }
 
-TEST_CASE("slow detection violates Failover", "[guarantees]") {
+TEST_CASE("slow failure detection violates Failover", "[guarantees]") {
   const auto slow_down = [](sim::cluster& all) {
     for (member_id which = 1; which <= all.size(); ++which) {
       all.initial(which).protocol.suspicion_multiplier = 100;
       all.initial(which).protocol.tolerated_outage = 100s;
     }
   };
-  check_noticed("nodes 4\nat 5s crash 2-3\nuntil 9s", "still owns keys after 3s", slow_down);
-  for (const std::string fault : {"vanish 2", "pause 2 for 9s", "block 2 for 9s", "cut 2 | *"})
-    check_noticed("nodes 3\nat 5s " + fault + "\nuntil 11s", "node-2 still owns keys after 5s",
-                  slow_down);
-  for (const std::string fault : {"vanish 2-3", "cut 1-2 | 3-4", "cut * -> 2", "loss 2 out 1"})
-    check_noticed("nodes 4\nat 5s " + fault + "\nuntil 66s", "still owns keys after 60s",
-                  slow_down);
+  check_detected("nodes 4\nat 5s crash 2-3\nuntil 9s", "still owns keys after 3s", slow_down);
+  for (const std::string fault : {"power-off 2", "pause 2 for 9s", "block 2 for 9s", "cut 2 | *"})
+    check_detected("nodes 3\nat 5s " + fault + "\nuntil 11s", "node-2 still owns keys after 5s",
+                   slow_down);
+  for (const std::string fault : {"power-off 2-3", "cut 1-2 | 3-4", "cut * -> 2", "loss 2 out 1"})
+    check_detected("nodes 4\nat 5s " + fault + "\nuntil 66s", "still owns keys after 60s",
+                   slow_down);
 }
 
 TEST_CASE("an isolated member that takes all keys violates No takeover", "[guarantees]") {
   const std::string text = "nodes 3\nset serve_alone off\nat 5s cut 2 -> *\nuntil 60s";
   const auto take_all = [](sim::cluster& all) { all.initial(2).take_all_when_isolated = true; };
-  check_noticed(text, "No takeover: it is isolated, and has declared", take_all);
+  check_detected(text, "No takeover: it is isolated, and has declared", take_all);
   const auto stay_ready = [](sim::cluster& all) {
     all.initial(2).protocol.suspicion_max_timeout_multiplier = 20;
   };
-  check_noticed(text, "No takeover: it is ready", stay_ready);
-  check_noticed(text + "\nat 6s jerk 2 awake 600ms asleep 100ms for 50s",
-                "No takeover: it is ready", stay_ready);
+  check_detected(text, "No takeover: it is ready", stay_ready);
+  check_detected(text + "\nat 6s stutter 2 awake 600ms asleep 100ms for 50s",
+                 "No takeover: it is ready", stay_ready);
 }
 
 TEST_CASE("a member that drops a healthy peer after a pause violates No takeover", "[guarantees]") {
-  check_noticed("nodes 4\nat 5s pause 3 for 500ms\nuntil 7s",
-                "No takeover: it has declared the healthy node-2 failed",
-                [](sim::cluster& all) { forge(all, 6s, 3, crash_of_2); });
+  check_detected("nodes 4\nat 5s pause 3 for 500ms\nuntil 7s",
+                 "No takeover: it has declared the healthy node-2 failed",
+                 [](sim::cluster& all) { forge(all, 6s, 3, crash_of_2); });
 }
 
-TEST_CASE("a faulty member whose word is believed violates No collateral failures",
+TEST_CASE("removing a healthy member on a false report violates No collateral failures",
           "[guarantees]") {
   const auto accuse = [](sim::cluster& all) { forge(all, 6s, 3, crash_of_2); };
-  check_noticed("nodes 4\nat 5s loss 1 in 0.1\nuntil 7s",
-                "node-2 has left the ring although only node-1 is faulty", accuse);
-  check_noticed("nodes 4\nat 5.9s cut 1,4 | 2-3\nuntil 7s",
-                "node-2 has left the ring on its own side", accuse);
-  check_noticed("nodes 4\nuntil 7s", "node-2 has left the ring without any fault",
-                [](sim::cluster& all) {
-                  forge(all, 6s, 3, {.kind = swim::update_kind::left, .name = "node-2"});
-                });
+  check_detected("nodes 4\nat 5s loss 1 in 0.1\nuntil 7s",
+                 "node-2 has left the ring although only node-1 is faulty", accuse);
+  check_detected("nodes 4\nat 5.9s cut 1,4 | 2-3\nuntil 7s",
+                 "node-2 has left the ring on its own side", accuse);
+  check_detected("nodes 4\nuntil 7s", "node-2 has left the ring without any fault",
+                 [](sim::cluster& all) {
+                   forge(all, 6s, 3, {.kind = swim::update_kind::left, .name = "node-2"});
+                 });
 }
 
-TEST_CASE("a damped member with an empty ring violates Convergence", "[guarantees]") {
+TEST_CASE("a flap-damped member with an empty ring violates Convergence", "[guarantees]") {
   // No option keeps flap damping from ending, so the ring is emptied behind the member's back.
-  check_noticed(
+  check_detected(
       "nodes 6\nat 5s pause 6 for 8s\nat 17s pause 6 for 8s\nat 29s pause 6 for 8s\nuntil 50s",
       "although its ring is empty", [](sim::cluster& all) {
         falsify(all, 45s, 6, [](published_view& shown) { shown.ring = 0; });
       });
 }
 
-TEST_CASE("a leave that doesn't wait violates Graceful changes", "[guarantees]") {
-  check_noticed("nodes 4\nlatency 20ms\nat 5s leave 2\nuntil 6s",
-                "Graceful changes: it forwards requests to node-2", [](sim::cluster& all) {
-                  all.world.at(world_begin + 5s, [&all] { all.leave(2, 1ms); });
-                });
+TEST_CASE("a leave that ends before peers have updated their rings violates Graceful changes",
+          "[guarantees]") {
+  check_detected("nodes 4\nlatency 20ms\nat 5s leave 2\nuntil 6s",
+                 "Graceful changes: it forwards requests to node-2", [](sim::cluster& all) {
+                   all.world.at(world_begin + 5s, [&all] { all.leave(2, 1ms); });
+                 });
 }
 
 TEST_CASE("a leave that is reported as a failure violates Graceful changes", "[guarantees]") {
-  check_noticed(
+  check_detected(
       "nodes 4\nat 5s leave 2\nuntil 8s", "node-2 has left, but is failed here",
       [](sim::cluster& all) {
         all.world.at(world_begin + 7s, [&all] {
-          swim::view_row left;
+          swim::view_entry left;
           all.at(1).machine().find_member("node-2", left);
-          all.event(1, {event_kind::failed, left.subject, left.incarnation, member_state::failed});
+          all.event(1, {event_kind::failed, left.record, left.incarnation, member_state::failed});
         });
       });
 }
 
 TEST_CASE("a drain that is ignored violates Graceful changes", "[guarantees]") {
-  check_noticed("nodes 3\nat 5s drain 2\nuntil 9s", "node-2 is drained, but still owns keys",
-                [](sim::cluster& all) { set_phase_secretly(all, 6s, 2, member_phase::serving); });
+  check_detected("nodes 3\nat 5s drain 2\nuntil 9s", "node-2 is drained, but still owns keys",
+                 [](sim::cluster& all) { set_phase_secretly(all, 6s, 2, member_phase::serving); });
 }
 
-TEST_CASE("a newcomer that serves without its seeds violates Safe joins", "[guarantees]") {
+TEST_CASE("a new member that serves before its seeds admit it violates Safe joins",
+          "[guarantees]") {
   const auto drop_seeds = [](sim::cluster& all) { all.initial(3).seeds.clear(); };
   const std::string encrypted = GENERATE("", "encrypted\n");
   // Without a route at first, the newcomer need not wait for its seed.
-  check_noticed(encrypted + "nodes 3\nabsent 3\nat 1s unroute 3 -> * for 11s\n" +
-                    "at 1s start 3 misconfigured\nuntil 70s",
-                "it is ready, although node-1 rejects it", drop_seeds);
-  check_noticed(encrypted + "nodes 3\nuntil 2s", "its seeds have not admitted it yet", drop_seeds);
-  check_noticed(encrypted + "nodes 3\nset serve_alone off\nuntil 2s",
-                "it owns keys before it has joined",
-                [](sim::cluster& all) { all.initial(3).serve_alone = true; });
+  check_detected(encrypted + "nodes 3\nabsent 3\nat 1s unroute 3 -> * for 11s\n" +
+                     "at 1s start 3 misconfigured\nuntil 70s",
+                 "it is ready, although node-1 rejects it", drop_seeds);
+  check_detected(encrypted + "nodes 3\nuntil 2s", "its seeds have not admitted it yet", drop_seeds);
+  check_detected(encrypted + "nodes 3\nset serve_alone off\nuntil 2s",
+                 "it owns keys before it has joined",
+                 [](sim::cluster& all) { all.initial(3).serve_alone = true; });
 }
 
-TEST_CASE("a member that a newcomer makes unready violates Safe joins", "[guarantees]") {
-  check_noticed("nodes 2\nseeds 1-2\nabsent 2\nat 15s start 2 misconfigured\nuntil 40s",
-                "it became unready after a misconfigured member started",
-                [](sim::cluster& all) { set_phase_secretly(all, 20s, 1, member_phase::draining); });
+TEST_CASE("a member that becomes unready after a misconfigured peer starts violates Safe joins",
+          "[guarantees]") {
+  check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 15s start 2 misconfigured\nuntil 40s",
+                 "it became unready after a misconfigured member started", [](sim::cluster& all) {
+                   set_phase_secretly(all, 20s, 1, member_phase::draining);
+                 });
 }
 
-TEST_CASE("the page states each guarantee with the times that its checker allows", "[guarantees]") {
+TEST_CASE("guarantees.md states the same deadlines that the checkers enforce", "[guarantees]") {
   std::ostringstream file;
-  file << std::ifstream(SIM_FOLDER "/../../examples/guide/guarantees.md").rdbuf();
+  file << std::ifstream(SIM_DIRECTORY "/../../examples/guide/guarantees.md").rdbuf();
   const std::string page = file.str();
   const auto unwrapped = [](const std::string& lines) {
     return std::regex_replace(lines, std::regex("[ \n]+"), " ");

@@ -1,4 +1,4 @@
-// Queries and inspections in a simulated cluster, whose applications answer with their own names.
+// Queries and inspections in a simulated cluster, whose applications respond with their own names.
 #include <lifering/error.hpp>
 #include <map>
 #include <optional>
@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 
 namespace {
 
-/// Member 1 asks.
+/// Member 1 sends the queries.
 struct queried_cluster final : observer {
   explicit queried_cluster(member_id size, ppm loss = 0, std::uint64_t seed = 1)
       : net(options_for(size, loss, seed)) {
@@ -30,8 +30,8 @@ struct queried_cluster final : observer {
     ++deliveries[at];
     if (at == stuck) return;
     net.world.after(1ms, [=, this] {
-      net.at(at).handle(
-          swim::answer_command{query.ticket, query.payload.empty() ? name_of(at) : query.payload});
+      net.at(at).handle(swim::respond_command{query.query_id,
+                                              query.payload.empty() ? name_of(at) : query.payload});
     });
   }
   void on_query_ended(member_id, const swim::query_ended& what) override { ended = what; }
@@ -49,8 +49,8 @@ struct queried_cluster final : observer {
     took = net.world.now() - begin;
     return result.value();
   }
-  query_result ask(question asked = {"name"}, duration timeout = 2s) {
-    return run(swim::query_command{net.at(1).next_command(), asked, timeout}, ended).result;
+  query_result send_query(question query = {"name"}, duration timeout = 2s) {
+    return run(swim::query_command{net.at(1).next_command(), query, timeout}, ended).result;
   }
   inspection inspect(member_id target) {
     return run(swim::inspect_command{net.at(1).next_command(), net.hosts.address(target)},
@@ -61,7 +61,7 @@ struct queried_cluster final : observer {
   }
 
   sim::cluster net;
-  member_id stuck = 0;  ///< Its application never answers.
+  member_id stuck = 0;  ///< Its application never responds.
   std::map<member_id, int> deliveries;
   std::optional<swim::query_ended> ended;
   std::optional<inspection> inspected;
@@ -70,10 +70,10 @@ struct queried_cluster final : observer {
 
 }  // namespace
 
-TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked once",
+TEST_CASE("at 20 % packet loss, each of 100 members receives a query once and responds within 2 s",
           "[sim][query]") {
   queried_cluster all(100, certain / 5, GENERATE(range(1u, 6u)));
-  const auto result = all.ask();
+  const auto result = all.send_query();
   REQUIRE(result.responses.size() == 100);
   CHECK(all.took < 2s);
   for (member_id each = 1; each <= 100; ++each) {
@@ -82,57 +82,60 @@ TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked onc
   }
 }
 
-TEST_CASE("the largest answers of 300 members overrun no socket buffer", "[sim][query]") {
+TEST_CASE("maximum-size query responses from 300 members don't overflow the socket buffer",
+          "[sim][query]") {
   queried_cluster all(300);
   const std::string largest(all.net.at(300).machine().max_query_payload(), 'x');
-  CHECK(all.ask({"", largest}).responses.size() == 300);
+  CHECK(all.send_query({"", largest}).responses.size() == 300);
   CHECK(all.took < 125ms);  // Five rounds, so none was repeated.
-  all.ask({"too much", largest});
+  all.send_query({"too much", largest});
   CHECK(all.ended->error == errc::message_too_large);
 }
 
-TEST_CASE("a query names the silent members at its deadline", "[sim][query]") {
+TEST_CASE("a query that times out reports the unresponsive members", "[sim][query]") {
   queried_cluster all(5);
   all.stuck = 2;
-  all.net.stop(4, presence::silent);
-  CHECK(all.ask({"name"}, 1s).unresponsive == std::vector{name_of(2), name_of(4)});
+  all.net.stop(4, presence::unreachable);
+  CHECK(all.send_query({"name"}, 1s).unresponsive == std::vector{name_of(2), name_of(4)});
   CHECK(all.took == 1s);
   CHECK(all.deliveries[2] == 1);
 }
 
-TEST_CASE("a query goes to the named members only, and waits for no absent one", "[sim][query]") {
+TEST_CASE("a query is sent only to the specified members, and doesn't wait for an unknown one",
+          "[sim][query]") {
   queried_cluster all(5);
-  const auto result = all.ask({.topic = "name", .to = {name_of(3), "nobody"}});
+  const auto result = all.send_query({.topic = "name", .to = {name_of(3), "nobody"}});
   CHECK(all.deliveries == std::map<member_id, int>{{3, 1}});
   CHECK(result.unresponsive == std::vector<std::string>{"nobody"});
   CHECK(all.took < 10ms);
 }
 
-TEST_CASE("members answer a query while either protocol is blocked", "[sim][query]") {
+TEST_CASE("members respond to a query while either UDP or TCP is blocked", "[sim][query]") {
   queried_cluster all(40);
   const auto blocked = GENERATE(protocol::datagrams, protocol::streams);
   all.net.faults.cut(all.net.world.now(), member_set::all(), member_set(1), blocked);
-  CHECK(all.ask().responses.size() == 40);
+  CHECK(all.send_query().responses.size() == 40);
 }
 
-TEST_CASE("an application that never answers is given a bounded number of queries",
+TEST_CASE("an application that never responds receives a bounded number of queries",
           "[sim][query]") {
   queried_cluster all(3);
   all.stuck = 2;
   for (int i = 0; i < 300; ++i)
-    all.ask({"name"}, 10ms);
+    all.send_query({"name"}, 10ms);
   CHECK(all.deliveries[2] == 128);
   CHECK(all.deliveries[3] == 300);
 }
 
-TEST_CASE("an inspection tells protocols and directions apart", "[sim][inspection]") {
+TEST_CASE("an inspection reports which protocol is blocked, and in which direction",
+          "[sim][inspection]") {
   queried_cluster all(7);
   all.cut(1, 3, protocol::datagrams);
   all.cut(4, 1, protocol::datagrams);
   all.cut(1, 5, protocol::streams);
-  all.net.stop(6, presence::refusing);
-  all.net.stop(7, presence::silent);
-  const std::error_code answered;
+  all.net.stop(6, presence::port_closed);
+  all.net.stop(7, presence::unreachable);
+  const std::error_code no_error;
   const auto check = [&](member_id target, std::error_code udp, std::error_code tcp, bool arrived) {
     CAPTURE(target);
     const auto found = all.inspect(target);
@@ -141,10 +144,10 @@ TEST_CASE("an inspection tells protocols and directions apart", "[sim][inspectio
     CHECK(found.udp_arrived == arrived);
     CHECK(found.name == (udp && tcp ? "" : name_of(target)));
   };
-  check(2, answered, answered, true);
-  check(3, errc::timed_out, answered, false);
-  check(4, errc::timed_out, answered, true);
-  check(5, answered, errc::timed_out, true);
+  check(2, no_error, no_error, true);
+  check(3, errc::timed_out, no_error, false);
+  check(4, errc::timed_out, no_error, true);
+  check(5, no_error, errc::timed_out, true);
   check(6, errc::unreachable, errc::unreachable, false);
   check(7, errc::timed_out, errc::timed_out, false);
 }
@@ -162,10 +165,10 @@ TEST_CASE("queries and inspections don't amplify traffic to a forged source", "[
     machine.handle(all.net.world.now(), input, out);
     return out.empty() ? swim::effect() : out.list().front();
   };
-  SECTION("an answer goes to the member's own address") {
+  SECTION("a response is sent to the member's advertised address, not to the packet's source") {
     const auto query =
         std::get<swim::query_received>(handle(swim::packet_received{victim, forged}));
-    const auto sent = handle(swim::answer_command{query.ticket, std::string(1000, 'x')});
+    const auto sent = handle(swim::respond_command{query.query_id, std::string(1000, 'x')});
     CHECK(std::get<swim::send_datagram>(sent).to == all.net.hosts.address(2));
   }
   SECTION("an unknown sender's query is ignored") {

@@ -8,21 +8,26 @@ using namespace lifering;
 using namespace lifering::sim;
 using namespace std::chrono_literals;
 
-TEST_CASE("a leave ends soon, and never too early, in a rollout that doesn't pause", "[scale]") {
-  const duration ring_gather = GENERATE(300ms, 2000ms);
+TEST_CASE(
+    "in a continuous rollout, each leave completes promptly, but not before peers update their "
+    "rings",
+    "[scale]") {
+  const duration ring_coalescing_time = GENERATE(300ms, 2000ms);
   const unsigned crash_every = GENERATE(0u, 4u);
-  crowd in(60, 1, ring_gather);
+  crowd in(60, 1, ring_coalescing_time);
   in.roll(8, 5s, crash_every);
   REQUIRE(in.counted.leaves.size() > 20);
   CHECK(in.counted.leaves_too_early == 0);
-  CHECK(std::ranges::max(in.counted.leaves) < ring_gather + (crash_every == 0 ? 500ms : 1500ms));
+  CHECK(std::ranges::max(in.counted.leaves) <
+        ring_coalescing_time + (crash_every == 0 ? 500ms : 1500ms));
   CHECK(in.counted.false_failures == 0);
   in.run(2s);
-  CHECK(in.run_until([&] { return in.rings_agree(); }) < ring_gather + 2s);
+  CHECK(in.run_until([&] { return in.rings_agree(); }) < ring_coalescing_time + 2s);
 }
 
-TEST_CASE("one change costs a member about the same in a cluster of eight times the size",
-          "[scale]") {
+TEST_CASE(
+    "the traffic per member for one restart less than doubles in a cluster eight times as large",
+    "[scale]") {
   const auto bytes_for_each_member = [](member_id size) {
     crowd in(size, 1);
     in.leave(size, true);

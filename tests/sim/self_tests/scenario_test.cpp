@@ -24,7 +24,7 @@ std::string fault_of(const std::string& text) {
 
 }  // namespace
 
-TEST_CASE("a scenario says what happens and what is expected", "[sim][scenario]") {
+TEST_CASE("the parser reads a scenario's settings, actions and expectations", "[sim][scenario]") {
   const auto read = parse_scenario(R"(
 nodes 20 formed            # a comment
 set probe_interval 300ms
@@ -71,7 +71,8 @@ expect no false failures after 30s
   CHECK(read.expectations[0].line == 18);
 }
 
-TEST_CASE("a wrong scenario gets one line with its line number", "[sim][scenario]") {
+TEST_CASE("an invalid scenario fails with a one-line error message that includes the line number",
+          "[sim][scenario]") {
   const auto [text, fault] = GENERATE(table<std::string, std::string>({
       {"nodes 3\nuntil 10s\nwhatever", "x:3: \"whatever\" begins no line of a scenario"},
       {"nodes 3\nuntil ten", "x:2: \"ten\" is no time; 10s, 0.5s and 200ms would be"},
@@ -93,7 +94,7 @@ TEST_CASE("a wrong scenario gets one line with its line number", "[sim][scenario
       {"nodes 3\nuntil 9s\nset luck 3", "x:3: \"luck 3\" sets no parameter"},
       {"nodes 3\nuntil 9s\nexpect agree within 5s of 5s",
        "x:3: the scenario ends before that is decided"},
-      {"nodes 3\nuntil 9s\nexpect at most \"\" rows", "x:3: \"\" is no amount"},
+      {"nodes 3\nuntil 9s\nexpect at most \"\" entries", "x:3: \"\" is no amount"},
       {"nodes 3\nuntil 9s\nlatency 3ms..2ms",
        "x:3: \"3ms..2ms\" is no latency; 1ms and 0.2ms..2ms would be"},
       {"nodes 3\nuntil 0s", "x:2: a scenario takes some time"},
@@ -119,7 +120,8 @@ TEST_CASE("a wrong scenario gets one line with its line number", "[sim][scenario
   CHECK(fault_of(text) == fault);
 }
 
-TEST_CASE("a parameter that would stop the protocol or overflow it is refused", "[sim][scenario]") {
+TEST_CASE("a parameter value that would stop the protocol or cause an overflow is rejected",
+          "[sim][scenario]") {
   const std::string text =
       GENERATE(as<std::string>{}, "probe_interval 0s", "probe_timeout 0s", "gossip_interval 0s",
                "stream_timeout 0s", "tombstone_time 0s", "suspicion_multiplier 0",
@@ -131,7 +133,7 @@ TEST_CASE("a parameter that would stop the protocol or overflow it is refused", 
                  "set leave_acks 0\nset members 1000000") == "no fault");
 }
 
-TEST_CASE("durations are exact", "[sim][scenario]") {
+TEST_CASE("scenario durations are parsed and printed without rounding", "[sim][scenario]") {
   CHECK(parse_duration("0.2ms") == 200us);
   CHECK(parse_duration("0.000000001s") == 1ns);
   CHECK(parse_duration("10m") == 10min);
@@ -146,7 +148,7 @@ TEST_CASE("durations are exact", "[sim][scenario]") {
   CHECK(to_string(base::duration(-5ms)) == "-5ms");
 }
 
-TEST_CASE("a drawn scenario is written as text that reads back the same", "[sim][scenario]") {
+TEST_CASE("printing and parsing a random scenario gives the same scenario", "[sim][scenario]") {
   const auto random = parse_scenario("random 2..40 for 60s\nset probe_interval 400ms\n", "x");
   for (std::uint64_t seed = 1; seed <= 50; ++seed) {
     const auto drawn = drawn_from(random, seed);
@@ -165,7 +167,8 @@ TEST_CASE("a drawn scenario is written as text that reads back the same", "[sim]
   }
 }
 
-TEST_CASE("masking one fault leaves all the others as they were", "[sim][scenario]") {
+TEST_CASE("masking a fault type doesn't change the other faults of a random scenario",
+          "[sim][scenario]") {
   const auto whole = parse_scenario("random 2..40 for 60s\n", "x");
   const auto masked = parse_scenario("random 2..40 for 60s mask cut pause\n", "x");
   using kind = scenario_action::kind;
@@ -188,7 +191,8 @@ TEST_CASE("masking one fault leaves all the others as they were", "[sim][scenari
   CHECK(taken_out > 10);
 }
 
-TEST_CASE("seeds draw different scenarios, the same seed the same", "[sim][scenario]") {
+TEST_CASE("the same seed generates the same scenario, and another seed a different one",
+          "[sim][scenario]") {
   const auto random = parse_scenario("random 2..40 for 60s\n", "x");
   CHECK(to_text(drawn_from(random, 1)) == to_text(drawn_from(random, 1)));
   CHECK(to_text(drawn_from(random, 1)) != to_text(drawn_from(random, 2)));

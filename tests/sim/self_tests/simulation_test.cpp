@@ -28,7 +28,7 @@ constexpr const char* small_crash =
 
 }  // namespace
 
-TEST_CASE("one seed decides the whole run", "[sim][simulation]") {
+TEST_CASE("runs with the same seed have the same trace and counters", "[sim][simulation]") {
   const auto first = run("random 2..20 for 30s", 4);
   const auto again = run("random 2..20 for 30s", 4);
   CHECK(first.trace == again.trace);
@@ -36,16 +36,17 @@ TEST_CASE("one seed decides the whole run", "[sim][simulation]") {
   CHECK(first.trace != run("random 2..20 for 30s", 5).trace);
 }
 
-TEST_CASE("a run without trace lines is the same as one with them", "[sim][simulation]") {
+TEST_CASE("printing the trace doesn't change a run", "[sim][simulation]") {
   const scenario read = parse_scenario(small_crash, "test");
-  simulation loud(read, 1);
+  simulation traced(read, 1);
   std::size_t lines = 0;
-  loud.print_to([&](std::string_view) { ++lines; });
-  CHECK(loud.run().trace == simulation(read, 1).run().trace);
+  traced.print_to([&](std::string_view) { ++lines; });
+  CHECK(traced.run().trace == simulation(read, 1).run().trace);
   CHECK(lines > 10);
 }
 
-TEST_CASE("a crash is found out by all, and reported with its times", "[sim][simulation]") {
+TEST_CASE("all members detect a crash, and the result includes the detection times",
+          "[sim][simulation]") {
   const auto found = run(small_crash);
   CHECK(found.passed());
   CHECK(found.converged);
@@ -60,9 +61,9 @@ TEST_CASE("a crash is found out by all, and reported with its times", "[sim][sim
   CHECK(found.largest_datagram <= 1400);
 }
 
-TEST_CASE("an expectation that isn't met fails the run and says why", "[sim][simulation]") {
+TEST_CASE("an unmet expectation fails the run and reports the reason", "[sim][simulation]") {
   const auto found =
-      run("nodes 10 formed\nat 5s vanish 3\nuntil 30s\n"
+      run("nodes 10 formed\nat 5s power-off 3\nuntil 30s\n"
           "expect failed 3 everywhere within 0.1s of 5s\nexpect no suspicions\n");
   CHECK_FALSE(found.passed());
   REQUIRE(found.expectations.size() == 2);
@@ -80,9 +81,10 @@ TEST_CASE("the replay command masks the same faults as its run", "[sim][simulati
   CHECK(replay_line(simulation(drawn, 4).run()) == "lifering-sim run x --seed 4 --mask cut");
 }
 
-TEST_CASE("agreement must last until the next disturbance", "[sim][simulation]") {
+TEST_CASE("an agree expectation holds only if the agreement lasts until the next disturbance",
+          "[sim][simulation]") {
   // Everyone agrees before and after, but from 5.0 s on node 3 is gone and not yet noticed.
-  const std::string text = "nodes 10 formed\nat 5s vanish 3\nuntil 60s\n";
+  const std::string text = "nodes 10 formed\nat 5s power-off 3\nuntil 60s\n";
   CHECK(run(text + "expect agree within 1s of 0s\n").passed());
   CHECK(run(text + "expect agree within 50s of 5s\n").passed());
   CHECK_FALSE(run(text + "expect agree within 0.1s of 5s\n").passed());
@@ -92,14 +94,14 @@ TEST_CASE("equal but stale views don't count as agreement", "[sim][simulation]")
   // All hold the same view, with a member in it that isn't there.
   const auto found =
       run("nodes 10 formed\nset probe_interval 60s\nset probe_timeout 30s\n"
-          "at 5s vanish 3\nuntil 20s\n");
+          "at 5s power-off 3\nuntil 20s\n");
   CHECK_FALSE(found.converged);
   CHECK_FALSE(found.agree_s);
   REQUIRE(found.crashes.size() == 1);
   CHECK_FALSE(found.crashes[0].all_s);
 }
 
-TEST_CASE("disagreement counts the time in which rings differ", "[sim][simulation]") {
+TEST_CASE("the disagreement metric accumulates only while rings differ", "[sim][simulation]") {
   CHECK(run("nodes 10 formed\nuntil 20s\n").disagreement_s == 0);
   const auto apart = run("nodes 10 formed\nat 5s cut 1-5 | 6-10\nuntil 100s\n");
   // Two halves agree within themselves (20 of 45 pairs), and differ on most keys across.
@@ -160,7 +162,7 @@ TEST_CASE("a sweep counts its failed runs and sums their counters", "[sim][sweep
 }
 
 TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]") {
-  random_part drawn;
+  random_options drawn;
   CHECK(unseen({}, drawn).find("datagrams_lost, datagrams_duplicated") == 0);
   CHECK(unseen({}, drawn).find("guarantee_no_takeover") != std::string::npos);
   sweep_result all;

@@ -15,7 +15,8 @@ namespace {
 
 constexpr swim::stream_id first_stream{1};
 
-/// Two members whose packets take 10 ms one way, and a log of what their processes heard.
+/// Two members whose packets take 10 ms one way, and a log of the events that their processes
+/// received.
 struct stream_pair final : stream_user {
   stream_pair() : net(clock, state, where, options(), base::rng(3)) {
     net.connect([](auto&&...) {}, [](auto&&...) {});
@@ -35,7 +36,7 @@ struct stream_pair final : stream_user {
   }
   void run_for(duration time) { clock.run_until(clock.now() + time); }
   /// Returns the log and clears it.
-  std::string heard() { return std::exchange(log, {}); }
+  std::string take_log() { return std::exchange(log, {}); }
 
   void on_opened(member_id member, swim::stream_id) override { note(member, "opened"); }
   void on_accepted(member_id member, swim::stream_id stream, const endpoint&) override {
@@ -68,13 +69,13 @@ TEST_CASE("a stream opens in one round trip and carries frames in order", "[sim]
   pair.open();
   pair.send("a");
   pair.run_for(19'999us);
-  CHECK(pair.heard().empty());
+  CHECK(pair.take_log().empty());
   pair.run_for(1us);
-  CHECK(pair.heard() == "1 opened\n");
+  CHECK(pair.take_log() == "1 opened\n");
   pair.send("b");
   pair.tcp.close(1, first_stream);
   pair.run_for(10ms);
-  CHECK(pair.heard() == "2 accepted\n2 a\n2 b\n2 closed\n");
+  CHECK(pair.take_log() == "2 accepted\n2 a\n2 b\n2 closed\n");
   CHECK(swim::is_accepted(pair.accepted));
   CHECK(pair.tcp.open_ends() == 0);
 }
@@ -83,109 +84,112 @@ TEST_CASE("the side that closed a stream gets no further events", "[sim][streams
   stream_pair pair;
   pair.open();
   pair.run_for(30ms);
-  pair.heard();
+  pair.take_log();
   pair.tcp.close(1, first_stream);
   const std::uint8_t byte = 'x';
   pair.tcp.send(2, pair.accepted, {&byte, 1});
   pair.run_for(1s);
-  CHECK(pair.heard() == "2 closed\n");
+  CHECK(pair.take_log() == "2 closed\n");
 }
 
-TEST_CASE("a lost SYN costs a second, two of them three", "[sim][streams]") {
+TEST_CASE("two lost SYNs delay a stream by three seconds", "[sim][streams]") {
   stream_pair pair;
   pair.state.set_loss_in(pair.clock.now(), 2, certain);
   pair.open();
   pair.run_for(1500ms);  // The first SYN and the second, a second later, are lost.
   pair.state.set_loss_in(pair.clock.now(), 2, 0);
   pair.run_for(1519ms);
-  CHECK(pair.heard().empty());
+  CHECK(pair.take_log().empty());
   pair.run_for(1ms);
-  CHECK(pair.heard() == "1 opened\n");
+  CHECK(pair.take_log() == "1 opened\n");
 }
 
-TEST_CASE("a lost segment costs 200 ms, and holds up what follows it", "[sim][streams]") {
+TEST_CASE("a lost segment delays its frame and the following frames by 200 ms", "[sim][streams]") {
   stream_pair pair;
   pair.open();
   pair.run_for(30ms);
-  pair.heard();
+  pair.take_log();
   pair.state.set_loss_in(pair.clock.now(), 2, certain);
   pair.send("a");
   pair.state.set_loss_in(pair.clock.now(), 2, 0);
   pair.send("b");
   pair.run_for(209ms);
-  CHECK(pair.heard().empty());
+  CHECK(pair.take_log().empty());
   pair.run_for(1ms);
-  CHECK(pair.heard() == "2 a\n2 b\n");
+  CHECK(pair.take_log() == "2 a\n2 b\n");
 }
 
-TEST_CASE("a cut in either direction holds a stream up until the cut ends", "[sim][streams]") {
+TEST_CASE("a cut in either direction delays a stream's frames until the cut ends",
+          "[sim][streams]") {
   const bool forward = GENERATE(true, false);
   stream_pair pair;
   pair.open();
   pair.run_for(30ms);
-  pair.heard();
+  pair.take_log();
   const auto cut = forward ? pair.state.cut(pair.clock.now(), member_set(1), member_set(2))
                            : pair.state.cut(pair.clock.now(), member_set(2), member_set(1));
   pair.send("a");
   pair.run_for(500ms);  // Tries after 0, 200 and 600 ms.
-  CHECK(pair.heard().empty());
+  CHECK(pair.take_log().empty());
   pair.state.end_cut(pair.clock.now(), cut);
   pair.run_for(109ms);
-  CHECK(pair.heard().empty());
+  CHECK(pair.take_log().empty());
   pair.run_for(1ms);
-  CHECK(pair.heard() == "2 a\n");
+  CHECK(pair.take_log() == "2 a\n");
 }
 
-TEST_CASE("a dead process's host refuses after a round trip", "[sim][streams]") {
+TEST_CASE("a stream to a closed port fails after one round trip", "[sim][streams]") {
   stream_pair pair;
-  pair.where.stop(2, presence::refusing);
+  pair.where.stop(2, presence::port_closed);
   pair.open();
   pair.run_for(20ms);
-  CHECK(pair.heard() == "1 ended: destination unreachable\n");
+  CHECK(pair.take_log() == "1 ended: destination unreachable\n");
   CHECK(pair.tcp.open_ends() == 0);
 }
 
-TEST_CASE("a silent host costs the whole deadline", "[sim][streams]") {
+TEST_CASE("a stream to an unreachable host times out at its deadline", "[sim][streams]") {
   stream_pair pair;
-  pair.where.stop(2, presence::silent);
+  pair.where.stop(2, presence::unreachable);
   pair.open(5s);
   pair.run_for(5s - 1us);
-  CHECK(pair.heard().empty());
+  CHECK(pair.take_log().empty());
   pair.run_for(1us);
-  CHECK(pair.heard() == "1 ended: " + make_error_code(errc::timed_out).message() + "\n");
+  CHECK(pair.take_log() == "1 ended: " + make_error_code(errc::timed_out).message() + "\n");
 }
 
-TEST_CASE("a process that ends resets its streams, a host that vanishes doesn't",
+TEST_CASE("a crash resets the process's streams, but powering off its host doesn't",
           "[sim][streams]") {
   stream_pair pair;
   pair.open();
   pair.run_for(30ms);
-  pair.heard();
+  pair.take_log();
   const bool crashes = GENERATE(true, false);
-  const presence left = crashes ? presence::refusing : presence::silent;
+  const presence left = crashes ? presence::port_closed : presence::unreachable;
   pair.where.stop(2, left);
   pair.tcp.process_ended(2, left);
   pair.run_for(1s);
-  CHECK(pair.heard() == (crashes ? "1 ended: Connection reset by peer\n" : ""));
+  CHECK(pair.take_log() == (crashes ? "1 ended: Connection reset by peer\n" : ""));
 }
 
-TEST_CASE("a paused process's kernel accepts, the process hears of it later", "[sim][streams]") {
+TEST_CASE("a stream to a paused process opens, and the process receives it when it resumes",
+          "[sim][streams]") {
   stream_pair pair;
   pair.where.pause(2);
   pair.open();
   pair.send("a");
   pair.run_for(1s);
-  CHECK(pair.heard() == "1 opened\n");
+  CHECK(pair.take_log() == "1 opened\n");
   pair.where.resume(2, pair.where.process_number(2));
   pair.where.drain(2);
-  CHECK(pair.heard() == "2 accepted\n2 a\n");
+  CHECK(pair.take_log() == "2 accepted\n2 a\n");
 }
 
-TEST_CASE("the accepting side has a deadline of its own", "[sim][streams]") {
+TEST_CASE("an accepted stream times out at the accepting side's separate deadline",
+          "[sim][streams]") {
   stream_pair pair;
   pair.open();
   pair.run_for(10s + 29'999us);
-  pair.heard();
+  pair.take_log();
   pair.run_for(1us);
-  CHECK(pair.heard() == "2 ended: " + make_error_code(errc::timed_out).message() + "\n");
+  CHECK(pair.take_log() == "2 ended: " + make_error_code(errc::timed_out).message() + "\n");
 }

@@ -36,7 +36,7 @@ TEST_CASE("virtual time doesn't begin at zero", "[sim]") {
   CHECK(world().elapsed() == 0s);
 }
 
-TEST_CASE("an action that is never due isn't kept", "[sim]") {
+TEST_CASE("an action that is scheduled for the time never is discarded", "[sim]") {
   world clock;
   clock.at(base::never, [] { FAIL("never came"); });
   CHECK(clock.pending() == 0);
@@ -53,7 +53,7 @@ struct wire_pair {
           received.push_back({to, clock.elapsed(), bytes.size()});
         },
         [this](member_id sender, const endpoint&) {
-          refused.push_back({sender, clock.elapsed(), 0});
+          closed_ports.push_back({sender, clock.elapsed(), 0});
         });
     where.start(1, false);
     where.start(2, false);
@@ -80,12 +80,12 @@ struct wire_pair {
   hosts where{clock, state, 2};
   network net;
   std::vector<arrival> received;
-  std::vector<arrival> refused;
+  std::vector<arrival> closed_ports;
 };
 
 }  // namespace
 
-TEST_CASE("a datagram takes its latency and no less", "[sim][network]") {
+TEST_CASE("a datagram arrives exactly after the network's latency", "[sim][network]") {
   wire_pair pair(wire_pair::fixed_latency(3ms));
   pair.send(1, 2, 100);
   pair.run_for(2999us);
@@ -96,7 +96,7 @@ TEST_CASE("a datagram takes its latency and no less", "[sim][network]") {
   CHECK(pair.received[0].size == 100);
 }
 
-TEST_CASE("latencies spread over the whole range", "[sim][network]") {
+TEST_CASE("simulated latencies cover the whole configured range", "[sim][network]") {
   network_options options;
   options.min_latency = 1ms;
   options.max_latency = 3ms;
@@ -111,7 +111,8 @@ TEST_CASE("latencies spread over the whole range", "[sim][network]") {
   CHECK(pair.received.back().at <= 3ms);
 }
 
-TEST_CASE("losses of network, sender and receiver add up", "[sim][network]") {
+TEST_CASE("the loss rates of the network, the sender and the receiver all apply to a datagram",
+          "[sim][network]") {
   network_options options;
   options.loss = 200'000;
   wire_pair pair(options);
@@ -126,7 +127,8 @@ TEST_CASE("losses of network, sender and receiver add up", "[sim][network]") {
   CHECK(pair.net.counters().lost == 10'000 - pair.received.size());
 }
 
-TEST_CASE("duplicated and reordered datagrams arrive as well", "[sim][network]") {
+TEST_CASE("a duplicated datagram arrives twice, and a reordered one arrives late",
+          "[sim][network]") {
   network_options options = wire_pair::fixed_latency(1ms);
   options.duplicate = certain;
   wire_pair twice(options);
@@ -146,7 +148,7 @@ TEST_CASE("duplicated and reordered datagrams arrive as well", "[sim][network]")
   CHECK(late.received.back().at <= 11ms);
 }
 
-TEST_CASE("a fault taken out leaves all other draws as they were", "[sim][network]") {
+TEST_CASE("disabling duplication doesn't change how many datagrams are lost", "[sim][network]") {
   network_options options;
   options.loss = 300'000;
   options.duplicate = 300'000;
@@ -163,7 +165,7 @@ TEST_CASE("a fault taken out leaves all other draws as they were", "[sim][networ
   CHECK(both.received.size() == only_loss.received.size() + both.net.counters().duplicated);
 }
 
-TEST_CASE("a cut is one way", "[sim][network]") {
+TEST_CASE("a cut drops datagrams in one direction only, until it ends", "[sim][network]") {
   wire_pair pair;
   const auto cut = pair.state.cut(pair.clock.now(), member_set(1), member_set::all());
   pair.send(1, 2);
@@ -177,31 +179,31 @@ TEST_CASE("a cut is one way", "[sim][network]") {
   CHECK(pair.received.size() == 2);
 }
 
-TEST_CASE("a host without a process refuses after a round trip, and a vanished host is silent",
+TEST_CASE("a closed port is reported after one round trip, but an unreachable host causes no error",
           "[sim][network]") {
   wire_pair pair(wire_pair::fixed_latency(1ms));
-  pair.where.stop(2, presence::refusing);
+  pair.where.stop(2, presence::port_closed);
   pair.send(1, 2);
   pair.run_for(1999us);
-  CHECK(pair.refused.empty());
+  CHECK(pair.closed_ports.empty());
   pair.run_for(1us);
-  CHECK(pair.refused.size() == 1);
+  CHECK(pair.closed_ports.size() == 1);
 
-  pair.where.start(2, true);  // Moved: the old host goes on refusing, the new one listens.
+  pair.where.start(2, true);  // Moved: the old port stays closed, and the new one is open.
   pair.net.send(1, hosts::address_of(2, 0), std::vector<std::uint8_t>(10));
   pair.send(1, 2);
   pair.run_for(1s);
-  CHECK(pair.refused.size() == 2);
+  CHECK(pair.closed_ports.size() == 2);
   CHECK(pair.received.size() == 1);
 
-  pair.where.stop(2, presence::silent);
+  pair.where.stop(2, presence::unreachable);
   pair.send(1, 2);
   pair.run_for(1s);
-  CHECK(pair.refused.size() == 2);
+  CHECK(pair.closed_ports.size() == 2);
   CHECK(pair.received.size() == 1);
 }
 
-TEST_CASE("datagrams above the path's limit vanish", "[sim][network]") {
+TEST_CASE("datagrams that exceed the path's size limit are dropped", "[sim][network]") {
   network_options options;
   options.datagram = 1000;
   wire_pair pair(options);
@@ -212,7 +214,8 @@ TEST_CASE("datagrams above the path's limit vanish", "[sim][network]") {
   CHECK(pair.net.counters().too_large == 1);
 }
 
-TEST_CASE("bandwidth delays, and a full queue drops", "[sim][network]") {
+TEST_CASE("a bandwidth limit delays datagrams, and drops them when the send queue is full",
+          "[sim][network]") {
   network_options options = wire_pair::fixed_latency(0ms);
   options.bandwidth = 10'000;
   wire_pair pair(options);
@@ -225,7 +228,8 @@ TEST_CASE("bandwidth delays, and a full queue drops", "[sim][network]") {
   CHECK(pair.net.counters().congested == 7);
 }
 
-TEST_CASE("a paused process finds its packets when it wakes, up to its buffer", "[sim][hosts]") {
+TEST_CASE("a resumed process receives the datagrams that fit into its receive buffer",
+          "[sim][hosts]") {
   wire_pair pair;
   pair.where.pause(2);
   for (int i = 0; i < 1000; ++i)
@@ -240,33 +244,34 @@ TEST_CASE("a paused process finds its packets when it wakes, up to its buffer", 
   CHECK(pair.net.counters().overrun == 1000 - fits);
 }
 
-TEST_CASE("a blocked process neither hears nor is heard until its gate opens", "[sim][hosts]") {
+TEST_CASE("a blocked process neither sends nor receives until it is unblocked", "[sim][hosts]") {
   wire_pair pair;
   pair.where.block(2);
-  std::string said;
-  pair.where.emit(2, [&] { said += "out"; });
+  std::string output;
+  pair.where.emit(2, [&] { output += "out"; });
   pair.send(1, 2);
   pair.run_for(1s);
-  CHECK(said.empty());
+  CHECK(output.empty());
   CHECK(pair.received.empty());
   pair.where.unblock(2, pair.where.process_number(2));
   pair.where.drain(2);
-  CHECK(said == "out");
+  CHECK(output == "out");
   CHECK(pair.received.size() == 1);
 }
 
-TEST_CASE("what was queued for a process doesn't reach the next one", "[sim][hosts]") {
+TEST_CASE("datagrams that were queued for a process are not delivered after its restart",
+          "[sim][hosts]") {
   wire_pair pair;
   pair.where.pause(2);
   pair.send(1, 2);
   pair.run_for(1s);
-  pair.where.stop(2, presence::refusing);
+  pair.where.stop(2, presence::port_closed);
   pair.where.start(2, false);
   pair.where.drain(2);
   CHECK(pair.received.empty());
 }
 
-TEST_CASE("declared failures are excused for 30 s after a disturbance, and not longer",
+TEST_CASE("a declared failure doesn't count as false until 30 s after a related fault has ended",
           "[sim][faults]") {
   faults state(3);
   const time_point begin = world_begin;
@@ -289,17 +294,17 @@ TEST_CASE("declared failures are excused for 30 s after a disturbance, and not l
 
   state.stopped(later + 1h, 2, true);
   CHECK(state.excuses(later + 1h, 1, 2));
-  CHECK_FALSE(state.excuses(later + 1h, 2, 1));  // A dead observer judges nobody.
+  CHECK_FALSE(state.excuses(later + 1h, 2, 1));  // A stopped observer is no excuse.
 
   state.set_loss_in(later + 2h, 1, 1);
   CHECK(state.excuses(later + 2h, 1, 3));
-  CHECK_FALSE(state.calm());
+  CHECK_FALSE(state.is_fault_free());
   state.heal(later + 2h);
-  CHECK(state.calm());
+  CHECK(state.is_fault_free());
   CHECK_FALSE(state.excuses(later + 2h + 31s, 1, 3));
 }
 
-TEST_CASE("sets of members read as they are written", "[sim]") {
+TEST_CASE("a member set is printed as it was parsed, and an invalid one is rejected", "[sim]") {
   for (const char* text : {"7", "3-5", "1-10,14", "*"}) {
     const auto set = member_set::parse(text);
     REQUIRE(set);

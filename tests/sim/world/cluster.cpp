@@ -15,7 +15,15 @@ namespace {
 constexpr std::size_t datagrams_per_iteration = 64;
 
 /// Kinds of entries in the trace.
-enum : std::uint64_t { heard_datagram = 1, heard_frame, said, happened, began, ended, done };
+enum : std::uint64_t {
+  trace_datagram = 1,
+  trace_frame,
+  trace_user_message,
+  trace_event,
+  trace_start,
+  trace_stop,
+  trace_completion
+};
 
 /// Selects one of the independent random generators that are derived from the seed.
 enum : std::uint64_t { for_network = 1, for_cluster, for_machines };
@@ -64,8 +72,8 @@ cluster::cluster(const cluster_options& options)
   }
   network.connect([this](member_id to, const endpoint& from,
                          std::span<const std::uint8_t> bytes) { receive(to, from, bytes); },
-                  [this](member_id sender, const endpoint& refused) {
-                    members_[sender]->handle(swim::peer_refused{refused});
+                  [this](member_id sender, const endpoint& closed_port) {
+                    members_[sender]->handle(swim::port_closed{closed_port});
                   });
 }
 
@@ -89,12 +97,12 @@ void cluster::start_formed() {
   }
 }
 
-void cluster::start(member_id which, bool moved, misconfiguration mistake) {
-  if (mistake) misconfigured_[which] = mistake;
+void cluster::start(member_id which, bool moved, misconfiguration misconfig) {
+  if (misconfig) misconfigured_[which] = misconfig;
   boot(which, moved, 0);
   members_[which]->attach();
   notify(&observer::on_started, which);
-  members_[which]->call([](auto& life, time_point) { life.start(); });
+  members_[which]->call([](auto& lifecycle, time_point) { lifecycle.start(); });
 }
 
 void cluster::boot(member_id which, bool moved, std::uint64_t epoch) {
@@ -106,13 +114,13 @@ void cluster::boot(member_id which, bool moved, std::uint64_t epoch) {
   settings.take_all_when_isolated = config.take_all_when_isolated;
   settings.intern = [this](swim::record_ptr given) { return pool.intern(given).value; };
   using wrong = misconfiguration::kind;
-  const misconfiguration mistake = mistake_of(which);
-  if (mistake.what == wrong::settings && config.keys) config.keys = keyring_of(1);
-  if (mistake.what == wrong::settings && !config.keys) ++settings.placement;
-  if (mistake.what == wrong::name) config.name = name_of(mistake.namesake);
+  const misconfiguration misconfig = misconfiguration_of(which);
+  if (misconfig.what == wrong::settings && config.keys) config.keys = keyring_of(1);
+  if (misconfig.what == wrong::settings && !config.keys) ++settings.placement;
+  if (misconfig.what == wrong::name) config.name = name_of(misconfig.namesake);
   members_[which]->start(std::move(config), std::move(settings), epoch,
                          derived(options_.seed, for_machines, which, hosts.process_number(which)));
-  trace.note(which, began, hosts.process_number(which));
+  trace.note(which, trace_start, hosts.process_number(which));
   if (trace.prints()) trace.line(which, "starts at " + hosts.address(which).to_string());
 }
 
@@ -123,40 +131,43 @@ void cluster::stop(member_id which, presence left_behind) {
   misconfigured_.erase(which);
   hosts.stop(which, left_behind);
   streams.process_ended(which, left_behind);
-  trace.note(which, ended, static_cast<std::uint64_t>(left_behind));
-  if (trace.prints()) trace.line(which, left_behind == presence::silent ? "vanishes" : "ends");
+  trace.note(which, trace_stop, static_cast<std::uint64_t>(left_behind));
+  if (trace.prints())
+    trace.line(which, left_behind == presence::unreachable ? "powers off" : "ends");
   notify(&observer::on_stopped, which);
 }
 
 void cluster::call(
     member_id which,
-    std::function<void(cluster_detail::life_cycle&, swim::command_id, time_point)> function) {
+    std::function<void(cluster_detail::lifecycle&, swim::command_id, time_point)> function) {
   if (!running(which)) return;
   hosts.deliver(which, 0, [this, which, function = std::move(function)] {
     simulated_member& member = *members_[which];
-    member.call([&](auto& life, time_point now) { function(life, member.next_command(), now); });
+    member.call(
+        [&](auto& lifecycle, time_point now) { function(lifecycle, member.next_command(), now); });
   });
 }
 
 void cluster::leave(member_id which, duration timeout) {
-  call(which, [timeout](auto& life, auto id, time_point now) { life.leave(id, timeout, now); });
+  call(which,
+       [timeout](auto& lifecycle, auto id, time_point now) { lifecycle.leave(id, timeout, now); });
 }
 
 void cluster::set_phase(member_id which, member_phase phase) {
-  call(which, [=, this](auto& life, auto id, time_point) {
+  call(which, [=, this](auto& lifecycle, auto id, time_point) {
     notify(&observer::on_phase_requested, which, phase);
-    life.set_phase(id, phase);
+    lifecycle.set_phase(id, phase);
   });
 }
 
 void cluster::set_weight(member_id which, lifering::weight weight) {
-  call(which, [weight](auto& life, auto, time_point) { life.set_weight(weight); });
+  call(which, [weight](auto& lifecycle, auto, time_point) { lifecycle.set_weight(weight); });
 }
 
 void cluster::serve_when_joined(member_id which) {
-  call(which, [=, this](auto& life, auto id, time_point) {
+  call(which, [=, this](auto& lifecycle, auto id, time_point) {
     notify(&observer::on_phase_requested, which, member_phase::serving);
-    life.serve_when_joined(id);
+    lifecycle.serve_when_joined(id);
   });
 }
 
@@ -185,12 +196,12 @@ void cluster::wake_up(member_id which) {
   members_[which]->schedule_wake();
 }
 
-void cluster::jerk(member_id which, duration awake, duration asleep, duration time) {
+void cluster::stutter(member_id which, duration awake, duration asleep, duration time) {
   if (!running(which) || time <= duration::zero()) return;
   pause(which, std::min(asleep, time));
   world.after(awake + asleep, [=, this, process_number = hosts.process_number(which)] {
     if (process_number == hosts.process_number(which))
-      jerk(which, awake, asleep, time - awake - asleep);
+      stutter(which, awake, asleep, time - awake - asleep);
   });
 }
 
@@ -207,7 +218,7 @@ void cluster::run_period(member_id which, std::uint32_t process_number, duration
   if (!running(which) || process_number != hosts.process_number(which) || !is_throttled(which))
     return;
   // The busy threads take an unknown part of the quota, and now and then all of it. Pauses nest, so
-  // one that outlasts the period makes the member miss the next period too.
+  // one that exceeds the period makes the member miss the next period too.
   const duration awake = draw_up_to(quota);
   const duration asleep = period * (random_.chance(1, 8) ? 2 : 1) - awake;
   world.after(awake, [=, this] { pause(which, asleep); });
@@ -267,11 +278,11 @@ void cluster::broadcast(member_id which, const std::string& payload) {
   });
 }
 
-void cluster::forget(member_id which, member_id subject) {
+void cluster::force_leave(member_id which, member_id target) {
   if (!running(which)) return;
-  hosts.deliver(which, 0, [this, which, subject] {
+  hosts.deliver(which, 0, [this, which, target] {
     const auto id = members_[which]->next_command();
-    members_[which]->handle(swim::forget_command{id, name_of(subject)});
+    members_[which]->handle(swim::force_leave_command{id, name_of(target)});
   });
 }
 
@@ -287,13 +298,13 @@ void cluster::resolve(member_id from, const std::string& seed) {
   const auto process_number = hosts.process_number(from);
   world.after(std::chrono::milliseconds{1}, [this, from, seed, process_number] {
     if (!hosts.running(from) || hosts.process_number(from) != process_number) return;
-    swim::seed_resolved answer{seed, {}, {}};
+    swim::seed_resolved resolved{seed, {}, {}};
     if (const member_id found = id_of_name(seed); found != 0 && found <= size()) {
-      answer.addresses.push_back(hosts.address(found));
+      resolved.addresses.push_back(hosts.address(found));
     } else {
-      answer.error = make_error_code(errc::unreachable);
+      resolved.error = make_error_code(errc::unreachable);
     }
-    hosts.deliver(from, 0, [this, from, answer] { members_[from]->handle(answer); });
+    hosts.deliver(from, 0, [this, from, resolved] { members_[from]->handle(resolved); });
   });
 }
 
@@ -303,7 +314,7 @@ void cluster::note(member_id at, std::uint64_t kind, std::span<const std::uint8_
 }
 
 void cluster::receive(member_id to, const endpoint& from, std::span<const std::uint8_t> bytes) {
-  note(to, heard_datagram, bytes);
+  note(to, trace_datagram, bytes);
   members_[to]->wire().on_datagram(from, bytes);
 }
 
@@ -317,7 +328,7 @@ void cluster::on_accepted(member_id member, swim::stream_id stream, const endpoi
 
 void cluster::on_frame(member_id member, swim::stream_id stream,
                        std::span<const std::uint8_t> bytes) {
-  note(member, heard_frame, bytes);
+  note(member, trace_frame, bytes);
   members_[member]->wire().on_frame(stream, bytes);
 }
 
@@ -326,11 +337,11 @@ void cluster::on_ended(member_id member, swim::stream_id stream, std::error_code
 }
 
 void cluster::event(member_id at, const swim::member_changed& what) {
-  const auto about = what.subject ? id_of_name(what.subject->name()) : at;
-  trace.note(at, happened, (std::uint64_t{about} << 8) | static_cast<std::uint64_t>(what.kind));
+  const auto about = what.record ? id_of_name(what.record->name()) : at;
+  trace.note(at, trace_event, (std::uint64_t{about} << 8) | static_cast<std::uint64_t>(what.kind));
   if (trace.prints()) {
     trace.line(at, std::string(to_string(what.kind)) + " node-" + std::to_string(about) +
-                       " epoch " + std::to_string(what.subject ? what.subject->epoch : 0) +
+                       " epoch " + std::to_string(what.record ? what.record->epoch : 0) +
                        " incarnation " + std::to_string(what.incarnation));
   }
   for (observer* watcher : observers_)
@@ -338,7 +349,7 @@ void cluster::event(member_id at, const swim::member_changed& what) {
 }
 
 void cluster::completed(member_id at, const swim::completed& what) {
-  trace.note(at, done,
+  trace.note(at, trace_completion,
              static_cast<std::uint64_t>(what.command) * 1000 +
                  static_cast<std::uint64_t>(what.error.value()));
   if (trace.prints()) {
@@ -352,7 +363,7 @@ void cluster::completed(member_id at, const swim::completed& what) {
 }
 
 void cluster::user_message(member_id at, const swim::user_received& what) {
-  trace.note(at, said, crc32(what.payload));
+  trace.note(at, trace_user_message, crc32(what.payload));
   if (trace.prints()) trace.line(at, "hears \"" + what.payload + "\" from " + what.from);
   for (observer* watcher : observers_)
     watcher->on_user_message(at, what);

@@ -32,7 +32,7 @@ struct cluster_options {
   sim::profile profile{};
   member_set seeds{1};  ///< The members that every member joins through.
   bool is_encrypted = false;
-  duration ring_gather = extension::ring_gather();
+  duration ring_coalescing_time = extension::ring_coalescing_time();
 };
 
 class cluster final : private stream_user {
@@ -72,13 +72,13 @@ class cluster final : private stream_user {
   /// Every member starts with a full view; nobody joins.
   void start_formed();
   /// Starts a process, which joins the seeds. A restart is a new process with the same name.
-  void start(member_id which, bool moved = false, misconfiguration mistake = {});
+  void start(member_id which, bool moved = false, misconfiguration misconfig = {});
   /// The misconfiguration of this member's running process.
-  misconfiguration mistake_of(member_id which) const {
+  misconfiguration misconfiguration_of(member_id which) const {
     return misconfigured_.contains(which) ? misconfigured_.at(which) : misconfiguration{};
   }
   bool has_misconfigured() const noexcept { return !misconfigured_.empty(); }
-  /// Kills the process. `refusing`: its host refuses packets; `silent`: the host is gone too.
+  /// Kills the process. With `port_closed` its host stays up; with `unreachable` it is powered off.
   void stop(member_id which, presence left_behind);
   // The application's calls. A stalled process makes them when it runs again.
   void leave(member_id which, duration timeout = default_leave_timeout);
@@ -88,7 +88,7 @@ class cluster final : private stream_user {
 
   void pause(member_id which, duration time);
   /// Pauses the member again and again, as an overloaded machine would.
-  void jerk(member_id which, duration awake, duration asleep, duration time);
+  void stutter(member_id which, duration awake, duration asleep, duration time);
   /// Puts the member under a CPU limit that busy threads of its container exhaust: for that `time`,
   /// it runs for at most `quota` at the start of each `period`.
   void throttle(member_id which, duration quota, duration period, duration time);
@@ -98,7 +98,7 @@ class cluster final : private stream_user {
   /// Changes the host's address. The member notices at its next address check, or never.
   void readdress(member_id which, bool noticed);
   void broadcast(member_id which, const std::string& payload);
-  void forget(member_id which, member_id subject);
+  void force_leave(member_id which, member_id target);
 
   /// The options that this member starts with next. Its name, seeds and timing are set already.
   lifering::options& initial(member_id which) { return initial_[which]; }
@@ -129,10 +129,9 @@ class cluster final : private stream_user {
   void on_ended(member_id member, swim::stream_id stream, std::error_code error) override;
 
   void boot(member_id which, bool moved, std::uint64_t epoch);
-  /// Has the member call `function(life_cycle, call, now)` as soon as it can.
-  void call(
-      member_id which,
-      std::function<void(cluster_detail::life_cycle&, swim::command_id, time_point)> function);
+  /// Has the member call `function(lifecycle, call, now)` as soon as it can.
+  void call(member_id which,
+            std::function<void(cluster_detail::lifecycle&, swim::command_id, time_point)> function);
   /// Adds a datagram or a frame to the trace.
   void note(member_id at, std::uint64_t kind, std::span<const std::uint8_t> bytes);
   void run_period(member_id which, std::uint32_t process_number, duration quota, duration period);

@@ -94,21 +94,23 @@ bool faults::fault_period::within(base::time_point now, base::duration window) c
   return active > 0 || (ended && now - *ended <= window);
 }
 
-bool faults::excuses(base::time_point now, member_id observer, member_id subject) const noexcept {
-  if (was_sick(now, observer, excuse_time) || was_sick(now, subject, excuse_time)) return true;
-  if (per_member_[subject].stopped.within(now, excuse_time)) return true;
+bool faults::excuses(base::time_point now, member_id observer, member_id target) const noexcept {
+  if (was_degraded(now, observer, excuse_time) || was_degraded(now, target, excuse_time))
+    return true;
+  if (per_member_[target].stopped.within(now, excuse_time)) return true;
   return std::any_of(cuts_.begin(), cuts_.end(), [&](const one_way& item) {
-    if (item.what != protocol::all || item.instead == passage::refused) return false;
-    return item.is_recent(now) && ((item.from.contains(observer) && item.to.contains(subject)) ||
-                                   (item.from.contains(subject) && item.to.contains(observer)));
+    if (item.what != protocol::all || item.instead == passage::rejected) return false;
+    return item.is_recent(now) && ((item.from.contains(observer) && item.to.contains(target)) ||
+                                   (item.from.contains(target) && item.to.contains(observer)));
   });
 }
 
-bool faults::calm() const noexcept {
+bool faults::is_fault_free() const noexcept {
   return active_cuts_.empty() && member_faults_ == 0;
 }
 
-bool faults::was_sick(base::time_point now, member_id member, base::duration time) const noexcept {
+bool faults::was_degraded(base::time_point now, member_id member,
+                          base::duration time) const noexcept {
   const state& of = per_member_[member];
   return of.lossy.within(now, time) || of.is_stalled.within(now, time);
 }
@@ -120,13 +122,14 @@ bool faults::was_cut(base::time_point since, member_id one, member_id other) con
   });
 }
 
-bool faults::was_spared(base::time_point since, member_id member, member_id faulty) const noexcept {
+bool faults::was_unaffected(base::time_point since, member_id member,
+                            member_id faulty) const noexcept {
   const member_set alone(faulty);
   const auto touches_member = [&](const one_way& item) {
     return item.has_lasted_until(since) && item.from != alone && item.to != alone &&
            (item.from.contains(member) || item.to.contains(member));
   };
-  return !was_sick(since, member, {}) && std::ranges::none_of(cuts_, touches_member);
+  return !was_degraded(since, member, {}) && std::ranges::none_of(cuts_, touches_member);
 }
 
 base::time_point faults::faulty_since(base::time_point now, member_id member) const noexcept {
@@ -141,20 +144,20 @@ base::time_point faults::faulty_since(base::time_point now, member_id member) co
   return first;
 }
 
-bool faults::is_only_sick(base::time_point now, member_id member) const noexcept {
+bool faults::is_only_faulty_member(base::time_point now, member_id member) const noexcept {
   const member_set alone(member);
   const auto is_other_cut = [&](const one_way& item) {
     return item.is_recent(now) && item.from != alone && item.to != alone;
   };
   if (std::ranges::any_of(cuts_, is_other_cut)) return false;
   for (member_id other = 1; other < per_member_.size(); ++other)
-    if (other != member && was_sick(now, other, excuse_time)) return false;
+    if (other != member && was_degraded(now, other, excuse_time)) return false;
   return true;
 }
 
 bool faults::was_rejected(base::time_point now, member_id member) const noexcept {
   return std::ranges::any_of(cuts_, [&](const one_way& item) {
-    return item.is_recent(now) && item.instead == passage::refused && item.from.contains(member);
+    return item.is_recent(now) && item.instead == passage::rejected && item.from.contains(member);
   });
 }
 
@@ -168,14 +171,14 @@ bool faults::is_on_one_side(base::time_point now, member_id one, member_id other
   std::vector<const one_way*> recent;
   for (const one_way& item : cuts_) {
     if (!item.is_recent(now)) continue;
-    if (item.what != protocol::all || item.instead == passage::refused) return false;
+    if (item.what != protocol::all || item.instead == passage::rejected) return false;
     recent.push_back(&item);
   }
   if (recent.size() != 2 || recent[0]->from != recent[1]->to || recent[0]->to != recent[1]->from)
     return false;
   const one_way& cut = *recent[0];
   for (member_id each = 1; each < per_member_.size(); ++each) {
-    if (cut.from.contains(each) == cut.to.contains(each) || was_sick(now, each, excuse_time))
+    if (cut.from.contains(each) == cut.to.contains(each) || was_degraded(now, each, excuse_time))
       return false;
   }
   return cut.from.contains(one) == cut.from.contains(other);

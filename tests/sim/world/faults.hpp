@@ -26,7 +26,7 @@ enum class protocol : std::uint8_t { all, datagrams, streams };
 enum class passage : std::uint8_t {
   open,
   dropped,
-  refused,   ///< Its sender is told that nobody listens there.
+  rejected,  ///< A firewall rejects it, so to its sender the port appears closed.
   no_route,  ///< It can't be sent, and its sender gets an error.
 };
 
@@ -50,7 +50,7 @@ class faults {
   void end_cut(base::time_point now, cut_handle which);
 
   /// What happens to a packet of that protocol, in this direction. Of streams only the first packet
-  /// can be refused; those that are open go on.
+  /// can be rejected; open streams are unaffected.
   passage path(member_id from, member_id to, protocol what) const noexcept;
   bool any_cut() const noexcept { return !active_cuts_.empty(); }
 
@@ -69,38 +69,43 @@ class faults {
   void is_stalled(base::time_point now, member_id member, bool is);  ///< Paused or blocked.
   void stopped(base::time_point now, member_id member, bool is);     ///< The member has no process.
 
-  /// Whether a failure is excused: within the last 30 s the subject was stopped, paused, blocked or
+  /// Whether a failure is excused: within the last 30 s the target was stopped, paused, blocked or
   /// lossy, the observer was paused, blocked or lossy, or the path between them was cut in either
-  /// direction. Refusals and cuts of one protocol are no excuse.
-  bool excuses(base::time_point now, member_id observer, member_id subject) const noexcept;
+  /// direction. Firewall rejections and cuts of one protocol are no excuse.
+  bool excuses(base::time_point now, member_id observer, member_id target) const noexcept;
 
   /// No path is cut now, and no member is lossy, paused or blocked. (A stopped member is no fault
   /// of the network.)
-  bool calm() const noexcept;
-  /// When calm() last became true: `never` while it is false, and long ago if it always was true.
-  base::time_point calm_since() const noexcept { return calm() ? last_end_ : base::never; }
+  bool is_fault_free() const noexcept;
+  /// When is_fault_free() last became true: `never` while it is false, and long ago if it always
+  /// was true.
+  base::time_point fault_free_since() const noexcept {
+    return is_fault_free() ? last_end_ : base::never;
+  }
 
-  bool has_been_faultless() const noexcept { return calm_since() == base::time_point{}; }
+  bool has_never_had_fault() const noexcept { return fault_free_since() == base::time_point{}; }
 
-  /// Counts a mishap that takes no time, such as a change of address, as a fault of this member.
+  /// Counts an instantaneous event, such as a change of address, as a fault of this member.
   void disturb(base::time_point now, member_id member);
 
   // The conditions of the guarantees. They consider the faults of the last 30 s.
 
-  bool was_calm(base::time_point now) const noexcept { return calm_since() < now - excuse_time; }
+  bool was_fault_free(base::time_point now) const noexcept {
+    return fault_free_since() < now - excuse_time;
+  }
   /// Whether the member was lossy, paused or blocked within that time.
-  bool was_sick(base::time_point now, member_id member, base::duration time) const noexcept;
+  bool was_degraded(base::time_point now, member_id member, base::duration time) const noexcept;
   bool was_stalled(base::time_point now, member_id member, base::duration time) const noexcept {
     return per_member_[member].is_stalled.within(now, time);
   }
   /// Whether a path between the two members was cut, in any way, at any time since then.
   bool was_cut(base::time_point since, member_id one, member_id other) const noexcept;
   /// Whether no fault has touched the member since then, apart from the cuts that isolate `faulty`.
-  bool was_spared(base::time_point since, member_id member, member_id faulty) const noexcept;
+  bool was_unaffected(base::time_point since, member_id member, member_id faulty) const noexcept;
   /// When the first of the member's own recent faults began; `never` if it has had none.
   base::time_point faulty_since(base::time_point now, member_id member) const noexcept;
   /// Whether every fault was this member's, or on its paths.
-  bool is_only_sick(base::time_point now, member_id member) const noexcept;
+  bool is_only_faulty_member(base::time_point now, member_id member) const noexcept;
   /// Whether a firewall has rejected any packets of this member.
   bool was_rejected(base::time_point now, member_id member) const noexcept;
   /// Whether any packets of this member were rejected or had no route.

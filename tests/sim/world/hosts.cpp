@@ -35,11 +35,11 @@ std::optional<member_id> hosts::owner(const endpoint& address) const noexcept {
 
 presence hosts::at(const endpoint& address) const noexcept {
   const auto member = owner(address);
-  if (!member) return presence::silent;
+  if (!member) return presence::unreachable;
   const host& found = table_[*member];
   const std::uint8_t moves = address.bytes[13];
   if (moves == found.moves) return found.now;
-  return moves < found.left_behind.size() ? found.left_behind[moves] : presence::silent;
+  return moves < found.left_behind.size() ? found.left_behind[moves] : presence::unreachable;
 }
 
 void hosts::start(member_id member, bool moved) {
@@ -58,7 +58,7 @@ void hosts::start(member_id member, bool moved) {
 void hosts::readdress(member_id member) {
   host& where = table_[member];
   LIFERING_CHECK(where.now == presence::running && where.moves < 255);
-  where.left_behind.push_back(presence::silent);
+  where.left_behind.push_back(presence::unreachable);
   ++where.moves;
 }
 

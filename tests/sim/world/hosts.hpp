@@ -17,9 +17,9 @@ namespace lifering::sim {
 
 /// What a packet finds at an address.
 enum class presence : std::uint8_t {
-  running,   ///< A running process.
-  refusing,  ///< A living host without the process: it answers that nobody listens.
-  silent,    ///< No host at all.
+  running,      ///< A running process.
+  port_closed,  ///< The host is up, but the process is not running.
+  unreachable,  ///< The host is powered off, or doesn't exist.
 };
 
 class hosts {
@@ -49,14 +49,14 @@ class hosts {
   /// The process ends; what was queued for it is gone.
   void stop(member_id member, presence leaves);
   bool running(member_id member) const noexcept { return table_[member].now == presence::running; }
-  /// Its host gets another address while it runs; nothing answers at the old one.
+  /// Its host gets another address while it runs; the old one becomes unreachable.
   void readdress(member_id member);
   /// Counts the processes that ran here, so that what was meant for one doesn't reach the next.
   std::uint32_t process_number(member_id member) const noexcept {
     return table_[member].process_number;
   }
 
-  /// Stopped as by SIGSTOP: the kernel goes on receiving. May nest.
+  /// Stopped as by SIGSTOP: the kernel continues to receive. May nest.
   void pause(member_id member);
   /// Holds back all packets to and from the process while its timers run, as in the experiments of
   /// the Lifeguard paper.
@@ -73,16 +73,16 @@ class hosts {
   bool blocked(member_id member) const noexcept { return table_[member].blocks > 0; }
   bool is_stalled(member_id member) const noexcept { return paused(member) || blocked(member); }
 
-  /// Delivers an input to the process: at once, or when it reads again. A datagram for which the
-  /// buffer has no room is dropped (false); `datagram_size` 0 marks what is never dropped.
+  /// Delivers an input to the process: immediately, or when it reads again. A datagram for which
+  /// the buffer has no room is dropped (false); `datagram_size` 0 marks what is never dropped.
   bool deliver(member_id member, std::size_t datagram_size, world::action what);
 
-  /// Performs an output of the process: at once, or when the process is no longer blocked.
+  /// Performs an output of the process: immediately, or when the process is no longer blocked.
   void emit(member_id member, world::action what);
 
  private:
   struct host {
-    presence now = presence::silent;
+    presence now = presence::unreachable;
     std::uint8_t moves = 0;
     std::uint32_t process_number = 0;
     unsigned pauses = 0;

@@ -13,7 +13,7 @@ member_wire::member_wire(cluster& around, member_id id, std::shared_ptr<const ke
       id_(id),
       // Only the flag of the other transport is simulated, which is what makes peers reject it.
       codec_("simulated", std::move(keys),
-             around.mistake_of(id).what == misconfiguration::kind::transport),
+             around.misconfiguration_of(id).what == misconfiguration::kind::transport),
       handshake_(codec_, around.options().profile.machine.limits.datagram),
       encoded_(around.buffers.encoded) {}
 
@@ -63,13 +63,13 @@ void member_wire::on_datagram(const endpoint& from, bytes_view bytes) {
   if (error == wire::decode_error::repeated || error == wire::decode_error::wrong_transport) return;
   if (error != wire::decode_error::none) return report(error);
   const time_point now = cluster_.world.now();
-  const auto verdict = handshake_.receive(content, from, now);
+  const auto outcome = handshake_.receive(content, from, now);
   encoded_.clear();
-  if (!verdict.reply.empty() &&
-      handshake_.encode_reply(verdict.reply, from, member.machine().is_member(content.from, from),
+  if (!outcome.reply.empty() &&
+      handshake_.encode_reply(outcome.reply, from, member.machine().is_member(content.from, from),
                               bytes.size(), member.machine(), now, encoded_))
     cluster_.transmit(id_, from, encoded_);
-  if (!verdict.deliver) return;
+  if (!outcome.deliver) return;
   reply_budget_ = bytes.size();
   member.handle(swim::packet_received{from, content, codec_.last_receipt().verified}, &content);
 }
@@ -107,7 +107,7 @@ void member_wire::send_frame(swim::stream_id stream, const swim::packet& content
                              const wire::handshake_numbers& numbers) {
   encoded_.clear();
   codec_.encode_frame(content, encoded_, numbers);
-  // A user message of the greatest size is a frame of its own, and vouchers come on top. All else
+  // A user message of the greatest size is a separate frame, and vouchers come on top. All else
   // keeps to the budget.
   const bool may_be_larger =
       std::holds_alternative<swim::user_message>(content.body) || codec_.encrypts();
@@ -145,7 +145,7 @@ void member_wire::on_frame(swim::stream_id stream, bytes_view bytes) {
       return cluster_.at(id_).handle(swim::stream_received{stream, content}, &content);
     case step::ignore:
       return;
-    case step::answer:
+    case step::send_challenge:
       return send_handshake(stream, state.handshake.challenge());
     case step::established:
       send_handshake(stream, state.handshake.echo());
@@ -154,7 +154,7 @@ void member_wire::on_frame(swim::stream_id stream, bytes_view bytes) {
       return;
     case step::retry:
       return end(stream, {});
-    case step::refuse:
+    case step::reject:
       return end(stream, errc::wrong_key);
   }
 }

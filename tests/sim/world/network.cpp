@@ -14,15 +14,15 @@ network::network(world& clock, faults& state, hosts& where, network_options opti
   LIFERING_CHECK(options_.min_latency.count() >= 0);
 }
 
-void network::connect(receiver on_receive, refusal on_refusal) {
+void network::connect(receiver on_receive, port_closed_handler on_port_closed) {
   on_receive_ = std::move(on_receive);
-  on_refusal_ = std::move(on_refusal);
+  on_port_closed_ = std::move(on_port_closed);
 }
 
 void network::send(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram) {
   ++counters_.sent;
   const member_id target = hosts_.owner(to).value_or(0);
-  const bool is_unlucky = target != 0 && lost(from, target);
+  const bool is_dropped = target != 0 && lost(from, target);
   const bool is_double = random_.chance(options_.duplicate, certain);
   const bool is_late = random_.chance(options_.reorder, certain);
   duration first = draw_latency();
@@ -46,11 +46,11 @@ void network::send(member_id from, const endpoint& to, std::span<const std::uint
     ++counters_.cut;
     return;
   }
-  if (is_unlucky) {
+  if (is_dropped) {
     ++counters_.lost;
     return;
   }
-  if (path == passage::refused) return refuse(from, hosts_.address(from), to);
+  if (path == passage::rejected) return report_port_closed(from, hosts_.address(from), to);
   const auto on_link = cross_link(from, target, datagram.size());
   if (!on_link) return;
   line += *on_link;
@@ -114,8 +114,8 @@ bool network::lost(member_id from, member_id to) {
 }
 
 bool network::passes(member_id from, member_id to) {
-  const bool is_unlucky = lost(from, to);
-  return !is_unlucky && !is_lost(faults_.path(from, to, protocol::streams));
+  const bool is_dropped = lost(from, to);
+  return !is_dropped && !is_lost(faults_.path(from, to, protocol::streams));
 }
 
 duration network::draw_latency() {
@@ -160,11 +160,11 @@ void network::arrive(std::uint32_t slot) {
   const member_id target = *hosts_.owner(in_transit_[slot].to);
   const packet_in_transit& arrived = in_transit_[slot];
   switch (hosts_.at(arrived.to)) {
-    case presence::silent:
+    case presence::unreachable:
       ++counters_.nobody;
       return release(slot);
-    case presence::refusing:
-      refuse(arrived.from, arrived.sender, arrived.to);
+    case presence::port_closed:
+      report_port_closed(arrived.from, arrived.sender, arrived.to);
       return release(slot);
     case presence::running:
       break;
@@ -185,18 +185,20 @@ void network::arrive(std::uint32_t slot) {
   }
 }
 
-void network::refuse(member_id sender, const endpoint& back_to, const endpoint& refused) {
+void network::report_port_closed(member_id sender, const endpoint& back_to,
+                                 const endpoint& closed_port) {
   // The host's ICMP message travels back, and may be lost as any packet.
-  const member_id by = *hosts_.owner(refused);
+  const member_id by = *hosts_.owner(closed_port);
   const duration time = draw_latency();
-  const bool is_unlucky = lost(by, sender);
-  if (is_unlucky || is_lost(faults_.path(by, sender, protocol::datagrams))) return;
+  const bool is_dropped = lost(by, sender);
+  if (is_dropped || is_lost(faults_.path(by, sender, protocol::datagrams))) return;
   const auto on_link = cross_link(by, sender, 0);
   if (!on_link) return;
-  clock_.after(time + *on_link, [this, sender, refused, back_to] {
+  clock_.after(time + *on_link, [this, sender, closed_port, back_to] {
     if (hosts_.at(back_to) != presence::running) return;
-    ++counters_.refused;
-    hosts_.deliver(sender, 0, [this, sender, refused] { on_refusal_(sender, refused); });
+    ++counters_.port_closed;
+    hosts_.deliver(sender, 0,
+                   [this, sender, closed_port] { on_port_closed_(sender, closed_port); });
   });
 }
 

@@ -24,7 +24,7 @@ struct network_options {
   ppm duplicate = 0;
   ppm reorder = 0;                ///< Held back by another one to ten longest latencies.
   std::uint64_t bandwidth = 0;    ///< Bytes a second that a member can send; 0: without bound.
-  std::size_t datagram = 65'507;  ///< Larger ones vanish, as those above a path's MTU do.
+  std::size_t datagram = 65'507;  ///< Larger ones are dropped, as above a path's MTU.
   std::size_t receive_buffer = hosts::default_receive_buffer;  ///< Of each member's socket.
 
   friend bool operator==(const network_options&, const network_options&) = default;
@@ -50,7 +50,7 @@ struct network_counters {
   std::uint64_t too_large = 0;
   std::uint64_t congested = 0;  ///< The queue of the sender or a link was full.
   std::uint64_t overrun = 0;    ///< The receiver's socket buffer was full.
-  std::uint64_t refused = 0;
+  std::uint64_t port_closed = 0;
   std::uint64_t on_links = 0;  ///< Packets offered to links, those of streams included.
   std::uint64_t nobody = 0;    ///< Packets to an address without a host.
 };
@@ -65,12 +65,12 @@ class network {
 
   using receiver = std::function<void(member_id to, const endpoint& from,
                                       std::span<const std::uint8_t> datagram)>;
-  using refusal = std::function<void(member_id sender, const endpoint& refused)>;
+  using port_closed_handler = std::function<void(member_id sender, const endpoint& closed_port)>;
 
   network(world& clock, faults& state, hosts& where, network_options options, base::rng random);
 
-  /// Callbacks for delivered and for refused datagrams. Set once, before any send.
-  void connect(receiver on_receive, refusal on_refusal);
+  /// Callbacks for delivered datagrams and for closed ports. Set once, before any send.
+  void connect(receiver on_receive, port_closed_handler on_port_closed);
 
   /// Sends from this member's present address. The draws of one datagram don't depend on its
   /// outcome, so that a fault can be taken out of a scenario without shifting the rest.
@@ -81,8 +81,8 @@ class network {
   /// Draws whether one packet of a stream gets from one member to another, cuts included.
   bool passes(member_id from, member_id to);
   /// Whether a firewall on the path rejects new streams.
-  bool refuses_stream(member_id from, member_id to) const noexcept {
-    return faults_.path(from, to, protocol::streams) == passage::refused;
+  bool rejects_stream(member_id from, member_id to) const noexcept {
+    return faults_.path(from, to, protocol::streams) == passage::rejected;
   }
   bool has_route_for_stream(member_id from, member_id to) const noexcept {
     return faults_.path(from, to, protocol::streams) != passage::no_route;
@@ -127,7 +127,7 @@ class network {
   void transmit(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram,
                 duration time);
   void arrive(std::uint32_t slot);
-  void refuse(member_id sender, const endpoint& back_to, const endpoint& refused);
+  void report_port_closed(member_id sender, const endpoint& back_to, const endpoint& closed_port);
   void release(std::uint32_t slot);
 
   world& clock_;
@@ -139,7 +139,7 @@ class network {
   std::map<std::pair<member_id, member_id>, time_point> stale_flows_;
   std::vector<one_way_link> links_;  // The latest comes first.
   receiver on_receive_;
-  refusal on_refusal_;
+  port_closed_handler on_port_closed_;
   network_counters counters_;
   std::vector<time_point> busy_until_;  // By member_id.
   std::vector<packet_in_transit> in_transit_;

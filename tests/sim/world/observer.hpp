@@ -15,19 +15,19 @@ class observer {
   virtual ~observer() = default;
 
   virtual void on_started(member_id) {}
-  /// Its process is about to end: crashed, vanished, left or superseded. Its state machine still
-  /// exists.
+  /// Its process is about to terminate: crashed, powered off, left or superseded. Its state machine
+  /// still exists.
   virtual void on_stopping(member_id) {}
-  /// The process has ended.
+  /// The process has terminated.
   virtual void on_stopped(member_id) {}
 
-  /// Its application asks it to serve or to drain.
+  /// Its application requests it to serve or to drain.
   virtual void on_phase_requested(member_id, member_phase) {}
 
   /// Called after each call of a member's state machine: first its events in order, then the step
-  /// as a whole. `heard` is the packet that was handed in, if it was one.
+  /// as a whole. `received` is the input's packet, or null if the input was not a packet.
   virtual void on_event(member_id, const swim::member_changed&) {}
-  virtual void on_step(member_id, const swim::packet* /*heard*/) {}
+  virtual void on_step(member_id, const swim::packet* /*received*/) {}
 
   /// The member's published() has changed.
   virtual void on_published(member_id) {}

@@ -1,6 +1,6 @@
 // One shared copy of every record in a simulation, with the hashes that comparisons of views need.
 //
-// All members intern the records that they receive here, so that a row of a view costs a pointer
+// All members intern the records that they receive here, so that an entry of a view costs a pointer
 // and not a record, and 10,000 full views fit into memory. Since the pool sees every record, it
 // also checks that no incarnation has two different records.
 #pragma once

@@ -10,7 +10,7 @@ namespace lifering::sim {
 namespace {
 
 /// A state machine that wants to be woken this often at one moment would spin for ever.
-constexpr unsigned max_wakes_at_once = 1000;
+constexpr unsigned max_wakes_without_progress = 1000;
 
 template <class... Handlers>
 struct overloaded : Handlers... {
@@ -42,7 +42,7 @@ std::uint64_t change_of_ring(const record_list& before, const record_list& after
 simulated_member::process::process(cluster& around, member_id id, lifering::options config)
     : options(std::move(config)),
       wire(around, id, options.keys),
-      gathering(around.options().ring_gather) {}
+      coalescer(around.options().ring_coalescing_time) {}
 
 void simulated_member::start(lifering::options config, swim::config settings, std::uint64_t epoch,
                              base::rng random) {
@@ -53,14 +53,15 @@ void simulated_member::start(lifering::options config, swim::config settings, st
   own.wire.set_budgets(settings);
   settings.record_in_rings = [&own](std::string_view name) {
     const auto found = cluster_detail::find_member(*own.published.members, name);
-    return found ? found : cluster_detail::find_member(*own.life.members().publish(), name);
+    return found ? found : cluster_detail::find_member(*own.lifecycle.members().publish(), name);
   };
   swim::record_fields self;
   self.name = own.options.name;
   self.epoch = epoch;
   self.address = cluster_.hosts.address(id_);
   self.zone = own.options.zone;
-  const auto first = own.life.prepare(swim::make_record(self), !own.options.seeds.empty(), clock());
+  const auto first =
+      own.lifecycle.prepare(swim::make_record(self), !own.options.seeds.empty(), clock());
   settings.expects_join = !own.options.seeds.empty();
   own.machine.emplace(std::move(settings), swim::fields_of(*first), random, clock());
 }
@@ -68,9 +69,9 @@ void simulated_member::start(lifering::options config, swim::config settings, st
 void simulated_member::attach(const shared_records& formed) {
   process& own = *process_;
   if (formed) own.machine->adopt_view(clock(), *formed);
-  own.life.attach(*own.machine, formed);
-  own.life.members().take_ring_changes();
-  own.published.members = own.life.members().publish();
+  own.lifecycle.attach(*own.machine, formed);
+  own.lifecycle.members().take_ring_changes();
+  own.published.members = own.lifecycle.members().publish();
   own.published.ring = change_of_ring({}, *own.published.members);
   own.published.versions = 1;
   own.machine->set_ring_fingerprint(own.published.ring);
@@ -85,18 +86,18 @@ time_point simulated_member::clock() const noexcept {
 time_point simulated_member::next_deadline() const noexcept {
   const process& own = *process_;
   const time_point publication = own.pending.ring_changes > 0
-                                     ? own.gathering.due(own.pending.ring_changes, false)
+                                     ? own.coalescer.due(own.pending.ring_changes, false)
                                      : base::never;
-  return std::min({own.life.next_deadline(), own.next_tick, publication});
+  return std::min({own.lifecycle.next_deadline(), own.next_tick, publication});
 }
 
 void simulated_member::wake() {
   if (!process_ || std::min(machine().next_deadline(), next_deadline()) > clock()) return;
-  wakes_at_once_ = last_wake_ == clock() ? wakes_at_once_ + 1 : 0;
+  wakes_without_progress_ = last_wake_ == clock() ? wakes_without_progress_ + 1 : 0;
   last_wake_ = clock();
-  if (wakes_at_once_ > max_wakes_at_once) {
+  if (wakes_without_progress_ > max_wakes_without_progress) {
     cluster_.broken.add(id_, "a machine asks to be woken again and again at one moment");
-    return cluster_.stop(id_, presence::refusing);
+    return cluster_.stop(id_, presence::port_closed);
   }
   if (machine().next_deadline() <= clock()) {
     machine().advance(clock(), cluster_.buffers.effects);
@@ -109,7 +110,7 @@ void simulated_member::wake() {
 void simulated_member::schedule_wake() {
   if (!process_) return;
   const time_point wanted = std::max(std::min(machine().next_deadline(), next_deadline()), clock());
-  if (wanted >= wake_at_) return;  // An earlier wake-up will look again.
+  if (wanted >= wake_at_) return;  // An earlier wake-up will check again.
   wake_at_ = wanted;
   cluster_.world.at(wanted, [this, process_number = cluster_.hosts.process_number(id_)] {
     if (!process_ || process_number != cluster_.hosts.process_number(id_)) return;
@@ -122,24 +123,24 @@ void simulated_member::schedule_wake() {
 
 // The protocol.
 
-void simulated_member::handle(const swim::any_input& input, const swim::packet* heard) {
+void simulated_member::handle(const swim::any_input& input, const swim::packet* received) {
   machine().handle(clock(), input, cluster_.buffers.effects);
-  apply_effects(heard);
+  apply_effects(received);
   settle();
 }
 
-void simulated_member::apply_effects(const swim::packet* heard) {
+void simulated_member::apply_effects(const swim::packet* received) {
   // No effect re-enters a state machine, since the network delivers asynchronously.
   for (const swim::effect& effect : cluster_.buffers.effects.list())
     carry_out(effect);
   cluster_.buffers.effects.clear();
-  cluster_.notify(&observer::on_step, id_, heard);
+  cluster_.notify(&observer::on_step, id_, received);
 }
 
 void simulated_member::carry_out(const swim::effect& effect) {
   const swim::effects& all = cluster_.buffers.effects;
-  const auto to_life = [&] {
-    process_->life.on_effect(effect);
+  const auto to_lifecycle = [&] {
+    process_->lifecycle.on_effect(effect);
     process_->must_advance = true;
   };
   std::visit(
@@ -153,11 +154,11 @@ void simulated_member::carry_out(const swim::effect& effect) {
           [&](const swim::resolve_seed& what) { cluster_.resolve(id_, what.seed); },
           [&](const swim::member_changed& what) {
             cluster_.event(id_, what);
-            to_life();
+            to_lifecycle();
           },
           [&](const swim::completed& what) {
             cluster_.completed(id_, what);
-            to_life();
+            to_lifecycle();
           },
           [&](const swim::user_received& what) { cluster_.user_message(id_, what); },
           [&](const swim::query_received& what) {
@@ -169,16 +170,16 @@ void simulated_member::carry_out(const swim::effect& effect) {
           [&](const swim::inspection_ended& what) {
             cluster_.notify(&observer::on_inspection_ended, id_, what);
           },
-          [&](const auto&) { to_life(); },
+          [&](const auto&) { to_lifecycle(); },
       },
       effect);
 }
 
-// The life cycle.
+// The lifecycle.
 
 void simulated_member::settle() {
   while (std::exchange(process_->must_advance, false)) {
-    const auto commands = advance_life();
+    const auto commands = advance_lifecycle();
     const bool has_published = publish_if_due();
     if (update_readiness() || has_published) cluster_.notify(&observer::on_published, id_);
     for (const swim::any_input& command : commands) {
@@ -186,35 +187,39 @@ void simulated_member::settle() {
       apply_effects(nullptr);
     }
   }
-  if (life().stage() >= life_stage::left) return cluster_.stop(id_, presence::refusing);
+  if (lifecycle().stage() >= lifecycle_stage::left)
+    return cluster_.stop(id_, presence::port_closed);
   schedule_wake();
 }
 
-std::vector<swim::any_input> simulated_member::advance_life() {
-  namespace life = cluster_detail::life;
+std::vector<swim::any_input> simulated_member::advance_lifecycle() {
+  namespace lifecycle_effects = cluster_detail::lifecycle_effects;
   process& own = *process_;
   if (own.next_tick <= clock()) own.next_tick = clock() + std::chrono::seconds(1);
   std::vector<swim::any_input> commands;
-  for (life::effect& effect : own.life.advance({}, clock())) {
-    std::visit(overloaded{
-                   [&](life::command& what) { commands.push_back(std::move(what.input)); },
-                   [&](life::publish& what) { own.pending.number = what.number; },
-                   [&](swim::connectivity_changed& what) {
-                     own.pending.connectivity = what.connectivity;
-                     if (cluster_.trace.prints())
-                       cluster_.trace.line(id_, "is " + std::string(to_string(what.connectivity)));
-                   },
-                   [&](life::join_began&) {
-                     if (own.pending.ring_changes == 0) own.gathering.start(clock());
-                   },
-                   [&](life::left& what) { cluster_.notify(&observer::on_left, id_, what.result); },
-                   [](auto&) {},
-               },
-               effect);
+  for (lifecycle_effects::effect& effect : own.lifecycle.advance({}, clock())) {
+    std::visit(
+        overloaded{
+            [&](lifecycle_effects::command& what) { commands.push_back(std::move(what.input)); },
+            [&](lifecycle_effects::publish& what) { own.pending.number = what.number; },
+            [&](swim::connectivity_changed& what) {
+              own.pending.connectivity = what.connectivity;
+              if (cluster_.trace.prints())
+                cluster_.trace.line(id_, "is " + std::string(to_string(what.connectivity)));
+            },
+            [&](lifecycle_effects::join_began&) {
+              if (own.pending.ring_changes == 0) own.coalescer.start(clock());
+            },
+            [&](lifecycle_effects::left& what) {
+              cluster_.notify(&observer::on_left, id_, what.result);
+            },
+            [](auto&) {},
+        },
+        effect);
   }
-  if (const std::size_t changes = own.life.members().take_ring_changes(); changes > 0) {
+  if (const std::size_t changes = own.lifecycle.members().take_ring_changes(); changes > 0) {
     own.pending.ring_changes += changes;
-    own.gathering.on_ring_change(clock());
+    own.coalescer.on_ring_change(clock());
   }
   return commands;
 }
@@ -222,18 +227,18 @@ std::vector<swim::any_input> simulated_member::advance_life() {
 bool simulated_member::publish_if_due() {
   process& own = *process_;
   const bool is_urgent = own.pending.number != 0;
-  if (clock() < own.gathering.due(own.pending.ring_changes, is_urgent)) return false;
+  if (clock() < own.coalescer.due(own.pending.ring_changes, is_urgent)) return false;
   published_view& shown = own.published;
-  const shared_records before = std::exchange(shown.members, own.life.members().publish());
+  const shared_records before = std::exchange(shown.members, own.lifecycle.members().publish());
   shown.connectivity = own.pending.connectivity;
   if (const auto change = before == shown.members ? 0 : change_of_ring(*before, *shown.members)) {
     shown.ring += change;
     ++shown.versions;
     machine().set_ring_fingerprint(shown.ring);
   }
-  own.gathering.on_published(std::exchange(own.pending.ring_changes, 0), is_urgent, clock(), {});
+  own.coalescer.on_published(std::exchange(own.pending.ring_changes, 0), is_urgent, clock(), {});
   if (is_urgent) {
-    own.life.on_published(std::exchange(own.pending.number, 0));
+    own.lifecycle.on_published(std::exchange(own.pending.number, 0));
     own.must_advance = true;
   }
   return before != shown.members;
@@ -243,7 +248,7 @@ bool simulated_member::update_readiness() {
   published_view& shown = process_->published;
   const readiness now = cluster_detail::compute_readiness(
       cluster_detail::inputs_of(options().name, *shown.members, shown.connectivity,
-                                life().status()),
+                                lifecycle().status()),
       options());
   if (now.ready == shown.is_ready()) return false;
   shown.ready_since = now.ready ? clock() : base::never;

@@ -1,5 +1,6 @@
-// One simulated member: the real protocol and the real life cycle, with a driver that only carries
-// out their effects. It publishes member lists as the engine does, but builds no rings from them.
+// One simulated member: the real protocol and the real lifecycle, with a driver that only carries
+// out their effects. It publishes member lists as cluster_driver does, but builds no rings from
+// them.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +18,7 @@
 namespace lifering::sim {
 
 class cluster;
-using cluster_detail::life_stage;
+using cluster_detail::lifecycle_stage;
 using cluster_detail::record_list;
 using shared_records = cluster_detail::present_members::list;
 
@@ -42,7 +43,7 @@ class simulated_member {
   // The parts of the member's process, which must be running.
   swim::protocol& machine() noexcept { return *process_->machine; }
   const swim::protocol& machine() const noexcept { return *process_->machine; }
-  const cluster_detail::life_cycle& life() const noexcept { return process_->life; }
+  const cluster_detail::lifecycle& lifecycle() const noexcept { return process_->lifecycle; }
   const lifering::options& options() const noexcept { return process_->options; }
   const published_view& published() const noexcept { return process_->published; }
   member_wire& wire() noexcept { return process_->wire; }
@@ -54,13 +55,14 @@ class simulated_member {
   void attach(const shared_records& formed = nullptr);
   void stop() noexcept { process_.reset(); }
 
-  /// Hands one input to the protocol and carries out its effects. `heard` is the input's packet.
-  void handle(const swim::any_input& input, const swim::packet* heard = nullptr);
+  /// Passes one input to the protocol and carries out its effects. `received` is the input's
+  /// packet.
+  void handle(const swim::any_input& input, const swim::packet* received = nullptr);
 
-  /// Makes a call of the application: `function(life_cycle, now)`.
+  /// Makes a call of the application: `function(lifecycle, now)`.
   template <class Function>
   void call(const Function& function) {
-    function(process_->life, clock());
+    function(process_->lifecycle, clock());
     process_->must_advance = true;
     settle();
   }
@@ -75,7 +77,7 @@ class simulated_member {
   swim::command_id next_command() noexcept { return swim::command_id{++commands_}; }
 
   /// Whether the member is announcing its leave, after which its process ends.
-  bool stopping() const noexcept { return life().stage() >= life_stage::announcing; }
+  bool stopping() const noexcept { return lifecycle().stage() >= lifecycle_stage::announcing; }
 
  private:
   struct process {
@@ -84,15 +86,15 @@ class simulated_member {
     const lifering::options options;
     member_wire wire;
     std::optional<swim::protocol> machine;
-    cluster_detail::life_cycle life{options};
-    bool must_advance = false;  ///< The life cycle has had an input.
+    cluster_detail::lifecycle lifecycle{options};
+    bool must_advance = false;  ///< The lifecycle has had an input.
     time_point next_tick{};
 
-    cluster_detail::gathering gathering;
+    cluster_detail::coalescer coalescer;
     /// What is not published yet.
     struct {
       std::size_t ring_changes = 0;
-      std::uint64_t number = 0;  ///< Of a life::publish, or 0.
+      std::uint64_t number = 0;  ///< Of a lifecycle_effects::publish, or 0.
       lifering::connectivity connectivity = connectivity::alone;
     } pending;
     published_view published;
@@ -100,12 +102,12 @@ class simulated_member {
 
   time_point clock() const noexcept;
   time_point next_deadline() const noexcept;
-  void apply_effects(const swim::packet* heard);
+  void apply_effects(const swim::packet* received);
   void carry_out(const swim::effect& effect);
-  /// Advances the life cycle until it is at rest. Then ends the process, or plans its next wake-up.
+  /// Advances the lifecycle until it is at rest. Then ends the process, or plans its next wake-up.
   void settle();
-  /// Advances the life cycle once, and returns its commands to the protocol.
-  std::vector<swim::any_input> advance_life();
+  /// Advances the lifecycle once, and returns its commands to the protocol.
+  std::vector<swim::any_input> advance_lifecycle();
   /// Returns whether anything was published.
   bool publish_if_due();
   bool update_readiness();
@@ -116,7 +118,7 @@ class simulated_member {
   std::uint64_t commands_ = 0;
   time_point wake_at_ = base::never;
   time_point last_wake_{};
-  unsigned wakes_at_once_ = 0;
+  unsigned wakes_without_progress_ = 0;
 };
 
 }  // namespace lifering::sim

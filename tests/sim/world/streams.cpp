@@ -62,11 +62,11 @@ void streams::process_ended(member_id member, presence left_behind) {
     const end_ref at = next->second;
     next = ends_.erase(next);
     at.of->ends[at.side].listening = false;
-    if (left_behind == presence::refusing) reset_other(at.of, at.side);
+    if (left_behind == presence::port_closed) reset_other(at.of, at.side);
   }
 }
 
-void streams::handshake(const link& which, unsigned attempt) {
+void streams::handshake(const connection_ptr& which, unsigned attempt) {
   end& opener = which->ends[0];
   if (!opener.listening || !alive(*which, 0)) return;
   const member_id target = hosts_.owner(which->to).value_or(0);
@@ -83,26 +83,26 @@ void streams::handshake(const link& which, unsigned attempt) {
   clock_.after(there + *on_link, [this, which, attempt] { reach_listener(which, attempt); });
 }
 
-void streams::handshake_again(const link& which, unsigned attempt) {
+void streams::handshake_again(const connection_ptr& which, unsigned attempt) {
   ++counters_.retries;
   clock_.after(doubled(handshake_timeout, attempt),
                [this, which, attempt] { handshake(which, attempt + 1); });
 }
 
-void streams::reach_listener(const link& which, unsigned attempt) {
+void streams::reach_listener(const connection_ptr& which, unsigned attempt) {
   const member_id target = *hosts_.owner(which->to);
-  const presence found = network_.refuses_stream(which->ends[0].member, target)
-                             ? presence::refusing
+  const presence found = network_.rejects_stream(which->ends[0].member, target)
+                             ? presence::port_closed
                              : hosts_.at(which->to);
   duration back = network_.draw_latency();
-  if (found == presence::silent || !network_.passes(target, which->ends[0].member)) {
+  if (found == presence::unreachable || !network_.passes(target, which->ends[0].member)) {
     return handshake_again(which, attempt);
   }
   const auto on_link = network_.cross_link(target, which->ends[0].member, 0);
   if (!on_link) return handshake_again(which, attempt);
   back += *on_link;
-  if (found == presence::refusing) {
-    ++counters_.refused;
+  if (found == presence::port_closed) {
+    ++counters_.port_closed;
     clock_.after(back, [this, which] { end_side(which, 0, make_error_code(errc::unreachable)); });
     return;
   }
@@ -112,11 +112,11 @@ void streams::reach_listener(const link& which, unsigned attempt) {
   clock_.after(back, [this, which] { establish(which); });
 }
 
-void streams::establish(const link& which) {
+void streams::establish(const connection_ptr& which) {
   end& opener = which->ends[0];
   if (!opener.listening && opener.outgoing.empty()) return;  // Closed or timed out meanwhile.
   which->established = true;
-  // The last step of the handshake tells the acceptor; the frames queued so far follow it.
+  // The last step of the handshake notifies the acceptor; the frames queued so far follow it.
   auto first = std::make_shared<item>();
   first->kind = item_kind::accept;
   opener.outgoing.push_front(std::move(first));
@@ -130,7 +130,7 @@ void streams::establish(const link& which) {
   });
 }
 
-void streams::queue(const link& which, int side, item_kind kind,
+void streams::queue(const connection_ptr& which, int side, item_kind kind,
                     std::span<const std::uint8_t> bytes) {
   auto what = std::make_shared<item>();
   what->kind = kind;
@@ -140,7 +140,7 @@ void streams::queue(const link& which, int side, item_kind kind,
   if (which->established) transmit(which, side, what, 0);
 }
 
-void streams::transmit(const link& which, int side, const std::shared_ptr<item>& what,
+void streams::transmit(const connection_ptr& which, int side, const std::shared_ptr<item>& what,
                        unsigned attempt) {
   const end& sender = which->ends[side];
   const end& receiver = which->ends[1 - side];
@@ -155,7 +155,7 @@ void streams::transmit(const link& which, int side, const std::shared_ptr<item>&
   if (on_link) network_.cross_link(receiver.member, sender.member, 0);  // TCP's acknowledgement.
   const duration time = line + network_.draw_latency() + on_link.value_or(duration::zero());
   if (what->segments_left > 0 || !on_link ||
-      hosts_.at(side == 0 ? which->to : which->from) == presence::silent) {
+      hosts_.at(side == 0 ? which->to : which->from) == presence::unreachable) {
     what->segments_left = std::max<std::size_t>(what->segments_left, 1);
     ++counters_.retries;
     clock_.after(doubled(segment_timeout, attempt),
@@ -164,10 +164,10 @@ void streams::transmit(const link& which, int side, const std::shared_ptr<item>&
   }
   what->through = true;
   what->through_at = clock_.now() + time;
-  hand_over(which, side);
+  deliver_in_order(which, side);
 }
 
-void streams::hand_over(const link& which, int side) {
+void streams::deliver_in_order(const connection_ptr& which, int side) {
   end& sender = which->ends[side];
   while (!sender.outgoing.empty() && sender.outgoing.front()->through) {
     const auto what = std::move(sender.outgoing.front());
@@ -177,11 +177,11 @@ void streams::hand_over(const link& which, int side) {
   }
 }
 
-void streams::arrive(const link& which, int side, item& what) {
+void streams::arrive(const connection_ptr& which, int side, item& what) {
   const int other = 1 - side;
   end& receiver = which->ends[other];
   if (!alive(*which, other)) {
-    if (hosts_.at(side == 0 ? which->to : which->from) == presence::refusing) {
+    if (hosts_.at(side == 0 ? which->to : which->from) == presence::port_closed) {
       reset_other(which, other);
     }
     return;
@@ -202,7 +202,7 @@ void streams::arrive(const link& which, int side, item& what) {
   });
 }
 
-void streams::accept(const link& which) {
+void streams::accept(const connection_ptr& which) {
   end& acceptor = which->ends[1];
   if (accepted_so_far_.size() <= acceptor.member) accepted_so_far_.resize(acceptor.member + 1UL);
   const std::uint64_t number = ++accepted_so_far_[acceptor.member];
@@ -217,7 +217,7 @@ void streams::accept(const link& which) {
   });
 }
 
-void streams::end_side(const link& which, int side, std::error_code error) {
+void streams::end_side(const connection_ptr& which, int side, std::error_code error) {
   end& at = which->ends[side];
   if (!at.listening || !alive(*which, side)) return;
   // The end is reported after the earlier frames; a paused process learns it when it wakes.
@@ -229,7 +229,7 @@ void streams::end_side(const link& which, int side, std::error_code error) {
   });
 }
 
-void streams::reset_other(const link& which, int side) {
+void streams::reset_other(const connection_ptr& which, int side) {
   const end& from = which->ends[side];
   const end& to = which->ends[1 - side];
   if (to.member == 0 || from.member == 0) return;
@@ -241,7 +241,7 @@ void streams::reset_other(const link& which, int side) {
   });
 }
 
-void streams::expire_after(const link& which, int side, duration deadline) {
+void streams::expire_after(const connection_ptr& which, int side, duration deadline) {
   clock_.after(deadline, [this, which, side] {
     if (!which->ends[side].listening || !alive(*which, side)) return;
     ++counters_.timed_out;

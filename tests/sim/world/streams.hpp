@@ -2,8 +2,8 @@
 //
 // A lost SYN or SYN-ACK costs 1 s, doubling; a lost segment 200 ms, doubling. Cuts block a stream
 // in both directions, since the acknowledgements don't come back either. A paused process's kernel
-// still accepts and receives. A process that ends resets its streams; a host that vanishes says
-// nothing, and its streams end at their deadline.
+// still accepts and receives. A process that exits resets its streams; a host that is powered off
+// sends nothing, and its streams end at their deadline.
 #pragma once
 
 #include <cstdint>
@@ -26,7 +26,7 @@ namespace lifering::sim {
 struct stream_counters {
   std::uint64_t opened = 0;
   std::uint64_t accepted = 0;
-  std::uint64_t refused = 0;
+  std::uint64_t port_closed = 0;
   std::uint64_t timed_out = 0;
   std::uint64_t reset = 0;
   std::uint64_t frames = 0;
@@ -56,7 +56,7 @@ class streams {
 
   void open(member_id member, swim::stream_id stream, const endpoint& to, duration deadline);
   void send(member_id member, swim::stream_id stream, std::span<const std::uint8_t> frame);
-  /// After the frames sent before. The closing side hears nothing any more.
+  /// After the frames sent before. The closing side receives no further events.
   void close(member_id member, swim::stream_id stream);
   /// The process of `member` ended; to be called after hosts::stop().
   void process_ended(member_id member, presence left_behind);
@@ -88,24 +88,26 @@ class streams {
     endpoint from;
     bool established = false;
   };
-  using link = std::shared_ptr<connection>;
+  using connection_ptr = std::shared_ptr<connection>;
   struct end_ref {
-    link of;
+    connection_ptr of;
     int side = 0;
   };
 
-  void handshake(const link& which, unsigned attempt);
-  void handshake_again(const link& which, unsigned attempt);
-  void reach_listener(const link& which, unsigned attempt);
-  void establish(const link& which);
-  void queue(const link& which, int side, item_kind kind, std::span<const std::uint8_t> bytes);
-  void transmit(const link& which, int side, const std::shared_ptr<item>& what, unsigned attempt);
-  void hand_over(const link& which, int side);
-  void arrive(const link& which, int side, item& what);
-  void accept(const link& which);
-  void end_side(const link& which, int side, std::error_code error);
-  void reset_other(const link& which, int side);
-  void expire_after(const link& which, int side, duration deadline);
+  void handshake(const connection_ptr& which, unsigned attempt);
+  void handshake_again(const connection_ptr& which, unsigned attempt);
+  void reach_listener(const connection_ptr& which, unsigned attempt);
+  void establish(const connection_ptr& which);
+  void queue(const connection_ptr& which, int side, item_kind kind,
+             std::span<const std::uint8_t> bytes);
+  void transmit(const connection_ptr& which, int side, const std::shared_ptr<item>& what,
+                unsigned attempt);
+  void deliver_in_order(const connection_ptr& which, int side);
+  void arrive(const connection_ptr& which, int side, item& what);
+  void accept(const connection_ptr& which);
+  void end_side(const connection_ptr& which, int side, std::error_code error);
+  void reset_other(const connection_ptr& which, int side);
+  void expire_after(const connection_ptr& which, int side, duration deadline);
   bool alive(const connection& which, int side) const noexcept;
 
   world& clock_;

@@ -1,4 +1,5 @@
-// Which peers have our ring, waiting until all have it, and learning that they had failed us.
+// Ring agreement: which peers have the same ring, waiting for all of them, and learning that they
+// had declared this member failed.
 #include <algorithm>
 #include <lifering/error.hpp>
 
@@ -19,15 +20,16 @@ std::ptrdiff_t count_peers(const protocol& of, peer_agreement wanted) {
 }
 
 update_command drain() {
-  update_command made{};
-  made.id = command_id{40};
-  made.phase = member_phase::draining;
-  return made;
+  update_command result{};
+  result.id = command_id{40};
+  result.phase = member_phase::draining;
+  return result;
 }
 
 }  // namespace
 
-TEST_CASE("agreement counts only packets that came after our own ring changed", "[swim]") {
+TEST_CASE("ring agreement is based only on packets received since the local ring changed",
+          "[swim]") {
   test_cluster cluster(4);
   cluster.form();
   CHECK(count_peers(cluster.machine(0), peer_agreement::agrees) == 3);
@@ -63,8 +65,9 @@ TEST_CASE("sixty idle members confirm a ring within seconds, and then send only 
     CHECK(count_peers(cluster.machine(each), peer_agreement::agrees) == 59);
 }
 
-TEST_CASE("a wait for agreement ends when the last peer has our ring, or names that peer",
-          "[swim]") {
+TEST_CASE(
+    "a wait for agreement succeeds when all peers have the same ring, or reports those that do not",
+    "[swim]") {
   const bool follows = GENERATE(true, false);
   const bool udp_blocked = GENERATE(false, true);
   test_cluster cluster(5);
@@ -76,19 +79,19 @@ TEST_CASE("a wait for agreement ends when the last peer has our ring, or names t
     cluster.machine(each).set_ring_fingerprint(7);
   cluster.command(0, agree_command{command_id{50}, 2s});
   cluster.run_for(1s);
-  CHECK(cluster.at(0).done.empty());
+  CHECK(cluster.at(0).completions.empty());
   if (follows) cluster.machine(4).set_ring_fingerprint(7);
   cluster.run_for(follows && !udp_blocked ? 60ms : 999ms);
-  CHECK(cluster.at(0).done.size() == (follows ? 1 : 0));
+  CHECK(cluster.at(0).completions.size() == (follows ? 1 : 0));
   cluster.run_for(1ms);
-  REQUIRE(cluster.at(0).done.size() == 1);
-  const completed& result = cluster.at(0).done.front();
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  const completed& result = cluster.at(0).completions.front();
   CHECK(result.error == (follows ? std::error_code() : errc::timed_out));
   CHECK(result.count == (follows ? 4 : 3));
   CHECK(result.names == std::vector<std::string>(follows ? 0 : 1, "m5"));
 }
 
-TEST_CASE("a wait for agreement does not outlast a dead peer, or its cancellation", "[swim]") {
+TEST_CASE("a wait for agreement ignores a crashed peer, and can be canceled", "[swim]") {
   test_cluster cluster(5);
   cluster.form();
   cluster.crash(4);
@@ -98,12 +101,12 @@ TEST_CASE("a wait for agreement does not outlast a dead peer, or its cancellatio
   cluster.command(0, agree_command{command_id{51}, 10s});
   cluster.command(0, cancel_command{command_id{50}});
   cluster.run_for(1s);
-  REQUIRE(cluster.at(0).done.size() == 2);
-  CHECK(cluster.at(0).done.front().error == errc::canceled);
-  CHECK_FALSE(cluster.at(0).done.back().error);
+  REQUIRE(cluster.at(0).completions.size() == 2);
+  CHECK(cluster.at(0).completions.front().error == errc::canceled);
+  CHECK_FALSE(cluster.at(0).completions.back().error);
 }
 
-TEST_CASE("peers confirm our record although no two rings are ever equal", "[swim]") {
+TEST_CASE("peers confirm the local record even if their rings never match", "[swim]") {
   const bool udp_blocked = GENERATE(false, true);
   test_cluster cluster(5);
   cluster.form();
@@ -118,13 +121,14 @@ TEST_CASE("peers confirm our record although no two rings are ever equal", "[swi
       cluster.machine(each).set_ring_fingerprint(1 + 10 * step + each);
     cluster.run_for(100ms);
   }
-  const auto& done = cluster.at(0).done;
+  const auto& done = cluster.at(0).completions;
   REQUIRE(done.size() == 3);
   CHECK((done[1].command == command_id{50} && !done[1].error));
   CHECK((done[2].command == command_id{51} && done[2].error == errc::timed_out));
 }
 
-TEST_CASE("no wait ends while a peer's rings have an older record of ours", "[swim]") {
+TEST_CASE("a wait for agreement continues while the peers' rings contain an older local record",
+          "[swim]") {
   const auto wanted = GENERATE(confirmation::own_record, confirmation::same_rings);
   // The rings of all peers have this record of m1. Their fingerprints are equal to ours throughout.
   record_ptr in_rings;
@@ -139,30 +143,30 @@ TEST_CASE("no wait ends while a peer's rings have an older record of ours", "[sw
   const record_ptr draining = cluster.machine(0).self();
   auto earlier_epoch = fields_of(*draining);
   --earlier_epoch.epoch;
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   cluster.command(0, agree_command{command_id{50}, 10s, wanted});
   for (const record_ptr& older :
        {serving, record_ptr(), make_record(earlier_epoch),
         with_state(serving, draining->incarnation, member_state::suspect)}) {
     in_rings = older;
     cluster.run_for(1s);
-    CHECK(cluster.at(0).done.empty());
+    CHECK(cluster.at(0).completions.empty());
   }
   in_rings = draining;
   cluster.run_for(60ms);
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK_FALSE(cluster.at(0).done.front().error);
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK_FALSE(cluster.at(0).completions.front().error);
 
-  // What was confirmed of one change says nothing about the next.
+  // The confirmation of one change does not count for the next.
   cluster.command(0, drain());
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   cluster.command(0, agree_command{command_id{51}, 1s, wanted});
   cluster.run_for(1s);
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK(cluster.at(0).done.front().names == std::vector<std::string>{"m2", "m3", "m4"});
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK(cluster.at(0).completions.front().names == std::vector<std::string>{"m2", "m3", "m4"});
 
-  // A wait for a later change doesn't make an earlier wait begin again.
-  cluster.at(0).done.clear();
+  // A wait for a later change doesn't restart an earlier wait.
+  cluster.at(0).completions.clear();
   const record_ptr awaited = cluster.machine(0).self();
   cluster.command(0, agree_command{command_id{52}, 10s, wanted});
   cluster.command(0, drain());
@@ -170,19 +174,20 @@ TEST_CASE("no wait ends while a peer's rings have an older record of ours", "[sw
   in_rings = awaited;
   cluster.run_for(1s);
   const auto has_ended = [&](command_id id) {
-    return std::ranges::count(cluster.at(0).done, id, &completed::command) == 1;
+    return std::ranges::count(cluster.at(0).completions, id, &completed::command) == 1;
   };
   CHECK(has_ended(command_id{52}));
   CHECK_FALSE(has_ended(command_id{53}));
 }
 
-TEST_CASE("a member learns of its failure once, before any peer takes it back", "[swim]") {
+TEST_CASE("a paused member learns once that it was declared failed, before any peer readmits it",
+          "[swim]") {
   const bool loses_buffer = GENERATE(false, true);
   test_cluster cluster(5, {}, GENERATE(range<std::uint64_t>(1, 6)));
   cluster.form();
   cluster.freeze(4);
   REQUIRE(cluster.run_until([&] { return cluster.everywhere("m5", member_state::failed); }, 30s));
-  if (loses_buffer) cluster.at(4).held.clear();
+  if (loses_buffer) cluster.at(4).buffered_inputs.clear();
   cluster.thaw(4);
   cluster.run_for(10s);
   CHECK(cluster.all_see(5));
@@ -191,22 +196,23 @@ TEST_CASE("a member learns of its failure once, before any peer takes it back", 
     CHECK(cluster.last(4, event_kind::declared_failed) < cluster.last(peer, event_kind::joined));
 }
 
-TEST_CASE("a suspicion is no failure, and the application's probe command only starts a probe",
+TEST_CASE("a refuted suspicion raises no event, and a probe command only pings a known peer once",
           "[swim]") {
   fixture tested(5);
   tested.receive(1, tested.suspect(0, 1));
   for (const char* name : {"m3", "m3", "m0", "unknown"})
     tested.handle(probe_command{name});
-  REQUIRE(tested.with<ping>().size() == 1);
-  CHECK(tested.peer_at(tested.with<ping>().front().to) == 3);
+  REQUIRE(tested.datagrams_with<ping>().size() == 1);
+  CHECK(tested.peer_at(tested.datagrams_with<ping>().front().to) == 3);
   tested.run_for(10s);
   CHECK(tested.events.empty());
 }
 
-TEST_CASE("a draining member waits a moment for a peer that may know a newcomer", "[swim]") {
+TEST_CASE("a draining member briefly delays confirmation if a peer's view differs from its own",
+          "[swim]") {
   fixture tested(1);
   tested.handle(drain());
-  tested.done.clear();
+  tested.completions.clear();
   tested.handle(agree_command{command_id{1}, 10s, confirmation::own_record});
   const bool differs = GENERATE(true, false);
   const auto confirm = [&] {
@@ -214,7 +220,7 @@ TEST_CASE("a draining member waits a moment for a peer that may know a newcomer"
     confirming.from.ring_incarnation = tested.machine.self()->incarnation;
     if (differs) ++confirming.from.view_digest;
     tested.receive(1, confirming);
-    return !tested.done.empty();
+    return !tested.completions.empty();
   };
   tested.run_for(1999ms);
   CHECK(confirm() == !differs);

@@ -1,4 +1,4 @@
-// Messages of an application to everybody: delivered once to each, also where packets get lost.
+// Application broadcasts are delivered once to each member, even with packet loss.
 #include <algorithm>
 #include <lifering/error.hpp>
 #include <string>
@@ -39,24 +39,24 @@ TEST_CASE("a broadcast reaches every other member once, and not its sender", "[s
   CHECK(cluster.at(7).messages.front().from == "m5");
 }
 
-TEST_CASE("a member that missed a broadcast pulls it", "[swim]") {
+TEST_CASE("a member that missed a broadcast pulls it from a peer", "[swim]") {
   test_cluster cluster(5);
   cluster.form();
-  // Not one copy reaches the last by gossip; only what answers its pull does.
-  bool asked = false;
+  // The last member gets no copy by gossip, only in the response to its pull.
+  bool has_pulled = false;
   cluster.filter = [&](std::size_t from, std::size_t to, const packet& content) {
-    if (from == 4 && std::holds_alternative<broadcast_pull>(content.body)) asked = true;
-    return to != 4 || content.broadcasts.empty() || asked;
+    if (from == 4 && std::holds_alternative<broadcast_pull>(content.body)) has_pulled = true;
+    return to != 4 || content.broadcasts.empty() || has_pulled;
   };
   broadcast_from(cluster, 0, "hello", 500);
   REQUIRE(cluster.run_until([&] { return cluster.at(4).messages.size() == 1; }, 10s));
-  CHECK(asked);
+  CHECK(has_pulled);
   cluster.run_for(5s);
   CHECK(cluster.at(4).messages.size() == 1);
   CHECK(cluster.at(1).messages.size() == 1);
 }
 
-TEST_CASE("every broadcast is delivered where half of all packets are lost", "[swim]") {
+TEST_CASE("every broadcast is delivered at 50 % packet loss", "[swim]") {
   test_cluster cluster(12, {}, 5);
   cluster.form();
   base::rng losses(9);
@@ -72,7 +72,7 @@ TEST_CASE("every broadcast is delivered where half of all packets are lost", "[s
   }
 }
 
-TEST_CASE("a newcomer gets no broadcasts from before its start, however late it joins", "[swim]") {
+TEST_CASE("a newcomer never receives broadcasts that were sent before it started", "[swim]") {
   const std::uint64_t count = GENERATE(1U, 200U, 300U);
   const std::chrono::milliseconds age(GENERATE(10, 10'000));
   const std::chrono::seconds delay(GENERATE(0, 60));
@@ -96,7 +96,8 @@ TEST_CASE("a newcomer gets no broadcasts from before its start, however late it 
   CHECK(cluster.at(last).messages.front().payload == "new");
 }
 
-TEST_CASE("a relay that was paused passes no old broadcast to a restarted member", "[swim]") {
+TEST_CASE("a relay that was paused does not forward an old broadcast to a restarted member",
+          "[swim]") {
   config settings;
   settings.timing.tolerated_outage = 20s;
   test_cluster cluster(3, settings);
@@ -126,7 +127,8 @@ TEST_CASE("members that have just started get the first broadcast of a newcomer"
     CHECK(cluster.at(i).messages.size() == 1);
 }
 
-TEST_CASE("a flood is throttled at its sender, and what was accepted is delivered", "[swim]") {
+TEST_CASE("a broadcast flood is throttled at the sender, and every accepted broadcast is delivered",
+          "[swim]") {
   const std::size_t size = GENERATE(10U, 900U);
   const std::size_t senders = GENERATE(1U, 3U);
   CAPTURE(size, senders);
@@ -135,11 +137,11 @@ TEST_CASE("a flood is throttled at its sender, and what was accepted is delivere
   std::size_t accepted = 0;
   for (int second = 0; second < 12; ++second) {
     for (std::size_t from = 0; from < senders; ++from) {
-      cluster.at(from).done.clear();
+      cluster.at(from).completions.clear();
       for (std::uint64_t i = 0; i < 300; ++i)
         broadcast_from(cluster, from, std::string(size, 'x'), 500 + i);
-      const auto busy =
-          std::ranges::count(cluster.at(from).done, make_error_code(errc::busy), &completed::error);
+      const auto busy = std::ranges::count(cluster.at(from).completions,
+                                           make_error_code(errc::busy), &completed::error);
       CHECK(busy == (second % 10 == 0 ? 44 : 300));
       accepted += 300 - static_cast<std::size_t>(busy);
     }
@@ -174,18 +176,20 @@ TEST_CASE("each broadcast that a member misses is counted", "[swim]") {
   CHECK(missed + cluster.at(3).messages.size() == 300);
 }
 
-TEST_CASE("a broadcast that fits into no datagram is refused and changes nothing", "[swim]") {
+TEST_CASE(
+    "a broadcast that exceeds the datagram size is rejected without changing the local record",
+    "[swim]") {
   test_cluster cluster(2);
   cluster.form();
   const auto before = cluster.machine(0).self()->incarnation;
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   broadcast_from(cluster, 0, std::string(1400, 'x'), 500);
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK(cluster.at(0).done.front().error == errc::message_too_large);
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK(cluster.at(0).completions.front().error == errc::message_too_large);
   CHECK(cluster.machine(0).self()->incarnation == before);
 }
 
-TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagrams", "[swim]") {
+TEST_CASE("a received broadcast is relayed only if it fits in the local datagram limit", "[swim]") {
   test_cluster cluster(2);
   cluster.form();
   const auto peer = cluster.machine(1).self();
@@ -197,25 +201,25 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
       relayed.push_back(each.payload.size());
     return true;
   };
-  packet made;
-  made.from = {.name = name, .epoch = peer->epoch};
+  packet forged;
+  forged.from = {.name = name, .epoch = peer->epoch};
   record_fields announced = fields_of(*peer);
   announced.broadcasts = 2;
   ++announced.incarnation;
-  made.updates.emplace_back().subject = make_record(announced);
-  made.broadcasts = {{name, peer->epoch, 1, std::string(1400, 'x')},
-                     {name, peer->epoch, 2, std::string(largest, 'x')}};
-  cluster.inject(0, peer->address, made);
-  made.broadcasts.clear();
-  made.body = broadcast_pull{name, peer->epoch, 0, 1000};
-  cluster.inject(0, peer->address, made);
+  forged.updates.emplace_back().record = make_record(announced);
+  forged.broadcasts = {{name, peer->epoch, 1, std::string(1400, 'x')},
+                       {name, peer->epoch, 2, std::string(largest, 'x')}};
+  cluster.inject(0, peer->address, forged);
+  forged.broadcasts.clear();
+  forged.body = broadcast_pull{name, peer->epoch, 0, 1000};
+  cluster.inject(0, peer->address, forged);
   cluster.run_for(2s);
   CHECK(cluster.at(0).messages.size() == 2);
   REQUIRE_FALSE(relayed.empty());
   CHECK(std::ranges::max(relayed) == largest);
 }
 
-TEST_CASE("broadcasts are sent as often as the limit says, least often first", "[swim]") {
+TEST_CASE("broadcasts are sent up to the retransmit limit, the least sent first", "[swim]") {
   broadcast_queue queue;
   queue.put(numbered(1), false, {});
   queue.put(numbered(2), false, {});
@@ -234,7 +238,7 @@ TEST_CASE("broadcasts are sent as often as the limit says, least often first", "
   CHECK(out.size() == 4);
 }
 
-TEST_CASE("broadcasts are kept within their limits, the newest of them", "[swim]") {
+TEST_CASE("a full broadcast queue evicts the oldest broadcasts", "[swim]") {
   broadcast_queue queue;
   for (std::uint64_t i = 1; i <= 1000; ++i)
     queue.put(numbered(i, 2000), false, {});

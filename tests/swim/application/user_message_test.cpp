@@ -1,4 +1,4 @@
-// Bytes of the application from one member to another: best-effort by datagram, reliable by stream.
+// Application messages from one member to another: best-effort by datagram, reliable by stream.
 #include <algorithm>
 #include <lifering/error.hpp>
 
@@ -18,14 +18,15 @@ void send(test_cluster& cluster, std::size_t from, const std::string& to, bool r
 
 }  // namespace
 
-TEST_CASE("a best-effort message arrives once and is done when it is sent", "[swim]") {
+TEST_CASE("a best-effort message arrives once, and its command completes as soon as it is sent",
+          "[swim]") {
   test_cluster cluster(4);
   cluster.form();
-  cluster.at(1).done.clear();
+  cluster.at(1).completions.clear();
   send(cluster, 1, "m4", false, "hello");
-  REQUIRE(cluster.at(1).done.size() == 1);
-  CHECK_FALSE(cluster.at(1).done.front().error);
-  CHECK(cluster.at(1).done.front().command == command_id{900});
+  REQUIRE(cluster.at(1).completions.size() == 1);
+  CHECK_FALSE(cluster.at(1).completions.front().error);
+  CHECK(cluster.at(1).completions.front().command == command_id{900});
   cluster.run_for(1s);
   REQUIRE(cluster.at(3).messages.size() == 1);
   CHECK(cluster.at(3).messages.front().from == "m2");
@@ -33,42 +34,43 @@ TEST_CASE("a best-effort message arrives once and is done when it is sent", "[sw
   CHECK(cluster.at(0).messages.empty());
 }
 
-TEST_CASE("a reliable message is done when it was acknowledged, and may be large", "[swim]") {
+TEST_CASE("a large reliable message is delivered, and its command completes on acknowledgment",
+          "[swim]") {
   test_cluster cluster(4);
   cluster.form();
-  cluster.at(1).done.clear();
+  cluster.at(1).completions.clear();
   const std::string large(200'000, 'x');
   send(cluster, 1, "m4", true, large);
-  CHECK(cluster.at(1).done.empty());
+  CHECK(cluster.at(1).completions.empty());
   cluster.run_for(1s);
-  REQUIRE(cluster.at(1).done.size() == 1);
-  CHECK_FALSE(cluster.at(1).done.front().error);
-  CHECK(cluster.at(1).done.front().count == 1);
+  REQUIRE(cluster.at(1).completions.size() == 1);
+  CHECK_FALSE(cluster.at(1).completions.front().error);
+  CHECK(cluster.at(1).completions.front().count == 1);
   REQUIRE(cluster.at(3).messages.size() == 1);
   CHECK(cluster.at(3).messages.front().payload == large);
 }
 
-TEST_CASE("a reliable message that can't be delivered says so, at its deadline at the latest",
-          "[swim]") {
-  const bool host_answers = GENERATE(true, false);
+TEST_CASE("an undeliverable reliable message fails no later than its deadline", "[swim]") {
+  const bool is_host_up = GENERATE(true, false);
   test_cluster cluster(4);
   cluster.form();
-  cluster.at(1).done.clear();
-  if (host_answers)
+  cluster.at(1).completions.clear();
+  if (is_host_up)
     cluster.crash(3);
   else
-    cluster.vanish(3);
+    cluster.power_off(3);
   send(cluster, 1, "m4", true, "hello");
-  const auto limit = host_answers ? 10ms : 10s;  // stream_timeout
+  const auto limit = is_host_up ? 10ms : 10s;  // stream_timeout
   cluster.run_for(limit - 1ms);
-  if (!host_answers) CHECK(cluster.at(1).done.empty());
+  if (!is_host_up) CHECK(cluster.at(1).completions.empty());
   cluster.run_for(2ms);
-  REQUIRE(cluster.at(1).done.size() == 1);
-  CHECK(cluster.at(1).done.front().error == (host_answers ? errc::unreachable : errc::timed_out));
-  CHECK(cluster.at(1).done.front().count == 0);
+  REQUIRE(cluster.at(1).completions.size() == 1);
+  CHECK(cluster.at(1).completions.front().error ==
+        (is_host_up ? errc::unreachable : errc::timed_out));
+  CHECK(cluster.at(1).completions.front().count == 0);
 }
 
-TEST_CASE("a lost best-effort message stays lost, a reliable one is never delivered twice",
+TEST_CASE("a lost best-effort message is not retried, and a reliable message is delivered once",
           "[swim]") {
   test_cluster cluster(3);
   cluster.form();
@@ -104,18 +106,19 @@ TEST_CASE("a message for another member is dropped, by datagram and by stream", 
   CHECK(cluster.at(0).messages.size() == 2);
 }
 
-TEST_CASE("a message to nobody, to oneself or to a member that is gone is refused at once",
-          "[swim]") {
+TEST_CASE(
+    "a message to an unknown member, to the sender or to a member that left fails immediately",
+    "[swim]") {
   const bool reliable = GENERATE(false, true);
   test_cluster cluster(3);
   cluster.form();
   cluster.leave(2);
   cluster.run_for(2s);
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   for (const char* to : {"nobody", "m1", "m3"})
     send(cluster, 0, to, reliable, "hello");
-  REQUIRE(cluster.at(0).done.size() == 3);
-  for (const auto& done : cluster.at(0).done)
+  REQUIRE(cluster.at(0).completions.size() == 3);
+  for (const auto& done : cluster.at(0).completions)
     CHECK(done.error == errc::unknown_member);
 }
 
@@ -124,16 +127,16 @@ TEST_CASE("reliable messages beyond a peer's share of the streams fail as busy",
   settings.limits.streams = 12;
   test_cluster cluster(2, settings);
   cluster.form();
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   for (std::uint64_t i = 0; i < 8; ++i)
     send(cluster, 0, "m2", true, "hello", 900 + i);
-  CHECK(cluster.at(0).done.size() == 4);
+  CHECK(cluster.at(0).completions.size() == 4);
   cluster.run_for(1s);
   std::size_t busy = 0;
-  for (const auto& done : cluster.at(0).done)
+  for (const auto& done : cluster.at(0).completions)
     busy += done.error == errc::busy;
   CHECK(busy == 4);
-  CHECK(cluster.at(0).done.size() == 8);
+  CHECK(cluster.at(0).completions.size() == 8);
   CHECK(cluster.at(1).messages.size() == 4);
 }
 
@@ -153,7 +156,7 @@ TEST_CASE("messages to unresponsive peers leave streams for the healthy peers", 
   CHECK(cluster.at(1).messages.size() == 5);
 }
 
-TEST_CASE("a message reports whether it came by datagram or by stream", "[swim]") {
+TEST_CASE("a received message reports whether it was direct, reliable or a broadcast", "[swim]") {
   test_cluster cluster(2);
   cluster.form();
   send(cluster, 0, "m2", false, "direct");
@@ -163,21 +166,22 @@ TEST_CASE("a message reports whether it came by datagram or by stream", "[swim]"
   send(cluster, 0, "", false, "broadcast");
   cluster.run_for(5s);
   REQUIRE(cluster.at(1).messages.size() == 3);
-  for (const auto& heard : cluster.at(1).messages)
-    CHECK(to_string(heard.kind) == heard.payload);
+  for (const auto& received : cluster.at(1).messages)
+    CHECK(to_string(received.kind) == received.payload);
 }
 
 TEST_CASE(
-    "a reliable message that the application refuses isn't delivered, and its sender knows why",
+    "a reliable message that the application rejects is not delivered, and the sender gets the "
+    "reason",
     "[swim]") {
-  std::optional<refusal_reason> reason = refusal_reason::busy;
+  std::optional<rejection_reason> reason = rejection_reason::busy;
   config settings;
-  settings.refuses = [&reason](std::size_t payload) {
-    return payload > 5 ? refusal_reason::busy : reason;
+  settings.rejects_message = [&reason](std::size_t payload) {
+    return payload > 5 ? rejection_reason::busy : reason;
   };
   test_cluster cluster(2, settings);
   cluster.form();
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   send(cluster, 0, "m2", true, "hello", 900);
   cluster.run_for(1s);
   reason.reset();
@@ -185,19 +189,19 @@ TEST_CASE(
   cluster.run_for(1s);
   send(cluster, 0, "m2", true, "hello", 902);
   cluster.run_for(1s);
-  reason = refusal_reason::not_listening;
+  reason = rejection_reason::not_listening;
   send(cluster, 0, "m2", true, "hello", 903);
   cluster.run_for(1s);
-  REQUIRE(cluster.at(0).done.size() == 4);
-  CHECK(cluster.at(0).done[0].error == errc::busy);
-  CHECK(cluster.at(0).done[0].detail.find("queue is full") != std::string::npos);
-  CHECK(cluster.at(0).done[1].error == errc::busy);
-  CHECK_FALSE(cluster.at(0).done[2].error);
-  CHECK(cluster.at(0).done[3].error == errc::not_listening);
+  REQUIRE(cluster.at(0).completions.size() == 4);
+  CHECK(cluster.at(0).completions[0].error == errc::busy);
+  CHECK(cluster.at(0).completions[0].detail.find("queue is full") != std::string::npos);
+  CHECK(cluster.at(0).completions[1].error == errc::busy);
+  CHECK_FALSE(cluster.at(0).completions[2].error);
+  CHECK(cluster.at(0).completions[3].error == errc::not_listening);
   CHECK(cluster.at(1).messages.size() == 1);
 }
 
-TEST_CASE("a reliable message to an address that leads to ourselves is said to be undelivered",
+TEST_CASE("a reliable message fails if the recipient's address routes back to the sender",
           "[swim]") {
   test_cluster cluster(2);
   cluster.form();
@@ -209,23 +213,24 @@ TEST_CASE("a reliable message to an address that leads to ourselves is said to b
   moved.id = command_id{1};
   moved.address = alias;
   cluster.command(1, moved);
-  // Only an encrypted packet is trusted without an answer from the new address.
-  const packet news = cluster.machine(1).updates_within(1400);
-  cluster.command(0, packet_received{cluster.at(1).address, news, true});
+  // Only an encrypted packet is trusted without an ack from the new address.
+  const packet gossip = cluster.machine(1).updates_within(1400);
+  cluster.command(0, packet_received{cluster.at(1).address, gossip, true});
   REQUIRE(cluster.same_view());
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   send(cluster, 0, "m2", true, "hello", 900);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 100ms));
-  CHECK(cluster.at(0).done.front().error == errc::unreachable);
-  CHECK(cluster.at(0).done.front().detail == "this member connected to its own address");
-  CHECK(cluster.at(0).done.front().count == 0);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).completions.empty(); }, 100ms));
+  CHECK(cluster.at(0).completions.front().error == errc::unreachable);
+  CHECK(cluster.at(0).completions.front().detail == "this member connected to its own address");
+  CHECK(cluster.at(0).completions.front().count == 0);
   CHECK(cluster.at(0).messages.empty());
 }
 
-TEST_CASE("the longest message of a datagram is sent, one byte more is refused", "[swim]") {
+TEST_CASE("a message of the maximum datagram payload is sent, and one byte more is rejected",
+          "[swim]") {
   test_cluster cluster(2);
   cluster.form();
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   std::size_t largest = 0;
   cluster.filter = [&](std::size_t, std::size_t, const packet& content) {
     largest = std::max(largest, size_bound(content));
@@ -238,11 +243,11 @@ TEST_CASE("the longest message of a datagram is sent, one byte more is refused",
   send(cluster, 0, "", false, std::string(all, 'x'), 902);
   send(cluster, 0, "", false, std::string(all + 1, 'x'), 903);
   cluster.run_for(10s);
-  REQUIRE(cluster.at(0).done.size() == 4);
-  CHECK_FALSE(cluster.at(0).done[0].error);
-  CHECK(cluster.at(0).done[1].error == errc::message_too_large);
-  CHECK_FALSE(cluster.at(0).done[2].error);
-  CHECK(cluster.at(0).done[3].error == errc::message_too_large);
+  REQUIRE(cluster.at(0).completions.size() == 4);
+  CHECK_FALSE(cluster.at(0).completions[0].error);
+  CHECK(cluster.at(0).completions[1].error == errc::message_too_large);
+  CHECK_FALSE(cluster.at(0).completions[2].error);
+  CHECK(cluster.at(0).completions[3].error == errc::message_too_large);
   CHECK(cluster.at(1).messages.size() == 2);
   CHECK(largest <= cluster.machine(0).settings().datagram_budget);
 }
@@ -253,10 +258,10 @@ TEST_CASE("a member that has left sends no messages", "[swim]") {
   cluster.form();
   cluster.leave(0);
   cluster.run_for(2s);
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   send(cluster, 0, "m2", reliable, "hello");
-  REQUIRE(cluster.at(0).done.size() == 1);
-  CHECK(cluster.at(0).done.front().error == errc::stopped);
+  REQUIRE(cluster.at(0).completions.size() == 1);
+  CHECK(cluster.at(0).completions.front().error == errc::stopped);
   cluster.run_for(1s);
   CHECK(cluster.at(1).messages.empty());
 }
@@ -265,14 +270,14 @@ TEST_CASE("messages of unknown senders are dropped, by datagram and by stream", 
   test_cluster cluster(2);
   cluster.form();
   const std::size_t outsider = cluster.add("outsider");
-  packet strange;
-  strange.from.name = "outsider";
-  strange.from.epoch = cluster.machine(outsider).self()->epoch;
-  strange.body = user_message{5, "boo"};
-  cluster.inject(0, cluster.at(outsider).address, strange);
+  packet forged;
+  forged.from.name = "outsider";
+  forged.from.epoch = cluster.machine(outsider).self()->epoch;
+  forged.body = user_message{5, "boo"};
+  cluster.inject(0, cluster.at(outsider).address, forged);
   const stream_id stream{accepted_stream_bit | 999};
   cluster.command(0, stream_accepted{stream, cluster.at(outsider).address});
-  cluster.command(0, stream_received{stream, strange});
+  cluster.command(0, stream_received{stream, forged});
   CHECK(cluster.at(0).messages.empty());
   CHECK(cluster.machine(0).stats().dropped_bad_sender >= 1);
 }

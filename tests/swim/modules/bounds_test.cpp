@@ -20,15 +20,15 @@ stream_id accepted(std::uint64_t number) {
 }
 
 record_fields named(const std::string& name, std::uint8_t host) {
-  record_fields made;
-  made.name = name;
-  made.address = endpoint::v4({10, 0, 0, host}, 7946);
-  return made;
+  record_fields result;
+  result.name = name;
+  result.address = endpoint::v4({10, 0, 0, host}, 7946);
+  return result;
 }
 
 }  // namespace
 
-TEST_CASE("incoming streams leave a quarter of the stream limit for our own", "[swim][bounds]") {
+TEST_CASE("a quarter of the stream limit is reserved for outgoing streams", "[swim][bounds]") {
   config settings = paper_settings();
   settings.limits.streams = 16;
   fixture tested(6, settings);
@@ -39,25 +39,26 @@ TEST_CASE("incoming streams leave a quarter of the stream limit for our own", "[
   for (std::uint64_t i = 1; i <= 6; ++i)
     tested.handle(send_command{command_id{i}, 'm' + std::to_string(i), true, "reliable"});
   CHECK(tested.streams.size() == 4);
-  CHECK(std::count_if(tested.done.begin(), tested.done.end(),
+  CHECK(std::count_if(tested.completions.begin(), tested.completions.end(),
                       [](const completed& c) { return c.error == errc::busy; }) == 2);
 }
 
-TEST_CASE("a peer of another cluster or version is told so on its stream", "[swim][bounds]") {
+TEST_CASE("a stream from another cluster or protocol version is rejected with the reason",
+          "[swim][bounds]") {
   fixture tested(3);
   const bool version = GENERATE(false, true);
   tested.handle(stream_accepted{accepted(1), tested.record_of(1)->address});
   tested.handle(stream_ended{accepted(1),
                              make_error_code(version ? errc::wrong_version : errc::wrong_cluster)});
   REQUIRE(tested.frames.size() == 1);
-  const auto* content = std::get_if<refusal>(&tested.frames.front().content.body);
+  const auto* content = std::get_if<swim::rejection>(&tested.frames.front().content.body);
   REQUIRE(content != nullptr);
   CHECK(content->reason ==
-        (version ? refusal_reason::wrong_version : refusal_reason::wrong_cluster));
+        (version ? rejection_reason::wrong_version : rejection_reason::wrong_cluster));
 }
 
-TEST_CASE("packets of the longest names keep to their datagram", "[swim][bounds]") {
-  // As small as the options let a member with such a name have it.
+TEST_CASE("packets stay within the datagram limit even with the longest names", "[swim][bounds]") {
+  // The smallest budget that the options allow for a name of this length.
   config settings;
   settings.datagram_budget = 900;
   test_cluster cluster(0, settings);
@@ -69,7 +70,7 @@ TEST_CASE("packets of the longest names keep to their datagram", "[swim][bounds]
     return true;
   };
   cluster.form();
-  cluster.vanish(3);  // suspicions and pings of a suspect are the largest
+  cluster.power_off(3);  // suspicions and pings of a suspect are the largest
   cluster.run_for(30s);
   CHECK(cluster.count(0, event_kind::failed, cluster.name(3)) == 1);
   CHECK(largest > 500);
@@ -82,49 +83,49 @@ TEST_CASE("a member whose UDP is blocked completes its leave over TCP", "[swim][
   cluster.filter = [](std::size_t from, std::size_t to, const packet&) {
     return from != 0 && to != 0;
   };
-  cluster.at(0).done.clear();
+  cluster.at(0).completions.clear();
   cluster.leave(0);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 20s));
-  CHECK_FALSE(cluster.at(0).done.back().error);
-  CHECK(cluster.at(0).done.back().count == 2);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).completions.empty(); }, 20s));
+  CHECK_FALSE(cluster.at(0).completions.back().error);
+  CHECK(cluster.at(0).completions.back().count == 2);
 }
 
 TEST_CASE("a leave waits only briefly for a suspect", "[swim][bounds]") {
   test_cluster cluster(3);
   cluster.form();
-  cluster.vanish(1);
+  cluster.power_off(1);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m2") != member_state::alive; }, 10s));
   const auto start = cluster.now();
   cluster.leave(0);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 20s));
-  CHECK_FALSE(cluster.at(0).done.back().error);
-  CHECK(cluster.at(0).done.back().count == 1);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).completions.empty(); }, 20s));
+  CHECK_FALSE(cluster.at(0).completions.back().error);
+  CHECK(cluster.at(0).completions.back().count == 1);
   CHECK(cluster.now() - start < 1s);
 }
 
-TEST_CASE("a leave doesn't wait for a peer that has left without our knowledge", "[swim][bounds]") {
+TEST_CASE("a leave stops waiting for a peer on learning that the peer has left", "[swim][bounds]") {
   fixture tested(2);
   tested.run_for(3s);
-  tested.silent.insert(2);  // It left a moment ago, and answers nobody.
+  tested.unresponsive.insert(2);  // It left a moment ago, and no longer responds.
   tested.handle(leave_command{command_id{7}, 10s});
   tested.run_for(300ms);
-  CHECK(tested.done.empty());
+  CHECK(tested.completions.empty());
   tested.receive(1, tested.left(2, 1));
   tested.run_for(2s);
-  REQUIRE(tested.done.size() == 1);
-  CHECK_FALSE(tested.done.front().error);
-  CHECK(tested.done.front().count == 1);
+  REQUIRE(tested.completions.size() == 1);
+  CHECK_FALSE(tested.completions.front().error);
+  CHECK(tested.completions.front().count == 1);
 }
 
-TEST_CASE("a leave doesn't wait for a peer whose host refuses it", "[swim][bounds]") {
+TEST_CASE("a leave does not wait for a peer whose port is closed", "[swim][bounds]") {
   test_cluster cluster(2);
   cluster.form();
   cluster.crash(1);
   const auto start = cluster.now();
   cluster.leave(0);
-  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 20s));
-  CHECK_FALSE(cluster.at(0).done.back().error);
-  CHECK(cluster.at(0).done.back().count == 0);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).completions.empty(); }, 20s));
+  CHECK_FALSE(cluster.at(0).completions.back().error);
+  CHECK(cluster.at(0).completions.back().count == 0);
   CHECK(cluster.now() - start < 1s);
 }
 
@@ -157,18 +158,20 @@ TEST_CASE("a comparison whose bucket count isn't a power of two is ignored", "[s
   for (const std::size_t count : {0u, 3u, 127u, 256u}) {
     tested.datagrams.clear();
     tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(count, 1)}));
-    CHECK(tested.with<view_summary>().empty());
+    CHECK(tested.datagrams_with<view_summary>().empty());
   }
   tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(4, 1)}));
-  CHECK(tested.with<view_summary>().size() == 1);
+  CHECK(tested.datagrams_with<view_summary>().size() == 1);
 }
 
-TEST_CASE("a query asks 64 members in a round, and has at most 16 streams open", "[swim][bounds]") {
+TEST_CASE("a query is sent to 64 members per round, and opens at most 16 streams concurrently",
+          "[swim][bounds]") {
   fixture tested(100);
   tested.handle(query_command{command_id{1}, {"topic"}, 5s});
-  CHECK(tested.with<query_request>().size() == 63);  // The member asks itself without a datagram.
+  CHECK(tested.datagrams_with<query_request>().size() ==
+        63);  // The member queries itself without a datagram.
   tested.run_for(100ms);
-  CHECK(tested.with<query_request>().size() == 100);
+  CHECK(tested.datagrams_with<query_request>().size() == 100);
   tested.run_for(3s);
   REQUIRE(tested.streams.size() == 16);
   tested.handle(stream_ended{tested.streams.front().stream, {}});

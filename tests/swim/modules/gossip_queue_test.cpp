@@ -1,5 +1,5 @@
-// What the gossip queue promises: nothing is lost, nothing is sent too often, nobody starves, and
-// no packet grows past its budget (SWIM 4.1).
+// The gossip queue's guarantees: no update is lost, sent too often or starved, and no packet grows
+// past its budget (SWIM 4.1).
 #include "swim/state/gossip_queue.hpp"
 
 #include <algorithm>
@@ -17,25 +17,25 @@ namespace {
 
 constexpr std::size_t plenty = 100'000;
 
-/// An update about row `subject`, identified by its incarnation.
-update make_update(row_id subject, std::uint64_t number, update_kind kind = update_kind::left,
+/// An update about the member at index `target`, identified by its incarnation.
+update make_update(member_index target, std::uint64_t number, update_kind kind = update_kind::left,
                    std::size_t name_length = 6) {
   record_fields about;
-  about.name = std::to_string(subject);
+  about.name = std::to_string(target);
   about.name.resize(name_length, '-');
   about.epoch = 1;
-  update made;
-  made.kind = kind;
-  made.subject = make_record(about);
-  made.incarnation = number;
-  return made;
+  update result;
+  result.kind = kind;
+  result.record = make_record(about);
+  result.incarnation = number;
+  return result;
 }
 
-update suspicion_of(row_id subject, const std::string& by) {
-  update made = make_update(subject, 1, update_kind::suspect);
-  made.accuser = by;
-  made.accuser_epoch = 1;
-  return made;
+update suspicion_of(member_index target, const std::string& by) {
+  update result = make_update(target, 1, update_kind::suspect);
+  result.accuser = by;
+  result.accuser_epoch = 1;
+  return result;
 }
 
 std::size_t bytes(const std::vector<update>& updates) {
@@ -48,12 +48,12 @@ std::size_t bytes(const std::vector<update>& updates) {
 std::vector<std::string> names(const std::vector<update>& updates) {
   std::vector<std::string> found;
   for (const update& u : updates)
-    found.emplace_back(u.subject_name().substr(0, u.subject_name().find('-')));
+    found.emplace_back(u.member_name().substr(0, u.member_name().find('-')));
   return found;
 }
 
 std::vector<update> take(gossip_queue& queue, std::size_t budget, unsigned limit,
-                         row_id except = no_row) {
+                         member_index except = no_member) {
   std::vector<update> out;
   const std::size_t used = queue.take(budget, limit, except, out);
   CHECK(bytes(out) <= used);
@@ -66,7 +66,7 @@ constexpr auto classes = {gossip_class::leave, gossip_class::failure,    gossip_
 
 }  // namespace
 
-TEST_CASE("an update is sent exactly as often as the limit says", "[swim]") {
+TEST_CASE("an update is sent exactly as many times as the retransmit limit", "[swim]") {
   for (const auto kind : classes) {
     gossip_queue queue;
     queue.put(3, kind, make_update(3, 1));
@@ -77,7 +77,8 @@ TEST_CASE("an update is sent exactly as often as the limit says", "[swim]") {
   }
 }
 
-TEST_CASE("a newer update about a subject replaces the older one and starts afresh", "[swim]") {
+TEST_CASE("a newer update about a member replaces the older one, and resets its transmit count",
+          "[swim]") {
   gossip_queue queue;
   queue.put(3, gossip_class::join, make_update(3, 1));
   take(queue, plenty, 4);
@@ -94,7 +95,9 @@ TEST_CASE("a newer update about a subject replaces the older one and starts afre
   CHECK(queue.size() == 0);
 }
 
-TEST_CASE("every update is sent to its limit, superseded or removed; none is lost", "[swim]") {
+TEST_CASE(
+    "under random operations, every update reaches the retransmit limit unless replaced or removed",
+    "[swim]") {
   const auto seed = GENERATE(1u, 2u, 3u, 4u, 5u);
   CAPTURE(seed);
   rng random(seed);
@@ -108,25 +111,25 @@ TEST_CASE("every update is sent to its limit, superseded or removed; none is los
   std::uint64_t number = 0;
   std::size_t completed = 0;
   for (int step = 0; step < 20'000; ++step) {
-    const auto subject = static_cast<row_id>(random.below(30));
-    const std::string name = names({make_update(subject, 0)}).front();
+    const auto target = static_cast<member_index>(random.below(30));
+    const std::string name = names({make_update(target, 0)}).front();
     const auto chosen = random.below(10);
     if (chosen < 3) {
       const auto kind = *(classes.begin() + random.below(classes.size()));
-      queue.put(subject, kind,
-                make_update(subject, ++number, update_kind::left, 6 + random.below(60)));
+      queue.put(target, kind,
+                make_update(target, ++number, update_kind::left, 6 + random.below(60)));
       waiting[name] = {number, 0};
     } else if (chosen == 3) {
-      queue.remove(subject);
+      queue.remove(target);
       waiting.erase(name);
     } else {
-      const row_id except = random.chance(1, 4) ? subject : no_row;
+      const member_index except = random.chance(1, 4) ? target : no_member;
       const auto sent = take(queue, random.below(600), limit, except);
       std::set<std::string> once;
       for (const update& u : sent) {
         const std::string about = names({u}).front();
         REQUIRE(once.insert(about).second);
-        REQUIRE((except == no_row || about != name));
+        REQUIRE((except == no_member || about != name));
         const auto entry = waiting.find(about);
         REQUIRE(entry != waiting.end());
         REQUIRE(entry->second.number == u.incarnation);  // never a superseded update
@@ -167,7 +170,7 @@ TEST_CASE("the update sent least often goes first, and among equals the newest",
 TEST_CASE("no update falls behind another of its class by more than one transmission", "[swim]") {
   gossip_queue queue;
   std::map<std::string, int> sent;
-  for (row_id id = 0; id < 50; ++id) {
+  for (member_index id = 0; id < 50; ++id) {
     queue.put(id, gossip_class::metadata, make_update(id, 1));
     sent[names({make_update(id, 1)}).front()] = 0;
   }
@@ -190,9 +193,9 @@ TEST_CASE("a flood of one class leaves every other class its share of each packe
     for (const auto victim : classes) {
       if (flood == victim) continue;
       gossip_queue queue;
-      for (row_id id = 1000; id < 2000; ++id)
+      for (member_index id = 1000; id < 2000; ++id)
         queue.put(id, flood, make_update(id, 1));
-      for (row_id id = 2000; id < 2100; ++id)
+      for (member_index id = 2000; id < 2100; ++id)
         queue.put(id, victim, make_update(id, 1));
       const auto sent = names(take(queue, budget, 20));
       const auto got = static_cast<std::size_t>(std::count_if(
@@ -204,9 +207,9 @@ TEST_CASE("a flood of one class leaves every other class its share of each packe
   }
 }
 
-TEST_CASE("a share that its class doesn't use goes to the most urgent others", "[swim]") {
+TEST_CASE("the unused share of a gossip class goes to the most urgent other classes", "[swim]") {
   gossip_queue queue;
-  for (row_id id = 0; id < 100; ++id) {
+  for (member_index id = 0; id < 100; ++id) {
     queue.put(id, gossip_class::metadata, make_update(id, 1));
     queue.put(100 + id, gossip_class::leave, make_update(100 + id, 1));
   }
@@ -218,7 +221,7 @@ TEST_CASE("a share that its class doesn't use goes to the most urgent others", "
   CHECK(sent.size() == 20);
 }
 
-TEST_CASE("a budget too small for anything takes nothing and loses nothing", "[swim]") {
+TEST_CASE("if no update fits in the budget, none is taken and all stay queued", "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(take(queue, 0, 5).empty());
@@ -227,7 +230,7 @@ TEST_CASE("a budget too small for anything takes nothing and loses nothing", "[s
   CHECK(take(queue, size_bound(make_update(1, 1)), 5).size() == 1);
 }
 
-TEST_CASE("an update about the receiver itself is left out and keeps its place", "[swim]") {
+TEST_CASE("an update about the recipient is skipped, and stays queued", "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(take(queue, plenty, 5, 1).empty());
@@ -235,7 +238,8 @@ TEST_CASE("an update about the receiver itself is left out and keeps its place",
   CHECK(take(queue, plenty, 5, 2).size() == 1);
 }
 
-TEST_CASE("a suspicion goes out in the name of each accuser in turn, the newest first", "[swim]") {
+TEST_CASE("retransmissions of a suspicion rotate through its accusers, the newest first",
+          "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "anna"));
   CHECK(take(queue, plenty, 20).front().accuser == "anna");
@@ -248,14 +252,13 @@ TEST_CASE("a suspicion goes out in the name of each accuser in turn, the newest 
     accusers.push_back(sent.accuser);
     if (sent.accuser == "bertha") {
       CHECK(sent.accuser_epoch == 7);
-      CHECK(sent.refused);
+      CHECK(sent.port_closed);
     }
   }
   CHECK(accusers == std::vector<std::string>{"carl", "bertha", "anna", "carl", "bertha", "anna"});
 }
 
-TEST_CASE("each new accuser sends a suspicion afresh; altogether (K + 1) times the limit",
-          "[swim]") {
+TEST_CASE("each new accuser resets the transmit count of a suspicion", "[swim]") {
   // Lifeguard IV-B: up to (K + 1) * lambda * log n sends.
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "a"));
@@ -270,19 +273,20 @@ TEST_CASE("each new accuser sends a suspicion afresh; altogether (K + 1) times t
   CHECK(sent == 7 * 3 + 8);
 }
 
-TEST_CASE("accusers of longer names stay within the budget", "[swim]") {
+TEST_CASE("a suspicion stays within the budget even if a later accuser has a long name", "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "a"));
   queue.add_accuser(1, {std::string(200, 'x'), ~std::uint64_t{0}, true});
   for (std::size_t budget = 0; budget < 400; ++budget) {
     std::vector<update> out;
-    const std::size_t used = queue.take(budget, 60, no_row, out);
+    const std::size_t used = queue.take(budget, 60, no_member, out);
     REQUIRE(bytes(out) <= used);
     REQUIRE(used <= budget);
   }
 }
 
-TEST_CASE("accusers of a suspicion are bounded, and none is added to other updates", "[swim]") {
+TEST_CASE("a queued suspicion has a limited number of accusers, and other updates have none",
+          "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "a0"));
   for (int i = 1; i < 100; ++i)
@@ -300,7 +304,7 @@ TEST_CASE("accusers of a suspicion are bounded, and none is added to other updat
   }
 }
 
-TEST_CASE("slots are reused, so their number is bounded by the peak load", "[swim]") {
+TEST_CASE("the gossip queue releases the records of replaced and removed updates", "[swim]") {
   // The records' owner counts show that the queue releases what it no longer needs.
   gossip_queue queue;
   record_ptr last;
@@ -308,10 +312,10 @@ TEST_CASE("slots are reused, so their number is bounded by the peak load", "[swi
     record_fields content;
     content.name = "m";
     content.incarnation = static_cast<std::uint64_t>(i);
-    update made;
-    made.subject = make_record(content);
-    last = made.subject;
-    queue.put(1, gossip_class::metadata, made);
+    update item;
+    item.record = make_record(content);
+    last = item.record;
+    queue.put(1, gossip_class::metadata, item);
   }
   CHECK(queue.size() == 1);
   CHECK(last->owners() == 2);
@@ -319,7 +323,7 @@ TEST_CASE("slots are reused, so their number is bounded by the peak load", "[swi
   CHECK(last->owners() == 1);
 }
 
-TEST_CASE("peek counts no transmission, keeps to its budget and begins with the most urgent",
+TEST_CASE("peek returns the most urgent updates within the budget, without counting a transmission",
           "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::join, make_update(1, 1));
@@ -343,13 +347,12 @@ TEST_CASE("when the retransmit limit falls, updates that have reached it are dro
   queue.put(1, gossip_class::leave, make_update(1, 1));
   queue.put(2, gossip_class::leave, make_update(2, 1));
   for (int i = 0; i < 9; ++i)
-    take(queue, plenty, 12, i < 4 ? 2 : no_row);
+    take(queue, plenty, 12, i < 4 ? 2 : no_member);
   CHECK(names(take(queue, plenty, 8)) == std::vector<std::string>{"2"});  // was sent five times
   CHECK(queue.size() == 1);
 }
 
-TEST_CASE("an update that fits into no packet is dropped, with the one that it replaces",
-          "[swim]") {
+TEST_CASE("an oversized update is dropped, along with the update that it replaces", "[swim]") {
   gossip_queue queue(size_bound(make_update(1, 1)));
   queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(queue.size() == 1);

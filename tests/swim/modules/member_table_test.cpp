@@ -19,17 +19,17 @@ namespace {
 constexpr base::time_point start{std::chrono::hours(1)};
 
 record_ptr make(const std::string& name, std::uint64_t epoch = 1, std::uint64_t incarnation = 1) {
-  record_fields made;
-  made.name = name;
-  made.epoch = epoch;
-  made.incarnation = incarnation;
-  return make_record(made);
+  record_fields result;
+  result.name = name;
+  result.epoch = epoch;
+  result.incarnation = incarnation;
+  return make_record(result);
 }
 
 /// A minimal model of the table.
 struct reference_model {
   struct entry {
-    row_id id;
+    member_index id;
     std::uint64_t epoch, record_incarnation, incarnation;
     member_state state;
     base::time_point since;
@@ -48,8 +48,8 @@ struct reference_model {
     }
     return sum;
   }
-  std::set<row_id> others() const {
-    std::set<row_id> found;
+  std::set<member_index> others() const {
+    std::set<member_index> found;
     for (const auto& [name, e] : members) {
       if (is_present(e.state) && e.probed) found.insert(e.id);
     }
@@ -62,27 +62,27 @@ void compare(member_table& table, const reference_model& expected) {
   REQUIRE(table.tombstones() == expected.members.size() - expected.present());
   REQUIRE(table.digest() == expected.digest());
   const auto others = table.others();
-  REQUIRE(std::set<row_id>(others.begin(), others.end()) == expected.others());
+  REQUIRE(std::set<member_index>(others.begin(), others.end()) == expected.others());
   REQUIRE(others.size() == expected.others().size());
   for (std::size_t i = 0; i < others.size(); ++i)
     REQUIRE(table.at(others[i]).order_index == i);
-  std::set<row_id> ids;
+  std::set<member_index> ids;
   for (const auto& [name, e] : expected.members) {
     REQUIRE(table.find(name) == e.id);
-    const row& held = table.at(e.id);
-    REQUIRE(held.subject->name() == name);
+    const member_entry& held = table.at(e.id);
+    REQUIRE(held.record->name() == name);
     REQUIRE(held.precedence() == precedence{e.epoch, e.incarnation, e.state});
     REQUIRE(held.since == e.since);
     REQUIRE(ids.insert(e.id).second);
-    if (!is_present(e.state)) REQUIRE(held.order_index == no_row);
+    if (!is_present(e.state)) REQUIRE(held.order_index == no_member);
   }
   std::size_t used = 0;
-  for (row_id id = 0; id < table.id_limit(); ++id)
-    used += table.at(id).subject != nullptr;
+  for (member_index id = 0; id < table.index_limit(); ++id)
+    used += table.at(id).record != nullptr;
   REQUIRE(used == expected.members.size());
 }
 
-member_table with(std::size_t members, base::rng& random) {
+member_table table_with(std::size_t members, base::rng& random) {
   member_table table;
   for (std::size_t i = 0; i < members; ++i)
     table.insert(make("n" + std::to_string(i)), 1, member_state::alive, true, start, random);
@@ -91,15 +91,15 @@ member_table with(std::size_t members, base::rng& random) {
 
 }  // namespace
 
-TEST_CASE("an empty table knows nobody, has nobody to probe and no tombstone", "[swim]") {
+TEST_CASE("an empty member table has no members, no probe targets and no tombstones", "[swim]") {
   member_table table;
   base::rng random(1);
-  CHECK(table.find("a") == no_row);
-  CHECK(table.find("") == no_row);
-  CHECK(table.next_in_round(random) == no_row);
-  CHECK(table.random_other(random) == no_row);
-  CHECK(table.oldest_tombstone() == no_row);
-  CHECK(table.random_failed(random, 10) == no_row);
+  CHECK(table.find("a") == no_member);
+  CHECK(table.find("") == no_member);
+  CHECK(table.next_in_round(random) == no_member);
+  CHECK(table.random_other(random) == no_member);
+  CHECK(table.oldest_tombstone() == no_member);
+  CHECK(table.random_failed(random, 10) == no_member);
   CHECK(table.digest() == 0);
 }
 
@@ -120,12 +120,12 @@ TEST_CASE("under random operations the table equals its reference model", "[swim
       const auto state = drawn_state();
       const bool probed = random.chance(9, 10);
       const auto epoch = 1 + random.below(3);
-      const row_id id = table.insert(make(name, epoch), 1, state, probed, now, random);
+      const member_index id = table.insert(make(name, epoch), 1, state, probed, now, random);
       expected.members[name] = {id, epoch, 1, 1, state, now, probed};
     } else if (chosen < 2) {
       table.erase(found->second.id);
       expected.members.erase(found);
-      REQUIRE(table.find(name) == no_row);
+      REQUIRE(table.find(name) == no_member);
     } else if (chosen < 4) {  // a new epoch or a new record
       reference_model::entry& e = found->second;
       const bool is_new_epoch = random.chance(1, 2);
@@ -153,7 +153,7 @@ TEST_CASE("the digest depends on processes and incarnations, not on order, state
           "[swim]") {
   base::rng random(1);
   member_table one, two;
-  const row_id a = one.insert(make("a"), 1, member_state::alive, true, start, random);
+  const member_index a = one.insert(make("a"), 1, member_state::alive, true, start, random);
   one.insert(make("b"), 1, member_state::alive, true, start, random);
   two.insert(make("b"), 1, member_state::suspect, true, start, random);
   two.insert(make("a"), 1, member_state::alive, true, start, random);
@@ -175,9 +175,9 @@ TEST_CASE("the digest depends on processes and incarnations, not on order, state
 TEST_CASE("each round probes every member once", "[swim]") {
   base::rng random(5);
   for (const std::size_t size : {1u, 2u, 3u, 10u, 100u}) {
-    member_table table = with(size, random);
+    member_table table = table_with(size, random);
     for (int round = 0; round < 20; ++round) {
-      std::set<row_id> probed;
+      std::set<member_index> probed;
       for (std::size_t i = 0; i < size; ++i)
         probed.insert(table.next_in_round(random));
       CHECK(probed.size() == size);
@@ -185,12 +185,12 @@ TEST_CASE("each round probes every member once", "[swim]") {
   }
 }
 
-TEST_CASE("rounds are shuffled anew", "[swim]") {
+TEST_CASE("the probe order is shuffled for each round", "[swim]") {
   base::rng random(6);
-  member_table table = with(10, random);
-  std::set<std::vector<row_id>> orders;
+  member_table table = table_with(10, random);
+  std::set<std::vector<member_index>> orders;
   for (int round = 0; round < 50; ++round) {
-    std::vector<row_id> order;
+    std::vector<member_index> order;
     for (int i = 0; i < 10; ++i)
       order.push_back(table.next_in_round(random));
     orders.insert(order);
@@ -198,19 +198,19 @@ TEST_CASE("rounds are shuffled anew", "[swim]") {
   CHECK(orders.size() == 50);
 }
 
-TEST_CASE("no member waits longer than 2n - 1 probes for its turn, though others come and go",
+TEST_CASE("every member is probed within 2n - 1 probes, even while members join and fail",
           "[swim]") {
   // SWIM 4.3. `n` counts every member that was there while it waited.
   const auto seed = GENERATE(1u, 2u, 3u);
   const bool churn = GENERATE(false, true);
   CAPTURE(seed, churn);
   base::rng random(seed);
-  member_table table = with(12, random);
+  member_table table = table_with(12, random);
   struct turn {
     std::size_t waited, seen;
   };
-  std::map<row_id, turn> waiting;
-  for (const row_id id : table.others())
+  std::map<member_index, turn> waiting;
+  for (const member_index id : table.others())
     waiting[id] = {0, 12};
   std::size_t longest = 0;
   std::uint64_t name = 100;
@@ -218,19 +218,19 @@ TEST_CASE("no member waits longer than 2n - 1 probes for its turn, though others
     if (churn && random.chance(1, 3)) {
       const std::size_t present = table.others().size();
       if (present < 8 || (present < 20 && random.chance(1, 2))) {
-        const row_id id = table.insert(make("n" + std::to_string(++name)), 1, member_state::alive,
-                                       true, start, random);
+        const member_index id = table.insert(make("n" + std::to_string(++name)), 1,
+                                             member_state::alive, true, start, random);
         for (auto& [other, t] : waiting)
           ++t.seen;
         waiting[id] = {0, present + 1};
       } else {
-        const row_id id = table.random_other(random);
+        const member_index id = table.random_other(random);
         waiting.erase(id);
         table.change(id, nullptr, 1, member_state::failed, start, random);
         table.erase(id);
       }
     }
-    const row_id probed = table.next_in_round(random);
+    const member_index probed = table.next_in_round(random);
     for (auto& [id, t] : waiting) {
       if (++t.waited > 2 * t.seen - 1) FAIL(id << " waits since " << t.waited << " probes");
     }
@@ -244,11 +244,11 @@ TEST_CASE("a member that leaves in the middle of a round makes no other member m
           "[swim]") {
   base::rng random(9);
   for (int run = 0; run < 200; ++run) {
-    member_table table = with(8, random);
-    std::set<row_id> probed;
+    member_table table = table_with(8, random);
+    std::set<member_index> probed;
     for (int i = 0; i < 4; ++i)
       probed.insert(table.next_in_round(random));
-    const row_id gone = table.random_other(random);
+    const member_index gone = table.random_other(random);
     table.change(gone, nullptr, 1, member_state::failed, start, random);
     const std::size_t rest = probed.count(gone) != 0 ? 4 : 3;
     for (std::size_t i = 0; i < rest; ++i)
@@ -258,13 +258,13 @@ TEST_CASE("a member that leaves in the middle of a round makes no other member m
   }
 }
 
-TEST_CASE("a member that joins in the middle of a round stands at a random place (SWIM 4.3)",
+TEST_CASE("a member that joins during a round gets a random position in the probe order (SWIM 4.3)",
           "[swim]") {
   base::rng random(10);
   std::map<std::size_t, int> places;
   for (int run = 0; run < 8'000; ++run) {
-    member_table table = with(7, random);
-    const row_id id = table.insert(make("new"), 1, member_state::alive, true, start, random);
+    member_table table = table_with(7, random);
+    const member_index id = table.insert(make("new"), 1, member_state::alive, true, start, random);
     ++places[table.at(id).order_index];
   }
   CHECK(places.size() == 8);
@@ -274,15 +274,18 @@ TEST_CASE("a member that joins in the middle of a round stands at a random place
   }
 }
 
-TEST_CASE("the local member is in the digest but never drawn", "[swim]") {
+TEST_CASE("the local member is included in the digest, but is never chosen as a probe target",
+          "[swim]") {
   base::rng random(11);
   member_table table;
-  const row_id self = table.insert(make("self"), 1, member_state::alive, false, start, random);
+  const member_index self =
+      table.insert(make("self"), 1, member_state::alive, false, start, random);
   CHECK(table.present() == 1);
   CHECK(table.digest() != 0);
-  CHECK(table.next_in_round(random) == no_row);
-  CHECK(table.random_other(random) == no_row);
-  const row_id other = table.insert(make("other"), 1, member_state::alive, true, start, random);
+  CHECK(table.next_in_round(random) == no_member);
+  CHECK(table.random_other(random) == no_member);
+  const member_index other =
+      table.insert(make("other"), 1, member_state::alive, true, start, random);
   table.change(self, nullptr, 1, member_state::left, start, random);
   table.change(self, make("self", 2), 1, member_state::alive, start, random);
   for (int i = 0; i < 20; ++i)
@@ -291,8 +294,8 @@ TEST_CASE("the local member is in the digest but never drawn", "[swim]") {
 
 TEST_CASE("tombstones are ordered by age, and a member that returns has none", "[swim]") {
   base::rng random(12);
-  member_table table = with(4, random);
-  const row_id a = table.find("n0"), b = table.find("n1"), c = table.find("n2");
+  member_table table = table_with(4, random);
+  const member_index a = table.find("n0"), b = table.find("n1"), c = table.find("n2");
   table.change(a, nullptr, 1, member_state::failed, start + 1s, random);
   table.change(b, nullptr, 1, member_state::left, start + 2s, random);
   table.change(c, nullptr, 1, member_state::failed, start + 3s, random);
@@ -305,33 +308,34 @@ TEST_CASE("tombstones are ordered by age, and a member that returns has none", "
   table.erase(c);
   CHECK(table.oldest_tombstone() == a);
   table.erase(a);
-  CHECK(table.oldest_tombstone() == no_row);
+  CHECK(table.oldest_tombstone() == no_member);
   CHECK(table.tombstones() == 0);
 }
 
-TEST_CASE("a failed member is drawn among the newest tombstones, a left one never", "[swim]") {
+TEST_CASE("random_failed() chooses among the newest tombstones, and never a member that left",
+          "[swim]") {
   base::rng random(13);
-  member_table table = with(10, random);
+  member_table table = table_with(10, random);
   for (std::size_t i = 0; i < 9; ++i) {
-    const row_id id = table.find("n" + std::to_string(i));
+    const member_index id = table.find("n" + std::to_string(i));
     const bool left = i % 3 == 0;
     table.change(id, nullptr, 1, left ? member_state::left : member_state::failed,
                  start + std::chrono::seconds(i), random);
   }
   std::set<std::string> drawn;
   for (int i = 0; i < 500; ++i)
-    drawn.emplace(table.at(table.random_failed(random, 4)).subject->name());
+    drawn.emplace(table.at(table.random_failed(random, 4)).record->name());
   CHECK(drawn == std::set<std::string>{"n5", "n7", "n8"});  // of n5 .. n8 without n6
   drawn.clear();
   for (int i = 0; i < 500; ++i)
-    drawn.emplace(table.at(table.random_failed(random, 1000)).subject->name());
+    drawn.emplace(table.at(table.random_failed(random, 1000)).record->name());
   CHECK(drawn.size() == 6);
 }
 
-TEST_CASE("a new epoch of a member counts as never heard", "[swim]") {
+TEST_CASE("a new epoch resets a member's ever_heard flag and ring fingerprint", "[swim]") {
   base::rng random(14);
-  member_table table = with(1, random);
-  const row_id id = table.find("n0");
+  member_table table = table_with(1, random);
+  const member_index id = table.find("n0");
   CHECK_FALSE(table.at(id).ever_heard);
   table.mark_heard(id, start + 1s, 77);
   CHECK(table.at(id).ever_heard);

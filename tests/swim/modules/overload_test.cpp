@@ -1,4 +1,4 @@
-// When a member that runs late takes itself for part of a mass start.
+// The conditions under which a member with a late event loop detects a mass start.
 #include "swim/state/overload.hpp"
 
 #include "support/catch.hpp"
@@ -23,7 +23,7 @@ struct throttled_member {
   lifering::swim::overload load{now, 500ms};
 };
 
-TEST_CASE_METHOD(throttled_member, "a mass start ends twelve probe intervals after the joins",
+TEST_CASE_METHOD(throttled_member, "a mass start ends twelve probe intervals after the last joins",
                  "[swim][overload]") {
   run(20s, 100);
   CHECK(load.slowdown_factor(now) == 4);
@@ -35,9 +35,10 @@ TEST_CASE_METHOD(throttled_member, "a mass start ends twelve probe intervals aft
   CHECK(load.slowdown_factor(now) == 1);
 }
 
-TEST_CASE_METHOD(throttled_member,
-                 "a mass start needs many joins, a large cluster and a recent start",
-                 "[swim][overload]") {
+TEST_CASE_METHOD(
+    throttled_member,
+    "a mass start requires many joins, a large cluster, a recent start and a late event loop",
+    "[swim][overload]") {
   SECTION("a trickle of joins") {
     run(20s, 1);
   }
@@ -51,7 +52,7 @@ TEST_CASE_METHOD(throttled_member,
     load.on_joins(now, 1000);
     load.on_late(now += 30s, 30s, true);
   }
-  SECTION("a member that is punctual") {
+  SECTION("a member that is never late") {
     load.on_joins(now, 1000);
   }
   CHECK_FALSE(is_in_mass_start());

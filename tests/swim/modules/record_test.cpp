@@ -1,4 +1,4 @@
-// Records: what goes in comes out, whatever its size, and they share no memory with anything.
+// Records preserve fields of any size, and share no memory with their input.
 #include "swim/values/record.hpp"
 
 #include <string>
@@ -12,42 +12,42 @@ namespace {
 
 record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service,
                          std::size_t metadata, std::size_t unknown) {
-  record_fields made;
-  made.name.assign(name, 'n');
-  made.zone.assign(zone, 'z');
-  made.service.assign(service, 's');
-  if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
-  made.metadata.assign(metadata, 'm');
-  if (metadata != 0) made.claims = {{"", {.pins = {{"key", 1}}, .segments = {7, 70000}}}};
-  if (zone != 0) made.version.assign(max_version, 'v');
-  made.unknown_fields.assign(unknown, 'u');
-  return made;
+  record_fields result;
+  result.name.assign(name, 'n');
+  result.zone.assign(zone, 'z');
+  result.service.assign(service, 's');
+  if (service != 0) result.services = {{std::string(service, 'k'), result.service}};
+  result.metadata.assign(metadata, 'm');
+  if (metadata != 0) result.claims = {{"", {.pins = {{"key", 1}}, .segments = {7, 70000}}}};
+  if (zone != 0) result.version.assign(max_version, 'v');
+  result.unknown_fields.assign(unknown, 'u');
+  return result;
 }
 
 }  // namespace
 
-TEST_CASE("a record holds every field at each of its limits", "[swim][record]") {
+TEST_CASE("a record preserves every field at its minimum and maximum size", "[swim][record]") {
   // Catch2 3 prints what it generates, and this program lacks the layer that prints a member.
   const record_fields cases[] = {
       with_texts(0, 0, 0, 0, 0), with_texts(1, 0, 3, 0, 5), with_texts(1, 2, 0, 4, 0),
       with_texts(max_name, max_zone, max_service, max_metadata, max_unknown_fields)};
-  record_fields given = cases[GENERATE(0, 1, 2, 3)];
-  given.epoch = ~std::uint64_t{0};
-  given.incarnation = ~std::uint64_t{0} - 1;
-  given.broadcasts = ~std::uint64_t{0} - 3;
-  given.address = *endpoint::parse("[fe80::1%7]:65535");
-  given.weight = *weight::parse("100");
-  given.state = GENERATE(member_state::alive, member_state::suspect, member_state::failed,
-                         member_state::left);
-  given.phase = GENERATE(member_phase::serving, member_phase::joining, member_phase::draining);
+  record_fields original = cases[GENERATE(0, 1, 2, 3)];
+  original.epoch = ~std::uint64_t{0};
+  original.incarnation = ~std::uint64_t{0} - 1;
+  original.broadcasts = ~std::uint64_t{0} - 3;
+  original.address = *endpoint::parse("[fe80::1%7]:65535");
+  original.weight = *weight::parse("100");
+  original.state = GENERATE(member_state::alive, member_state::suspect, member_state::failed,
+                            member_state::left);
+  original.phase = GENERATE(member_phase::serving, member_phase::joining, member_phase::draining);
 
-  const record_ptr kept = make_record(given);
+  const record_ptr kept = make_record(original);
   const record_fields back = fields_of(*kept);
-  CHECK((static_cast<const member&>(back) == given));
-  CHECK((to_member(*kept) == given));
-  CHECK(back.broadcasts == given.broadcasts);
-  CHECK(back.unknown_fields == given.unknown_fields);
-  CHECK(kept->present() == given.present());
+  CHECK((static_cast<const member&>(back) == original));
+  CHECK((to_member(*kept) == original));
+  CHECK(back.broadcasts == original.broadcasts);
+  CHECK(back.unknown_fields == original.unknown_fields);
+  CHECK(kept->present() == original.present());
 }
 
 TEST_CASE("records are equal if all their fields are", "[swim][record]") {
@@ -71,7 +71,8 @@ TEST_CASE("records are equal if all their fields are", "[swim][record]") {
   CHECK(differs([](record_fields& r) { r.address.port = 9; }));
   CHECK(differs([](record_fields& r) { r.weight = *weight::parse("2"); }));
   CHECK(differs([](record_fields& r) { r.phase = member_phase::draining; }));
-  // A text that ends elsewhere is another one, though all bytes together are the same.
+  // Moving the boundary between two fields changes the record, although the concatenated bytes are
+  // the same.
   CHECK(differs([](record_fields& r) { r.name = "nnnz", r.zone = "zz"; }));
 }
 
@@ -89,17 +90,18 @@ TEST_CASE("with_state() copies a record only if its incarnation or state differs
   CHECK(kept->incarnation == 4);
 }
 
-TEST_CASE("claims survive their encoding, and damaged ones are refused or encode alike",
-          "[swim][record]") {
-  record_fields given;
-  given.claims = {{"",
-                   {.pins = {{"a", 0}, {"b", 258}, {"key", max_pin_generation}},
-                    .segments = {0, 0x3fffff},
-                    .dedicated = true}},
-                  {"history", {.claims_only = true, .segment_bits = 18}}};
-  const std::string text(make_record(given)->text(text_field::claims));
-  CHECK(text.size() == encoded_claims_size(given.claims));
-  CHECK((fields_of(*make_record(given)) == given));
+TEST_CASE(
+    "claims survive a round trip, and corrupt encodings are rejected or re-encode identically",
+    "[swim][record]") {
+  record_fields original;
+  original.claims = {{"",
+                      {.pins = {{"a", 0}, {"b", 258}, {"key", max_pin_generation}},
+                       .segments = {0, 0x3fffff},
+                       .dedicated = true}},
+                     {"history", {.claims_only = true, .segment_bits = 18}}};
+  const std::string text(make_record(original)->text(text_field::claims));
+  CHECK(text.size() == encoded_claims_size(original.claims));
+  CHECK((fields_of(*make_record(original)) == original));
   const auto check = [](const std::string& damaged) {
     record_fields read;
     if (from_text(damaged, read.claims))
@@ -112,11 +114,11 @@ TEST_CASE("claims survive their encoding, and damaged ones are refused or encode
   }
 }
 
-TEST_CASE("the application sees a change of any text, and none of the protocol's own fields",
+TEST_CASE("same_for_application() detects a change to any text field, and ignores internal fields",
           "[swim][record]") {
-  const record_fields given = with_texts(3, 3, 3, 3, 3);
-  const record_ptr before = make_record(given);
-  record_fields changed = given;
+  const record_fields original = with_texts(3, 3, 3, 3, 3);
+  const record_ptr before = make_record(original);
+  record_fields changed = original;
   changed.incarnation = changed.broadcasts = 9;
   changed.unknown_fields = "x";
   CHECK(same_for_application(*before, *make_record(changed)));
@@ -124,7 +126,7 @@ TEST_CASE("the application sees a change of any text, and none of the protocol's
     value.clear();
     CHECK(make_record(changed)->text(about.field).empty());
     CHECK_FALSE(same_for_application(*before, *make_record(changed)));
-    changed = given;
+    changed = original;
   });
 }
 
@@ -184,7 +186,8 @@ TEST_CASE("services are accepted up to each limit, and each name only once", "[s
   CHECK_FALSE(from_text("\001a\2x", read));
 }
 
-TEST_CASE("a member is dedicated on every ring if it is on the cluster ring", "[swim][record]") {
+TEST_CASE("a member that is dedicated on the cluster ring is dedicated on every ring",
+          "[swim][record]") {
   member claimant;
   CHECK_FALSE(claimant.claims_on("history").dedicated);
   claimant.claims = {{"", {.dedicated = true}}, {"history", {.segments = {7}}}};

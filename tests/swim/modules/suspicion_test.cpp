@@ -1,4 +1,4 @@
-// Suspicion timeouts, and which accusers count as accusers (Lifeguard, section IV-B).
+// Suspicion timeouts, and how accusers are counted (Lifeguard, section IV-B).
 #include "swim/state/suspicion.hpp"
 
 #include <chrono>
@@ -31,7 +31,7 @@ TEST_CASE("each confirmation shortens a suspicion by Lifeguard's formula", "[swi
   CHECK(suspicion_timeout(min, max, 4'000'000'000u, 3) == 10s);
 }
 
-TEST_CASE("the timeouts of memberlist's own test come out alike", "[swim]") {
+TEST_CASE("suspicion timeouts match the values in memberlist's tests", "[swim]") {
   // suspicion_test.go: k = 3, min 2 s, max 30 s, without the time that has passed already.
   CHECK(suspicion_timeout(2s, 30s, 0, 3) == 30s);
   CHECK(near(suspicion_timeout(2s, 30s, 1, 3), 16s));
@@ -43,12 +43,13 @@ TEST_CASE("the timeouts of memberlist's own test come out alike", "[swim]") {
   CHECK(suspicion_timeout(4s, 24s, 2, 2) == 4s);
 }
 
-TEST_CASE("where nobody can confirm, a suspicion is short from the start", "[swim]") {
+TEST_CASE("if no confirmations are expected, a suspicion starts with the minimum timeout",
+          "[swim]") {
   CHECK(suspicion_timeout(4s, 24s, 0, 0) == 4s);
   CHECK(suspicion_timeout(4s, 24s, 7, 0) == 4s);
 }
 
-TEST_CASE("every further confirmation shortens, down to the minimum and never below", "[swim]") {
+TEST_CASE("each confirmation shortens the suspicion timeout, down to the minimum", "[swim]") {
   for (unsigned expected = 1; expected <= 16; ++expected) {
     base::duration before = suspicion_timeout(3s, 20s, 0, expected);
     CHECK(before == 20s);
@@ -62,13 +63,13 @@ TEST_CASE("every further confirmation shortens, down to the minimum and never be
   }
 }
 
-TEST_CASE("suspicions of weeks don't overflow", "[swim]") {
+TEST_CASE("suspicion timeouts of several weeks do not overflow", "[swim]") {
   const base::duration weeks = std::chrono::hours(24 * 7 * 5);
   CHECK(suspicion_timeout(0s, weeks, 0, 3) == weeks);
   CHECK(near(suspicion_timeout(0s, weeks, 1, 3), weeks / 2));
 }
 
-TEST_CASE("the shortest suspicion doesn't shrink below ten members", "[swim]") {
+TEST_CASE("the minimum suspicion timeout is constant for up to ten members", "[swim]") {
   for (const std::size_t members : {0u, 1u, 2u, 5u, 9u, 10u})
     CHECK(suspicion_minimum(4, members, 1s) == 4s);
   CHECK(suspicion_minimum(4, 12, 1s) > 4s);
@@ -77,14 +78,15 @@ TEST_CASE("the shortest suspicion doesn't shrink below ten members", "[swim]") {
   CHECK(suspicion_minimum(4, 10'000, 1s) == 16s);
 }
 
-TEST_CASE("the shortest suspicion grows with the logarithm, and with both factors", "[swim]") {
+TEST_CASE("the minimum suspicion timeout scales with log(members), the multiplier and the interval",
+          "[swim]") {
   CHECK(suspicion_minimum(5, 128, 1s) == 10'535ms);  // Lifeguard's setup: 10.54 s
   CHECK(suspicion_minimum(4, 50, 1s) == 6'792ms);    // the logarithm kept to three places
   CHECK(suspicion_minimum(2, 128, 500ms) == 2'107ms);
   CHECK(suspicion_minimum(6, 128, 5s) == 63'210ms);
 }
 
-TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
+TEST_CASE("a suspicion counts each accuser once, up to max_accusers", "[swim]") {
   suspicion running;
   CHECK(running.add({"a", 1, false}));
   CHECK_FALSE(running.add({"a", 1, false}));
@@ -96,26 +98,28 @@ TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
   CHECK(running.accusers.size() == suspicion::max_accusers);
   CHECK(running.find("a") != nullptr);
   CHECK(running.find("one too many") == nullptr);
-  CHECK(running.refusals() == 0);
+  CHECK(running.port_closed_count() == 0);
 }
 
-TEST_CASE("an accuser that is refused later counts as refused, and stays so", "[swim]") {
+TEST_CASE("an accuser's later report of a closed port is recorded, and is never cleared",
+          "[swim]") {
   suspicion running;
   running.add({"a", 1, false});
-  CHECK(running.refusals() == 0);
+  CHECK(running.port_closed_count() == 0);
   CHECK_FALSE(running.add({"a", 1, true}));
-  CHECK(running.refusals() == 1);
+  CHECK(running.port_closed_count() == 1);
   running.add({"a", 1, false});
-  CHECK(running.refusals() == 1);
+  CHECK(running.port_closed_count() == 1);
 }
 
-TEST_CASE("a host has vanished if three accusers found none, and no accuser found one", "[swim]") {
+TEST_CASE("a host counts as unreachable if three accusers report that, and no accuser disagrees",
+          "[swim]") {
   suspicion running;
   running.add({.name = "a", .unreachable = true});
   running.add({.name = "b", .unreachable = true});
-  CHECK_FALSE(running.host_vanished());
+  CHECK_FALSE(running.is_host_unreachable());
   running.add({.name = "c", .unreachable = true});
-  CHECK(running.host_vanished());
+  CHECK(running.is_host_unreachable());
   running.add({.name = "d"});
-  CHECK_FALSE(running.host_vanished());
+  CHECK_FALSE(running.is_host_unreachable());
 }

@@ -38,7 +38,7 @@ class digest {
     add(now.queued_leaves, now.queued_failures, now.queued_suspicions, now.queued_refutations,
         now.queued_joins, now.queued_metadata, now.queued_broadcasts, now.suspicions,
         now.exchanges_awaited, now.round_trip, now.round_trip_deviation, now.probe_timeout);
-    add(of.connectivity(), of.out_of_ring(), of.is_established(), of.rejection(), of.local_health(),
+    add(of.connectivity(), of.is_rejected(), of.is_established(), of.rejection(), of.local_health(),
         of.tombstones(), of.unreplaced().size(), of.updates_within(200));
     add(of.max_direct_payload(), of.max_broadcast_payload(), of.max_query_payload());
     of.for_each_member([this](const auto&... fields) { add(fields...); });
@@ -47,13 +47,13 @@ class digest {
     for (const blocked_path& path : of.blocked_paths())
       add(path.peer, path.protocol, path.seen, path.is_certain);
     for (const seed_report& report : of.seed_reports())
-      add(report.seed, own_words(report.why));
+      add(report.seed, without_error_messages(report.why));
     add(of.damping_end().value_or(base::never));
   }
 
  private:
   /// The text without the messages of error codes, whose wording is not the protocol's.
-  static std::string own_words(std::string text) {
+  static std::string without_error_messages(std::string text) {
     for (const errc code :
          {errc::unreachable, errc::timed_out, errc::busy, errc::stopped, errc::name_in_use,
           errc::wrong_cluster, errc::wrong_version, errc::wrong_placement, errc::wrong_key,
@@ -115,11 +115,11 @@ class digest {
         x.known_members, x.addressee, x.is_starting);
   }
   void add_fields(const update& x) {
-    add(x.kind, x.subject, x.incarnation, x.accuser, x.accuser_epoch, x.refused, x.unreachable,
+    add(x.kind, x.record, x.incarnation, x.accuser, x.accuser_epoch, x.port_closed, x.unreachable,
         x.accuser_count);
   }
   void add_fields(const broadcast& x) { add(x.origin, x.origin_epoch, x.sequence, x.payload); }
-  void add_fields(const view_row& x) { add(x.subject, x.incarnation, x.state, x.age_seconds); }
+  void add_fields(const view_entry& x) { add(x.record, x.incarnation, x.state, x.age_seconds); }
 
   void add_fields(const ping& x) { add(x.sequence, x.target, x.target_epoch); }
   void add_fields(const ping_request& x) {
@@ -129,12 +129,12 @@ class digest {
   void add_fields(const nack& x) { add(x.sequence); }
   void add_fields(const sync_request& x) { add(x.join, x.fresh); }
   void add_fields(const sync_reply& x) { add(x.remembered_epoch); }
-  void add_fields(const view_rows& x) { add(x.rows, x.last); }
-  void add_fields(const refusal& x) { add(x.reason, x.detail); }
+  void add_fields(const view_entries& x) { add(x.entries, x.last); }
+  void add_fields(const swim::rejection& x) { add(x.reason, x.detail); }
   void add_fields(const user_message& x) { add(x.sequence, x.payload); }
   void add_fields(const view_compare& x) { add(x.buckets); }
   void add_fields(const view_summary& x) { add(x.bucket_count, x.buckets, x.names, x.digests); }
-  void add_fields(const view_delta& x) { add(x.rows, x.wanted); }
+  void add_fields(const view_delta& x) { add(x.entries, x.wanted); }
   void add_fields(const broadcast_pull& x) { add(x.origin, x.epoch, x.after); }
   void add_fields(const query_request& x) { add(x.sequence, x.target, x.topic, x.payload); }
   void add_fields(const query_reply& x) { add(x.sequence, x.declined, x.payload); }
@@ -148,18 +148,21 @@ class digest {
   void add_fields(const send_frame& x) { add(x.stream); }
   void add_fields(const close_stream& x) { add(x.stream); }
   void add_fields(const resolve_seed& x) { add(x.seed); }
-  void add_fields(const member_changed& x) { add(x.kind, x.subject, x.incarnation, x.state); }
-  void add_fields(const member_renewed& x) { add(x.subject, x.incarnation, x.state); }
+  void add_fields(const member_changed& x) { add(x.kind, x.record, x.incarnation, x.state); }
+  void add_fields(const member_renewed& x) { add(x.record, x.incarnation, x.state); }
   void add_fields(const connectivity_changed& x) { add(x.connectivity); }
   void add_fields(const bootstrapped& x) { add(x.is_new_cluster); }
-  void add_fields(const join_refused& x) {
+  void add_fields(const join_rejected& x) {
     add(x.name, x.address, x.why, x.reason, x.is_advertised);
   }
   void add_fields(const completed& x) {
-    add(x.command, x.error, x.count, own_words(x.detail), own_words(x.lookups), x.names);
+    add(x.command, x.error, x.count, without_error_messages(x.detail),
+        without_error_messages(x.lookups), x.names);
   }
   void add_fields(const user_received& x) { add(x.from, x.payload, x.kind); }
-  void add_fields(const query_received& x) { add(x.ticket, x.from, x.topic, x.payload, x.source); }
+  void add_fields(const query_received& x) {
+    add(x.query_id, x.from, x.topic, x.payload, x.source);
+  }
   void add_fields(const query_ended& x) {
     add(x.command, x.error, x.result.responses, x.result.declined, x.result.unresponsive);
   }

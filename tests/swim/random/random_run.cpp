@@ -29,12 +29,14 @@ random_run::random_run(std::uint64_t seed) : random_(seed) {
   cluster_.timer_resolution = one_in(3) ? 1ns : tick;
   cluster_.on_effects = [this](std::size_t member, const effects& out) { on_effects(member, out); };
   cluster_.filter = [this](const auto&... arguments) { return pass_datagram(arguments...); };
-  cluster_.outside = [this](const auto&... arguments) { answer_for_scripted_peer(arguments...); };
+  cluster_.on_external_datagram = [this](const auto&... arguments) {
+    ack_as_scripted_peer(arguments...);
+  };
   cluster_.resolver = [this](const std::string& text) { return resolve(text); };
   cluster_.edit_frame = [this](std::size_t to, packet& content) {
     if (below(100) < 3 * tampered_percent_) tamper(to, content);
   };
-  cluster_.refuses_stream = [this](std::size_t, std::size_t to) { return hosts_[to].blocks_tcp; };
+  cluster_.rejects_stream = [this](std::size_t, std::size_t to) { return hosts_[to].blocks_tcp; };
   cluster_.mismatch = [this](std::size_t, std::size_t to) { return hosts_[to].mismatch; };
   cluster_.member_at = [this](const endpoint& address) {
     return address == load_balancer ? some_member() : cluster_.size();
@@ -98,9 +100,9 @@ config random_run::some_settings() {
     settings.record_in_rings = [this](std::string_view name) { return record_in_rings(name); };
   settings.needs_stream = [](const query_request& query) { return query.topic == "change"; };
   if (one_in(3)) settings.allows = [](const endpoint& address) { return address.port != 9999; };
-  settings.refuses = [](std::size_t size) -> std::optional<refusal_reason> {
+  settings.rejects_message = [](std::size_t size) -> std::optional<rejection_reason> {
     if (size > 1) return std::nullopt;
-    return size == 0 ? refusal_reason::busy : refusal_reason::not_listening;
+    return size == 0 ? rejection_reason::busy : rejection_reason::not_listening;
   };
   return settings;
 }
@@ -127,9 +129,9 @@ base::duration random_run::some_time() {
 void random_run::start_members() {
   const std::size_t size = one_of<std::size_t>({1, 2, 2, 3, 3, 4, 5, 5, 6});
   hosts_.resize(size);
-  if (!settings_.serve_alone) cluster_.first_phase = member_phase::joining;
+  if (!settings_.serve_alone) cluster_.initial_phase = member_phase::joining;
   for (std::size_t member = 0; member < size; ++member) {
-    cluster_.first_weight = one_in(6) ? 0 : 1;
+    cluster_.initial_weight = one_in(6) ? 0 : 1;
     const bool is_duplicate = member > 0 && one_in(12);
     cluster_.add("m" + std::to_string(is_duplicate ? 0 : member),
                  one_in(20) ? "127.0.0.1:" + std::to_string(7946 + member) : "");
@@ -157,23 +159,24 @@ void random_run::start_members() {
 void random_run::add_faults() {
   const auto add = [this](action fault) { actions_.push_back(std::move(fault)); };
   add([this](std::size_t member) {
-    one_in(2) ? cluster_.crash(member) : cluster_.vanish(member);
-    forget_commands_of(member);
+    one_in(2) ? cluster_.crash(member) : cluster_.power_off(member);
+    abandon_commands_of(member);
   });
   add([this](std::size_t member) { restart(member); });
   for (const int scale : {1, 4, 12}) {
     add([this, scale](std::size_t member) {
       cluster_.freeze(member);
       cluster_.run_for(scale * some_time());
-      if (one_in(3)) cluster_.at(member).held.resize(cluster_.at(member).held.size() / 2);
-      forget_commands_of(member);  // The end of a stream may have been lost with those inputs.
+      if (one_in(3))
+        cluster_.at(member).buffered_inputs.resize(cluster_.at(member).buffered_inputs.size() / 2);
+      abandon_commands_of(member);  // The end of a stream may have been lost with those inputs.
       cluster_.thaw(member);
     });
   }
   add([this](std::size_t member) {  // Flapping.
     const bool is_pause = one_in(2);
     for (std::size_t outages = one_in(3) ? 3 : 0; outages > 0; --outages) {
-      is_pause ? cluster_.freeze(member) : cluster_.cut_off(member);
+      is_pause ? cluster_.freeze(member) : cluster_.isolate(member);
       cluster_.run_for(interval_ * one_of({8, 15}));
       is_pause ? cluster_.thaw(member) : cluster_.heal();
       cluster_.run_for(interval_ * one_of({2, 5}));
@@ -188,11 +191,11 @@ void random_run::add_faults() {
     }
   });
   add([this](std::size_t member) {
-    cluster_.cut_off(member);
+    cluster_.isolate(member);
     cluster_.run_for(8 * some_time());
     cluster_.heal();
   });
-  add([this](std::size_t member) { one_in(3) ? cluster_.heal() : cluster_.cut_off(member); });
+  add([this](std::size_t member) { one_in(3) ? cluster_.heal() : cluster_.isolate(member); });
   add([this](std::size_t member) {
     one_in(4) ? cluster_.heal() : cluster_.cut(some_member(), member);
   });
@@ -204,7 +207,7 @@ void random_run::add_faults() {
     hosts_[member].mismatch = one_of<std::error_code>(
         {{}, {}, errc::wrong_cluster, errc::wrong_key, errc::wrong_version, errc::not_a_member});
   });
-  add([this](std::size_t member) { command(member, peer_refused{some_address()}); });
+  add([this](std::size_t member) { command(member, port_closed{some_address()}); });
   add([this](std::size_t member) { command(member, packet_undecryptable{some_address()}); });
   add([this](std::size_t member) {
     const auto error = one_of<std::error_code>(
@@ -215,9 +218,9 @@ void random_run::add_faults() {
     add([this](std::size_t member) {
       for (std::size_t count = 1 + below(4); count > 0; --count) {
         const packet forged = forged_packet(member);
-        view_row row;
-        const bool has_address = cluster_.machine(member).find_member(forged.from.name, row);
-        const endpoint from = has_address && !one_in(5) ? row.subject->address : some_address();
+        view_entry entry;
+        const bool has_address = cluster_.machine(member).find_member(forged.from.name, entry);
+        const endpoint from = has_address && !one_in(5) ? entry.record->address : some_address();
         command(member, packet_received{from, forged, one_in(2)});
       }
     });
@@ -230,9 +233,9 @@ void random_run::add_faults() {
     if (is_exchange) forged.body = sync_request{one_in(2), one_in(2)};
     command(member, stream_received{stream, forged});
     for (std::size_t frames = is_exchange ? 1 + below(2) : 0; frames > 0; --frames) {
-      view_rows view{{forged_row(member), forged_row(member)}, !one_in(4)};
-      forged.from.name = view.rows.front().subject->name();
-      forged.from.epoch = view.rows.front().subject->epoch;
+      view_entries view{{forged_entry(member), forged_entry(member)}, !one_in(4)};
+      forged.from.name = view.entries.front().record->name();
+      forged.from.epoch = view.entries.front().record->epoch;
       forged.body = std::move(view);
       command(member, stream_received{stream, forged});
     }
@@ -251,7 +254,7 @@ void random_run::add_commands() {
   add([this](std::size_t member) { return leave_command{new_command(member), some_time()}; });
   add([this](std::size_t) { return cancel_command{command_id{last_id_ - below(2)}}; });
   add([this](std::size_t) { return probe_command{some_name()}; });
-  add([this](std::size_t member) { return forget_command{new_command(member), some_name()}; });
+  add([this](std::size_t member) { return force_leave_command{new_command(member), some_name()}; });
   add([this](std::size_t member) { return inspect_command{new_command(member), some_address()}; });
   add([this](std::size_t member) {
     return agree_command{new_command(member), some_time(),
@@ -283,14 +286,14 @@ void random_run::add_commands() {
   });
   add([this](std::size_t member) {
     const std::size_t largest = cluster_.machine(member).max_query_payload() - 6;
-    question asked{one_of({"change", "lookup"})};
-    asked.payload.assign(one_of<std::size_t>({1, 1, 1, largest, largest + 1}), 'q');
-    if (one_in(2)) asked.to = {some_name(), some_name()};
-    return query_command{new_command(member), asked, 2 * some_time()};
+    question query{one_of({"change", "lookup"})};
+    query.payload.assign(one_of<std::size_t>({1, 1, 1, largest, largest + 1}), 'q');
+    if (one_in(2)) query.to = {some_name(), some_name()};
+    return query_command{new_command(member), query, 2 * some_time()};
   });
 }
 
-/// Many inputs at once, which reach the limits that are not options.
+/// Bursts of inputs, which reach the limits that are not configurable.
 void random_run::add_bursts() {
   const auto add = [this](std::size_t count, auto input) {
     actions_.push_back([this, count, input](std::size_t member) {
@@ -312,8 +315,8 @@ void random_run::add_bursts() {
     command(member, inspect_command{new_command(member), some_address()});
   });
   add(130, [this](std::size_t member, std::size_t) {
-    const question asked{one_of({"change", "lookup"}), "", {some_name()}};
-    command(member, query_command{new_command(member), asked, interval_});
+    const question query{one_of({"change", "lookup"}), "", {some_name()}};
+    command(member, query_command{new_command(member), query, interval_});
   });
   add(130, [this](std::size_t member, std::size_t i) {
     command(member, packet_undecryptable{i == 0 ? some_address() : scripted_address(i)});
@@ -327,13 +330,13 @@ void random_run::add_bursts() {
     if (one_in(20)) cluster_.run_for(tick);
   });
   add(70, [from_peer](std::size_t member, std::size_t i) {
-    from_peer(member, [i](packet& content) { content.updates = {{.subject = scripted_peer(i)}}; });
+    from_peer(member, [i](packet& content) { content.updates = {{.record = scripted_peer(i)}}; });
   });
 }
 
 void random_run::restart(std::size_t member) {
   cluster_.crash(member);
-  forget_commands_of(member);
+  abandon_commands_of(member);
   const std::string moved = "10.2.0." + std::to_string(++last_id_ % 250 + 1) + ":7946";
   const std::string address = one_in(3) ? moved : "";
   cluster_.restart(member, address, one_in(8) ? "10.0.0.1:9999" : "");
@@ -353,10 +356,10 @@ command_id random_run::new_command(std::size_t member) {
 
 void random_run::command(std::size_t member, const any_input& input) {
   if (cluster_.at(member).running) return cluster_.command(member, input);
-  forget_commands_of(member);
+  abandon_commands_of(member);
 }
 
-void random_run::forget_commands_of(std::size_t member) {
+void random_run::abandon_commands_of(std::size_t member) {
   std::erase_if(pending_, [&](const auto& entry) {
     if (entry.second == member) abandoned_.insert(entry.first);
     return entry.second == member;
@@ -366,22 +369,22 @@ void random_run::forget_commands_of(std::size_t member) {
 // The network and the applications.
 
 seed_resolved random_run::resolve(const std::string& seed) {
-  seed_resolved answer{seed, {}, {}, seed == "remembered"};
-  if (seed == "first") answer.addresses = {cluster_.at(0).address};
-  if (seed == "balancer") answer.addresses = {load_balancer};
-  if (seed == "any" || seed == "remembered") answer.addresses = {some_address()};
-  if (seed == "unknown" && one_in(2)) answer.error = errc::unreachable;
+  seed_resolved response{seed, {}, {}, seed == "remembered"};
+  if (seed == "first") response.addresses = {cluster_.at(0).address};
+  if (seed == "balancer") response.addresses = {load_balancer};
+  if (seed == "any" || seed == "remembered") response.addresses = {some_address()};
+  if (seed == "unknown" && one_in(2)) response.error = errc::unreachable;
   for (std::size_t member = 0; seed == "all" && member < cluster_.size(); ++member)
-    answer.addresses.push_back(cluster_.at(member).address);
-  if (one_in(12)) answer.seed = "another";  // The lookup never ends.
-  return answer;
+    response.addresses.push_back(cluster_.at(member).address);
+  if (one_in(12)) response.seed = "another";  // The lookup never ends.
+  return response;
 }
 
 /// The applications' rings sometimes lack a member, or have a suspect or earlier record of it.
 record_ptr random_run::record_in_rings(std::string_view name) {
-  view_row row;
-  if (!cluster_.machine(some_member()).find_member(name, row)) return nullptr;
-  return with_state(row.subject, row.incarnation, row.state);
+  view_entry entry;
+  if (!cluster_.machine(some_member()).find_member(name, entry)) return nullptr;
+  return with_state(entry.record, entry.incarnation, entry.state);
 }
 
 /// Returns false if the datagram is lost, or if it is delivered here instead of by the cluster.
@@ -400,23 +403,22 @@ bool random_run::pass_datagram(std::size_t from, std::size_t to, const packet& c
   return false;
 }
 
-void random_run::answer_for_scripted_peer(std::size_t from, const endpoint& to,
-                                          const packet& content) {
+void random_run::ack_as_scripted_peer(std::size_t from, const endpoint& to, const packet& content) {
   if (to.port < 1000 || to.port >= 2000 || below(100) < lost_percent_) return;
   const auto* request = std::get_if<ping>(&content.body);
   if (request == nullptr) return;
   const record_ptr peer = scripted_peer(to.port - 1000u);
-  packet answer;
-  answer.from = {std::string(peer->name()), peer->epoch};
-  answer.from.placement = settings_.placement;
-  answer.from.view_digest = content.from.view_digest;
-  answer.from.known_members = content.from.known_members;
+  packet response;
+  response.from = {std::string(peer->name()), peer->epoch};
+  response.from.placement = settings_.placement;
+  response.from.view_digest = content.from.view_digest;
+  response.from.known_members = content.from.known_members;
   if (one_in(8)) {
-    ++answer.from.view_digest;
-    answer.from.known_members += one_of({0u, 1u, 50u, 51u, content.from.known_members});
+    ++response.from.view_digest;
+    response.from.known_members += one_of({0u, 1u, 50u, 51u, content.from.known_members});
   }
-  answer.body = ack{request->sequence, one_in(30)};
-  cluster_.deliver_after(2 * tick, from, to, std::move(answer), is_encrypted_);
+  response.body = ack{request->sequence, one_in(30)};
+  cluster_.deliver_after(2 * tick, from, to, std::move(response), is_encrypted_);
 }
 
 void random_run::on_effects(std::size_t member, const effects& out) {
@@ -439,29 +441,29 @@ void random_run::on_effects(std::size_t member, const effects& out) {
       cluster_.deliver_after(output.deadline, member, stream_ended{output.stream, errc::timed_out});
     } else if constexpr (std::is_same_v<kind, query_received>) {
       const std::size_t largest = cluster_.machine(member).max_query_payload();
-      answer_command answer{output.ticket, {}};
+      respond_command response{output.query_id, {}};
       if (!one_in(4))
-        answer.payload.emplace(one_of<std::size_t>({1, 1, largest, largest + 1}), 'a');
+        response.payload.emplace(one_of<std::size_t>({1, 1, largest, largest + 1}), 'a');
       for (std::size_t count = one_of<std::size_t>({1, 1, 1, 2, 0}); count > 0; --count)
-        cluster_.deliver_after(one_in(2) ? tick : some_time(), member, answer);
+        cluster_.deliver_after(one_in(2) ? tick : some_time(), member, response);
     }
   };
   for (const effect& output : out.list())
     std::visit(on_output, output);
 }
 
-// Forgeries. They are true packets with a field or two changed, since wholly random ones are
+// Forgeries. They are real packets with a field or two changed, since wholly random ones are
 // dropped by the first check.
 
 std::uint64_t random_run::near(std::uint64_t number) {
   return number + one_of<std::uint64_t>({0, 0, 0, 0, 1, 1, ~std::uint64_t{0}});
 }
 
-view_row random_run::forged_row(std::size_t receiver) {
-  view_row row{scripted_peer(below(4)), 1};
-  if (!cluster_.machine(receiver).find_member(some_name(), row) && one_in(2))
-    row.subject = cluster_.machine(some_member()).self();
-  record_fields fields = fields_of(*row.subject);
+view_entry random_run::forged_entry(std::size_t receiver) {
+  view_entry entry{scripted_peer(below(4)), 1};
+  if (!cluster_.machine(receiver).find_member(some_name(), entry) && one_in(2))
+    entry.record = cluster_.machine(some_member()).self();
+  record_fields fields = fields_of(*entry.record);
   fields.incarnation = near(fields.incarnation);
   if (one_in(25)) fields.incarnation = near(one_of({max_incarnation / 2, max_incarnation}));
   const std::uint64_t salt = salt_of(fields.epoch) + (one_in(8) ? 1 : 0);
@@ -477,37 +479,38 @@ view_row random_run::forged_row(std::size_t receiver) {
 }
 
 update random_run::forged_update(std::size_t receiver) {
-  update item = to_update(forged_row(receiver));
+  update item = to_update(forged_entry(receiver));
   const record& accuser = *cluster_.machine(some_member()).self();
   if (item.kind == update_kind::alive) return item;
   item.accuser = accuser.name();
   item.accuser_epoch = accuser.epoch;
-  item.refused = one_in(3);
+  item.port_closed = one_in(3);
   item.unreachable = one_in(3);
   item.accuser_count = one_of({1u, 2u, 3u, 3u});
   return item;
 }
 
 body random_run::forged_body(std::size_t receiver) {
-  const record_ptr subject = forged_row(receiver).subject;
-  const std::string name(subject->name());
+  const record_ptr target_record = forged_entry(receiver).record;
+  const std::string name(target_record->name());
   const std::uint64_t sequence = hosts_[receiver].last_sequence + (one_in(4) ? 1 : 0);
   const std::uint64_t target = hash_bytes(one_in(4) ? name : cluster_.name(receiver));
   const auto buckets = one_of({0u, 1u, 2u, 3u, 128u, 256u});
-  const auto reason = static_cast<refusal_reason>(below(9));
-  return one_of<body>({ping{sequence, name, subject->epoch},
-                       ping_request{sequence, name, subject->epoch, subject->address, 10},
-                       ack{sequence, one_in(2)}, nack{sequence}, sync_reply{subject->epoch},
-                       refusal{reason, one_of({"", "no"})},
-                       refusal{refusal_reason::name_in_use, ""}, user_message{target, "forged"},
-                       view_compare{std::vector<std::uint64_t>(buckets)},
-                       view_summary{buckets, {0, 1}, {target, 2}, {1, 2}},
-                       view_delta{{forged_row(receiver)}, {target}},
-                       view_delta{{forged_row(receiver), forged_row(receiver)}, {}},
-                       broadcast_pull{name, subject->epoch, below(3)},
-                       query_request{below(3), target, one_of({"change", "lookup"}), ""},
-                       query_reply{sequence, one_in(2), ""}, inspect_request{sequence},
-                       inspect_reply{sequence, subject->address, one_in(2)}});
+  const auto reason = static_cast<rejection_reason>(below(9));
+  return one_of<body>(
+      {ping{sequence, name, target_record->epoch},
+       ping_request{sequence, name, target_record->epoch, target_record->address, 10},
+       ack{sequence, one_in(2)}, nack{sequence}, sync_reply{target_record->epoch},
+       swim::rejection{reason, one_of({"", "no"})},
+       swim::rejection{rejection_reason::name_in_use, ""}, user_message{target, "forged"},
+       view_compare{std::vector<std::uint64_t>(buckets)},
+       view_summary{buckets, {0, 1}, {target, 2}, {1, 2}},
+       view_delta{{forged_entry(receiver)}, {target}},
+       view_delta{{forged_entry(receiver), forged_entry(receiver)}, {}},
+       broadcast_pull{name, target_record->epoch, below(3)},
+       query_request{below(3), target, one_of({"change", "lookup"}), ""},
+       query_reply{sequence, one_in(2), ""}, inspect_request{sequence},
+       inspect_reply{sequence, target_record->address, one_in(2)}});
 }
 
 packet random_run::forged_packet(std::size_t receiver) {
@@ -519,7 +522,7 @@ packet random_run::forged_packet(std::size_t receiver) {
 }
 
 void random_run::tamper(std::size_t receiver, packet& content) {
-  const record_ptr other = forged_row(receiver).subject;
+  const record_ptr other = forged_entry(receiver).record;
   switch (below(16)) {
     case 0:
       content.from.placement = 1;
@@ -536,7 +539,7 @@ void random_run::tamper(std::size_t receiver, packet& content) {
       content.from.name = other->name();
       content.from.epoch = other->epoch;
       if (one_in(2))
-        content.updates.push_back({.subject = other, .incarnation = other->incarnation});
+        content.updates.push_back({.record = other, .incarnation = other->incarnation});
       break;
     case 5:
       content.broadcasts.push_back(
@@ -547,8 +550,8 @@ void random_run::tamper(std::size_t receiver, packet& content) {
       content.body = forged_body(receiver);
       break;
     default:
-      if (auto* view = std::get_if<view_rows>(&content.body)) {
-        view->rows.push_back(forged_row(receiver));
+      if (auto* view = std::get_if<view_entries>(&content.body)) {
+        view->entries.push_back(forged_entry(receiver));
       } else {
         content.updates.push_back(forged_update(receiver));
       }

@@ -1,4 +1,5 @@
-// A small cluster under random settings, commands, faults and forged packets. One seed decides all.
+// A small cluster under random settings, commands, faults and forged packets. The seed determines
+// the whole run.
 //
 // Each run enables only some of the actions ("swarm testing", Groce and others 2012), so that rare
 // ones add up to deep states. Intervals are a few network latencies long and limits are small, so
@@ -56,18 +57,18 @@ class random_run {
   void join(std::size_t member);
   command_id new_command(std::size_t member);
   void command(std::size_t member, const any_input& input);
-  void forget_commands_of(std::size_t member);
+  void abandon_commands_of(std::size_t member);
 
   // The network and the applications.
   seed_resolved resolve(const std::string& seed);
   record_ptr record_in_rings(std::string_view name);
   bool pass_datagram(std::size_t from, std::size_t to, const packet& content);
-  void answer_for_scripted_peer(std::size_t from, const endpoint& to, const packet& content);
+  void ack_as_scripted_peer(std::size_t from, const endpoint& to, const packet& content);
   void on_effects(std::size_t member, const effects& out);
 
   // Forgeries.
   std::uint64_t near(std::uint64_t number);
-  view_row forged_row(std::size_t receiver);
+  view_entry forged_entry(std::size_t receiver);
   update forged_update(std::size_t receiver);
   body forged_body(std::size_t receiver);
   packet forged_packet(std::size_t receiver);
@@ -80,7 +81,7 @@ class random_run {
   digest digest_;
   std::vector<action> actions_;
 
-  /// Members that are in views, but have no state machine. They answer pings and nothing else.
+  /// Members that are in views, but have no state machine. They only ack pings.
   std::vector<record_ptr> scripted_peers_;
   const bool is_encrypted_ = one_in(3);
   const std::size_t tampered_percent_ = one_of<std::size_t>({0, 0, 0, 2, 10});

@@ -16,7 +16,7 @@ TEST_CASE("random runs complete each command once", "[swim]") {
   }
 }
 
-TEST_CASE("one seed decides all that the members of a random run do", "[swim]") {
+TEST_CASE("a random run is deterministic for a given seed", "[swim]") {
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {
     CAPTURE(seed);
     const std::uint64_t first = random_run(seed).play();

@@ -16,24 +16,24 @@ endpoint address_of(std::size_t peer) {
 }
 
 record_fields describe(std::size_t peer) {
-  record_fields made;
-  made.name = fixture::name(peer);
-  made.epoch = make_epoch(1, peer);
-  made.incarnation = 1;
-  made.address = address_of(peer);
-  return made;
+  record_fields result;
+  result.name = fixture::name(peer);
+  result.epoch = make_epoch(1, peer);
+  result.incarnation = 1;
+  result.address = address_of(peer);
+  return result;
 }
 
 }  // namespace
 
 config paper_settings() {
-  config made;
-  made.timing.probe_interval = 1s;
-  made.timing.probe_timeout = 500ms;
-  made.timing.suspicion_multiplier = 5;
-  made.timing.suspicion_max_timeout_multiplier = 6;
-  made.timing.push_pull_interval = 0s;
-  return made;
+  config result;
+  result.timing.probe_interval = 1s;
+  result.timing.probe_timeout = 500ms;
+  result.timing.suspicion_multiplier = 5;
+  result.timing.suspicion_max_timeout_multiplier = 6;
+  result.timing.push_pull_interval = 0s;
+  return result;
 }
 
 fixture::fixture(std::size_t peers, config settings, std::uint64_t seed)
@@ -46,30 +46,31 @@ fixture::fixture(std::size_t peers, config settings, std::uint64_t seed)
 void fixture::run_for(base::duration time) {
   const base::time_point end = now_ + time;
   for (;;) {
-    const base::time_point heard = agenda_.empty() ? base::never : agenda_.begin()->first;
+    const base::time_point next_input =
+        scheduled_.empty() ? base::never : scheduled_.begin()->first;
     const base::time_point due = machine.next_deadline();
-    if (std::min(heard, due) > end) break;
-    now_ = std::max(now_, std::min(heard, due));
-    if (due < heard) {
+    if (std::min(next_input, due) > end) break;
+    now_ = std::max(now_, std::min(next_input, due));
+    if (due < next_input) {
       effects out;
       machine.advance(now_, out);
       record_effects(out);
     } else {
-      const auto what = std::move(agenda_.begin()->second);
-      agenda_.erase(agenda_.begin());
-      what();
+      const auto action = std::move(scheduled_.begin()->second);
+      scheduled_.erase(scheduled_.begin());
+      action();
     }
   }
   now_ = end;
 }
 
 void fixture::skip_to(base::time_point time) {
-  agenda_.clear();
+  scheduled_.clear();
   now_ = time;
 }
 
-void fixture::after(base::duration delay, std::function<void()> what) {
-  agenda_.emplace(now_ + delay, std::move(what));
+void fixture::after(base::duration delay, std::function<void()> action) {
+  scheduled_.emplace(now_ + delay, std::move(action));
 }
 
 bool fixture::run_until(const std::function<bool()>& condition, base::duration limit) {
@@ -79,9 +80,9 @@ bool fixture::run_until(const std::function<bool()>& condition, base::duration l
   return condition();
 }
 
-void fixture::silence() {
+void fixture::make_all_unresponsive() {
   for (std::size_t peer = 1; peer < records_.size(); ++peer)
-    silent.insert(peer);
+    unresponsive.insert(peer);
 }
 
 std::size_t fixture::peer_at(const endpoint& address) const {
@@ -92,12 +93,12 @@ std::size_t fixture::peer_at(const endpoint& address) const {
 }
 
 packet fixture::packet_from(std::size_t peer) const {
-  packet made;
-  made.from.name = name(peer);
-  made.from.epoch = make_epoch(1, peer);
-  made.from.view_digest = machine.view_digest();
-  made.from.known_members = static_cast<std::uint32_t>(machine.present_members());
-  return made;
+  packet result;
+  result.from.name = name(peer);
+  result.from.epoch = make_epoch(1, peer);
+  result.from.view_digest = machine.view_digest();
+  result.from.known_members = static_cast<std::uint32_t>(machine.present_members());
+  return result;
 }
 
 void fixture::receive(std::size_t peer, const packet& content) {
@@ -105,42 +106,42 @@ void fixture::receive(std::size_t peer, const packet& content) {
 }
 
 void fixture::receive(std::size_t peer, update item) {
-  packet made = packet_from(peer);
-  made.updates.push_back(std::move(item));
-  receive(peer, made);
+  packet content = packet_from(peer);
+  content.updates.push_back(std::move(item));
+  receive(peer, content);
 }
 
 void fixture::ping_machine(std::size_t peer, std::uint64_t sequence) {
-  packet made = packet_from(peer);
-  made.body = ping{sequence, name(0), machine.self()->epoch};
-  receive(peer, made);
+  packet content = packet_from(peer);
+  content.body = ping{sequence, name(0), machine.self()->epoch};
+  receive(peer, content);
 }
 
-void fixture::answer_last_ping() {
-  const sent last = with<ping>().back();
+void fixture::ack_last_ping() {
+  const sent last = datagrams_with<ping>().back();
   const auto sequence = std::get<ping>(last.content.body).sequence;
   receive(peer_at(last.to), packet_with(peer_at(last.to), ack{sequence}));
 }
 
 fixture::sent fixture::next_ping() {
-  const std::size_t before = with<ping>().size();
-  LIFERING_CHECK(run_until([&] { return with<ping>().size() > before; }, 30s));
-  return with<ping>().back();
+  const std::size_t before = datagrams_with<ping>().size();
+  LIFERING_CHECK(run_until([&] { return datagrams_with<ping>().size() > before; }, 30s));
+  return datagrams_with<ping>().back();
 }
 
-void fixture::drain(std::size_t peer) {
+void fixture::drain_gossip(std::size_t peer) {
   for (std::uint64_t i = 0; machine.queued_updates() > 0; ++i) {
     LIFERING_CHECK(i < 1000);
     ping_machine(peer, 1'000'000 + i);
   }
 }
 
-void fixture::answer(std::size_t peer, std::uint64_t sequence) {
-  if (silent.count(peer) != 0) return;
-  if (answers_indirectly.contains(peer)) peer = 1;
-  packet made = packet_from(peer);
-  made.body = ack{sequence, denies_membership};
-  receive(peer, made);
+void fixture::send_ack(std::size_t peer, std::uint64_t sequence) {
+  if (unresponsive.count(peer) != 0) return;
+  if (acks_indirectly.contains(peer)) peer = 1;
+  packet content = packet_from(peer);
+  content.body = ack{sequence, rejects_membership};
+  receive(peer, content);
 }
 
 void fixture::record_effects(const effects& out) {
@@ -148,14 +149,14 @@ void fixture::record_effects(const effects& out) {
     if (const auto* datagram = std::get_if<send_datagram>(&output)) {
       datagrams.push_back({now_, datagram->to, out.packet_at(datagram->packet)});
       LIFERING_CHECK(size_bound(datagrams.back().content) <= machine.settings().datagram_budget);
-      const auto* asked = std::get_if<ping>(&datagrams.back().content.body);
-      if (asked && peer_at(datagram->to) < records_.size()) {
-        after(1ms, [this, peer = peer_at(datagram->to), sequence = asked->sequence] {
-          answer(peer, sequence);
+      const auto* sent_ping = std::get_if<ping>(&datagrams.back().content.body);
+      if (sent_ping && peer_at(datagram->to) < records_.size()) {
+        after(1ms, [this, peer = peer_at(datagram->to), sequence = sent_ping->sequence] {
+          send_ack(peer, sequence);
         });
       }
       const auto* relayed = std::get_if<ping_request>(&datagrams.back().content.body);
-      if (relayed && sends_nacks && !silent.contains(peer_at(datagram->to))) {
+      if (relayed && sends_nacks && !unresponsive.contains(peer_at(datagram->to))) {
         after(1ms, [this, peer = peer_at(datagram->to), sequence = relayed->sequence] {
           receive(peer, packet_with(peer, nack{sequence}));
         });
@@ -176,7 +177,7 @@ void fixture::record_effects(const effects& out) {
     } else if (const auto* same = std::get_if<member_renewed>(&output)) {
       renewed.push_back(*same);
     } else if (const auto* finished = std::get_if<completed>(&output)) {
-      done.push_back(*finished);
+      completions.push_back(*finished);
     } else if (const auto* message = std::get_if<user_received>(&output)) {
       messages.push_back(*message);
     } else if (const auto* seed = std::get_if<resolve_seed>(&output)) {
@@ -188,58 +189,58 @@ void fixture::record_effects(const effects& out) {
 update fixture::alive(std::size_t peer, std::uint64_t incarnation) const {
   record_fields content = describe(peer);
   content.incarnation = incarnation;
-  update made;
-  made.kind = update_kind::alive;
-  made.incarnation = incarnation;
-  made.subject = make_record(content);
-  return made;
+  update result;
+  result.kind = update_kind::alive;
+  result.incarnation = incarnation;
+  result.record = make_record(content);
+  return result;
 }
 
 update fixture::suspect(std::size_t peer, std::size_t by, std::uint64_t incarnation) const {
-  update made;
-  made.kind = update_kind::suspect;
-  made.name = name(peer);
-  made.epoch = peer == 0 ? machine.self()->epoch : make_epoch(1, peer);
-  made.incarnation = incarnation;
-  made.accuser = name(by);
-  made.accuser_epoch = by == 0 ? machine.self()->epoch : make_epoch(1, by);
-  return made;
+  update result;
+  result.kind = update_kind::suspect;
+  result.name = name(peer);
+  result.epoch = peer == 0 ? machine.self()->epoch : make_epoch(1, peer);
+  result.incarnation = incarnation;
+  result.accuser = name(by);
+  result.accuser_epoch = by == 0 ? machine.self()->epoch : make_epoch(1, by);
+  return result;
 }
 
 update fixture::failed(std::size_t peer, std::size_t by, std::uint32_t accuser_count,
                        std::uint64_t incarnation) const {
-  update made = suspect(peer, by, incarnation);
-  made.kind = update_kind::failed;
-  made.accuser_count = accuser_count;
-  made.refused = true;
-  return made;
+  update result = suspect(peer, by, incarnation);
+  result.kind = update_kind::failed;
+  result.accuser_count = accuser_count;
+  result.port_closed = true;
+  return result;
 }
 
 update fixture::left(std::size_t peer, std::uint64_t incarnation) const {
-  update made = suspect(peer, peer, incarnation);
-  made.kind = update_kind::left;
-  made.accuser.clear();
-  made.accuser_epoch = 0;
-  return made;
+  update result = suspect(peer, peer, incarnation);
+  result.kind = update_kind::left;
+  result.accuser.clear();
+  result.accuser_epoch = 0;
+  return result;
 }
 
 member_state fixture::state(std::size_t peer) const {
-  view_row row;
-  LIFERING_CHECK(machine.find_member(name(peer), row));
-  return row.state;
+  view_entry entry;
+  LIFERING_CHECK(machine.find_member(name(peer), entry));
+  return entry.state;
 }
 
 std::size_t fixture::count(event_kind kind, const std::string& about) const {
   return static_cast<std::size_t>(
       std::count_if(events.begin(), events.end(), [&](const auto& output) {
-        return output.kind == kind && (about.empty() || output.subject->name() == about);
+        return output.kind == kind && (about.empty() || output.record->name() == about);
       }));
 }
 
 std::size_t fixture::mentions(const packet& content, const std::string& about, update_kind kind) {
   return static_cast<std::size_t>(std::count_if(
       content.updates.begin(), content.updates.end(),
-      [&](const update& item) { return item.kind == kind && item.subject_name() == about; }));
+      [&](const update& item) { return item.kind == kind && item.member_name() == about; }));
 }
 
 std::size_t fixture::mentions(std::size_t about, update_kind kind) const {

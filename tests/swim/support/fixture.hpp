@@ -45,8 +45,8 @@ class fixture {
   base::time_point now() const noexcept { return now_; }
   base::duration since_start() const noexcept { return now_ - start_time; }
 
-  /// Time passes. Peers that aren't silent answer pings after a millisecond; streams that the
-  /// tested member opens time out unless the test does something with them.
+  /// Advances the time. Responsive peers ack pings after a millisecond. Streams that the tested
+  /// member opens time out unless the test handles them.
   void run_for(base::duration time);
   void run_to(base::time_point time) { run_for(time - now_); }
   /// The tested member stalls until then: it isn't called, and nothing reaches it.
@@ -54,23 +54,23 @@ class fixture {
   /// Runs until the condition holds. Returns false if it didn't within `limit`.
   bool run_until(const std::function<bool()>& condition, base::duration limit);
 
-  /// Peers that don't answer pings.
-  std::set<std::size_t> silent;
+  /// Peers that don't ack pings.
+  std::set<std::size_t> unresponsive;
   /// Peers whose acks come from peer 1, as if it had relayed them.
-  std::set<std::size_t> answers_indirectly;
-  /// Whether peers report the silence of a member that they are asked to probe.
+  std::set<std::size_t> acks_indirectly;
+  /// Whether peers respond to ping requests with a nack.
   bool sends_nacks = false;
-  /// Whether peers say in their acks that the tested member is not a member.
-  bool denies_membership = false;
-  /// No peer answers.
-  void silence();
+  /// Whether the peers' acks have `not_a_member` set.
+  bool rejects_membership = false;
+  /// Adds all peers to `unresponsive`.
+  void make_all_unresponsive();
   /// The tested member gets an ack for its last ping now.
-  void answer_last_ping();
+  void ack_last_ping();
 
   /// Runs to the tested member's next probe.
   sent next_ping();
   /// Lets a peer ping the tested member until its acks have drained the gossip queue.
-  void drain(std::size_t peer);
+  void drain_gossip(std::size_t peer);
 
   static std::string name(std::size_t peer) { return "m" + std::to_string(peer); }
   const record_ptr& record_of(std::size_t peer) const { return records_[peer]; }
@@ -82,9 +82,9 @@ class fixture {
 
   template <class Body>
   packet packet_with(std::size_t peer, Body body) const {
-    packet made = packet_from(peer);
-    made.body = std::move(body);
-    return made;
+    packet result = packet_from(peer);
+    result.body = std::move(body);
+    return result;
   }
 
   /// Delivers input from a peer to the tested member.
@@ -115,13 +115,13 @@ class fixture {
   std::vector<opened> streams;
   std::vector<member_changed> events;
   std::vector<member_renewed> renewed;
-  std::vector<completed> done;
+  std::vector<completed> completions;
   std::vector<user_received> messages;
   std::vector<std::string> resolving;
 
   /// Datagrams whose body is a Body, in order.
   template <class Body>
-  std::vector<sent> with() const {
+  std::vector<sent> datagrams_with() const {
     std::vector<sent> found;
     for (const sent& entry : datagrams) {
       if (std::holds_alternative<Body>(entry.content.body)) found.push_back(entry);
@@ -136,12 +136,12 @@ class fixture {
 
  private:
   void record_effects(const effects& out);
-  void answer(std::size_t peer, std::uint64_t sequence);
-  void after(base::duration delay, std::function<void()> what);
+  void send_ack(std::size_t peer, std::uint64_t sequence);
+  void after(base::duration delay, std::function<void()> action);
 
   base::time_point now_ = start_time;
   std::vector<record_ptr> records_;
-  std::multimap<base::time_point, std::function<void()>> agenda_;
+  std::multimap<base::time_point, std::function<void()>> scheduled_;
 };
 
 }  // namespace lifering::swim::test

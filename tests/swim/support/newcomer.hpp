@@ -19,74 +19,74 @@ inline const body* first_reply(const fixture& tested) {
   return nullptr;
 }
 
-inline const refusal* refused(const fixture& tested) {
-  return std::get_if<refusal>(first_reply(tested));
+inline const swim::rejection* sent_rejection(const fixture& tested) {
+  return std::get_if<swim::rejection>(first_reply(tested));
 }
 
 inline record_fields newcomer(const std::string& name = "newcomer",
                               const std::string& at = "10.0.0.77:7946") {
-  record_fields made;
-  made.name = name;
-  made.epoch = make_epoch(1, 77);
-  made.incarnation = 1;
-  made.address = *endpoint::parse(at);
-  return made;
+  record_fields result;
+  result.name = name;
+  result.epoch = make_epoch(1, 77);
+  result.incarnation = 1;
+  result.address = *endpoint::parse(at);
+  return result;
 }
 
 inline packet packet_of(const fixture& tested, const record_fields& process) {
-  packet made = tested.packet_from(1);
-  made.from.name = process.name;
-  made.from.epoch = process.epoch;
-  made.from.known_members = 1;
-  made.from.view_digest = 0;
-  return made;
+  packet result = tested.packet_from(1);
+  result.from.name = process.name;
+  result.from.epoch = process.epoch;
+  result.from.known_members = 1;
+  result.from.view_digest = 0;
+  return result;
 }
 
 inline update update_of(const record_fields& process) {
-  update made;
-  made.subject = make_record(process);
-  made.incarnation = process.incarnation;
-  return made;
+  update result;
+  result.record = make_record(process);
+  result.incarnation = process.incarnation;
+  return result;
 }
 
-inline packet own_row(const fixture& tested, const record_fields& process,
-                      member_state state = member_state::alive) {
-  view_rows own;
-  own.rows.push_back({make_record(process), process.incarnation, state});
+inline packet own_entry_packet(const fixture& tested, const record_fields& process,
+                               member_state state = member_state::alive) {
+  view_entries own;
+  own.entries.push_back({make_record(process), process.incarnation, state});
   own.last = true;
-  packet made = packet_of(tested, process);
-  made.body = std::move(own);
-  return made;
+  packet result = packet_of(tested, process);
+  result.body = std::move(own);
+  return result;
 }
 
-/// The process opens a stream, requests our view and sends its own row.
+/// The process opens a stream, requests our view and sends its own view entry.
 inline void request_by_stream(fixture& tested, const record_fields& process, bool fresh = false) {
   tested.datagrams.clear();
   tested.frames.clear();
   tested.events.clear();
-  packet asked = packet_of(tested, process);
-  asked.body = sync_request{true, fresh};
+  packet request = packet_of(tested, process);
+  request.body = sync_request{true, fresh};
   tested.handle(stream_accepted{accepted_stream, endpoint::v4({10, 0, 0, 77}, 50000)});
-  tested.handle(stream_received{accepted_stream, asked});
-  tested.handle(stream_received{accepted_stream, own_row(tested, process)});
+  tested.handle(stream_received{accepted_stream, request});
+  tested.handle(stream_received{accepted_stream, own_entry_packet(tested, process)});
 }
 
 inline std::vector<ping> pings_for(const fixture& tested, const record_fields& process) {
   std::vector<ping> found;
-  for (const auto& sent : tested.with<ping>()) {
-    const auto& asked = std::get<ping>(sent.content.body);
-    if (sent.to == process.address && asked.target == process.name &&
-        asked.target_epoch == process.epoch) {
-      found.push_back(asked);
+  for (const auto& sent : tested.datagrams_with<ping>()) {
+    const auto& sent_ping = std::get<ping>(sent.content.body);
+    if (sent.to == process.address && sent_ping.target == process.name &&
+        sent_ping.target_epoch == process.epoch) {
+      found.push_back(sent_ping);
     }
   }
   return found;
 }
 
-inline void answer_ping(fixture& tested, const record_fields& process) {
-  packet made = packet_of(tested, process);
-  made.body = ack{pings_for(tested, process).back().sequence};
-  tested.handle(packet_received{process.address, made});
+inline void ack_ping(fixture& tested, const record_fields& process) {
+  packet content = packet_of(tested, process);
+  content.body = ack{pings_for(tested, process).back().sequence};
+  tested.handle(packet_received{process.address, content});
 }
 
 /// A member with three peers that cause no gossip, so that only the newcomer's admission happens.

@@ -22,29 +22,30 @@ test_cluster::test_cluster(std::size_t size, config settings, std::uint64_t seed
 std::size_t test_cluster::add(const std::string& name, const std::string& address) {
   const std::size_t index = members_.size();
   members_.push_back(std::make_unique<test_member>());
-  test_member& made = *members_.back();
-  made.name = name;
-  made.address = address.empty() ? endpoint::v4({10, 0, static_cast<std::uint8_t>((index + 1) >> 8),
-                                                 static_cast<std::uint8_t>(index + 1)},
-                                                7946)
-                                 : *endpoint::parse(address);
+  test_member& added = *members_.back();
+  added.name = name;
+  added.address = address.empty()
+                      ? endpoint::v4({10, 0, static_cast<std::uint8_t>((index + 1) >> 8),
+                                      static_cast<std::uint8_t>(index + 1)},
+                                     7946)
+                      : *endpoint::parse(address);
   record_fields self;
   self.name = name;
-  self.address = made.address;
-  self.phase = first_phase;
-  self.weight = first_weight;
-  made.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
+  self.address = added.address;
+  self.phase = initial_phase;
+  self.weight = initial_weight;
+  added.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
   return index;
 }
 
-void test_cluster::after(base::duration delay, std::function<void()> what) {
-  agenda_.emplace(now_ + delay, std::move(what));
+void test_cluster::after(base::duration delay, std::function<void()> action) {
+  scheduled_.emplace(now_ + delay, std::move(action));
 }
 
 void test_cluster::run_for(base::duration time) {
   const base::time_point end = now_ + time;
   for (;;) {
-    base::time_point next = agenda_.empty() ? base::never : agenda_.begin()->first;
+    base::time_point next = scheduled_.empty() ? base::never : scheduled_.begin()->first;
     std::size_t member_index = nobody;
     for (std::size_t i = 0; i < size(); ++i) {
       if (!at(i).running || at(i).frozen) continue;
@@ -61,9 +62,9 @@ void test_cluster::run_for(base::duration time) {
       call(member_index,
            [this](protocol& state_machine, effects& out) { state_machine.advance(now_, out); });
     } else {
-      const auto what = std::move(agenda_.begin()->second);
-      agenda_.erase(agenda_.begin());
-      what();
+      const auto action = std::move(scheduled_.begin()->second);
+      scheduled_.erase(scheduled_.begin());
+      action();
     }
   }
   now_ = end;
@@ -79,14 +80,14 @@ bool test_cluster::run_until(const std::function<bool()>& condition, base::durat
 }
 
 void test_cluster::call(std::size_t member_index,
-                        const std::function<void(protocol&, effects&)>& what) {
+                        const std::function<void(protocol&, effects&)>& action) {
   effects out;
-  what(machine(member_index), out);
+  action(machine(member_index), out);
   if (on_effects) on_effects(member_index, out);
-  carry_out(member_index, out);
+  execute_effects(member_index, out);
 }
 
-void test_cluster::carry_out(std::size_t member_index, effects& out) {
+void test_cluster::execute_effects(std::size_t member_index, effects& out) {
   for (const effect& output : out.list()) {
     if (const auto* datagram = std::get_if<send_datagram>(&output)) {
       send(member_index, datagram->to, out.packet_at(datagram->packet));
@@ -97,34 +98,34 @@ void test_cluster::carry_out(std::size_t member_index, effects& out) {
     } else if (const auto* closing = std::get_if<close_stream>(&output)) {
       close(member_index, closing->stream);
     } else if (const auto* lookup = std::get_if<resolve_seed>(&output)) {
-      seed_resolved answer;
-      answer.seed = lookup->seed;
+      seed_resolved resolved;
+      resolved.seed = lookup->seed;
       if (resolver)
-        answer = resolver(lookup->seed);
+        resolved = resolver(lookup->seed);
       else if (const auto parsed = endpoint::parse(lookup->seed))
-        answer.addresses.push_back(*parsed);
-      deliver_after(latency, member_index, answer);
+        resolved.addresses.push_back(*parsed);
+      deliver_after(latency, member_index, resolved);
     } else if (const auto* change = std::get_if<member_changed>(&output)) {
       at(member_index)
           .events.push_back(
-              {now_, change->kind, std::string(change->subject->name()), change->subject->epoch});
+              {now_, change->kind, std::string(change->record->name()), change->record->epoch});
     } else if (std::holds_alternative<bootstrapped>(output)) {
       at(member_index).bootstrapped_at = now_;
     } else if (const auto* done = std::get_if<completed>(&output)) {
-      at(member_index).done.push_back(*done);
+      at(member_index).completions.push_back(*done);
     } else if (const auto* message = std::get_if<user_received>(&output)) {
       at(member_index).messages.push_back(*message);
     }
   }
 }
 
-void test_cluster::deliver(std::size_t to, std::function<void()> what) {
+void test_cluster::deliver(std::size_t to, std::function<void()> action) {
   test_member& target = at(to);
   if (!target.running) return;
   if (target.frozen)
-    target.held.push_back(std::move(what));
+    target.buffered_inputs.push_back(std::move(action));
   else
-    what();
+    action();
 }
 
 void test_cluster::deliver_after(base::duration delay, std::size_t to, any_input input) {
@@ -141,14 +142,14 @@ void test_cluster::deliver_after(base::duration delay, std::size_t to, const end
 
 void test_cluster::send(std::size_t from, const endpoint& to, const packet& content) {
   const std::size_t target = by_address(to);
-  if (target == nobody && outside) outside(from, to, content);
+  if (target == nobody && on_external_datagram) on_external_datagram(from, to, content);
   if (target == nobody || is_cut(from, target)) return;
   if ((filter && !filter(from, target, content)) || (mismatch && mismatch(from, target))) return;
   LIFERING_CHECK(size_bound(content) <= settings_.datagram_budget);
   after(latency, [this, from, target, content] {
     if (!at(target).running) {
       if (!at(target).host_up || is_cut(target, from)) return;
-      return deliver_after(latency, from, peer_refused{at(target).address});
+      return deliver_after(latency, from, port_closed{at(target).address});
     }
     const endpoint source = at(from).address;
     deliver(target, [this, target, source, content] {
@@ -165,19 +166,19 @@ void test_cluster::inject(std::size_t to, const endpoint& from, const packet& co
   });
 }
 
-void test_cluster::connect(std::size_t from, const open_stream& asked) {
-  const std::size_t target = by_address(asked.to);
+void test_cluster::connect(std::size_t from, const open_stream& request) {
+  const std::size_t target = by_address(request.to);
   const bool reachable = target != nobody && !is_cut(from, target) && !is_cut(target, from);
   if (!reachable || (!at(target).running && !at(target).host_up)) {
-    return deliver_after(asked.deadline, from, stream_ended{asked.stream, errc::timed_out});
+    return deliver_after(request.deadline, from, stream_ended{request.stream, errc::timed_out});
   }
   std::error_code error = mismatch ? mismatch(from, target) : std::error_code();
-  if (!at(target).running || (refuses_stream && refuses_stream(from, target)))
+  if (!at(target).running || (rejects_stream && rejects_stream(from, target)))
     error = errc::unreachable;
-  if (error) return deliver_after(2 * latency, from, stream_ended{asked.stream, error});
+  if (error) return deliver_after(2 * latency, from, stream_ended{request.stream, error});
   const stream_id server{accepted_stream_bit | ++accepted_};
-  pipes_.push_back(std::make_unique<pipe>(pipe{from, asked.stream, target, server}));
-  deliver_after(2 * latency, from, stream_opened{asked.stream});
+  pipes_.push_back(std::make_unique<pipe>(pipe{from, request.stream, target, server}));
+  deliver_after(2 * latency, from, stream_opened{request.stream});
   after(latency, [this, target, server, from] {
     const endpoint source = at(from).address;
     deliver(target, [this, target, server, source] {
@@ -235,7 +236,7 @@ std::size_t test_cluster::by_address(const endpoint& address) const {
   if (member_at) {
     if (const std::size_t found = member_at(address); found < members_.size()) return found;
   }
-  // If several members have had this address, the newest one answers.
+  // If several members have had this address, the newest one receives.
   for (std::size_t i = size(); i-- > 0;) {
     if (members_[i]->address == address) return i;
   }
@@ -255,15 +256,15 @@ void test_cluster::form() {
 }
 
 void test_cluster::join(std::size_t member_index, std::size_t seed) {
-  const join_command asked{command_id{++commands_}, {at(seed).address.to_string()}, 10s};
+  const join_command request{command_id{++commands_}, {at(seed).address.to_string()}, 10s};
   call(member_index,
-       [&](protocol& state_machine, effects& out) { state_machine.handle(now_, asked, out); });
+       [&](protocol& state_machine, effects& out) { state_machine.handle(now_, request, out); });
 }
 
 void test_cluster::leave(std::size_t member_index) {
-  const leave_command asked{command_id{++commands_}, 5s};
+  const leave_command request{command_id{++commands_}, 5s};
   call(member_index,
-       [&](protocol& state_machine, effects& out) { state_machine.handle(now_, asked, out); });
+       [&](protocol& state_machine, effects& out) { state_machine.handle(now_, request, out); });
 }
 
 void test_cluster::crash(std::size_t member_index) {
@@ -274,7 +275,7 @@ void test_cluster::crash(std::size_t member_index) {
   }
 }
 
-void test_cluster::vanish(std::size_t member_index) {
+void test_cluster::power_off(std::size_t member_index) {
   at(member_index).running = false;
   at(member_index).host_up = false;
 }
@@ -285,29 +286,29 @@ void test_cluster::freeze(std::size_t member_index) {
 
 void test_cluster::thaw(std::size_t member_index) {
   at(member_index).frozen = false;
-  auto waiting = std::move(at(member_index).held);
-  at(member_index).held.clear();
-  for (auto& what : waiting)
-    what();
+  auto waiting = std::move(at(member_index).buffered_inputs);
+  at(member_index).buffered_inputs.clear();
+  for (auto& action : waiting)
+    action();
 }
 
 void test_cluster::restart(std::size_t member_index, const std::string& address,
                            const std::string& advertised) {
   test_member& process = at(member_index);
-  for (auto& connection : pipes_) {  // the new process counts its streams anew
+  for (auto& connection : pipes_) {  // the new process numbers its streams from the start
     if (connection->client == member_index) connection->client = nobody;
     if (connection->server == member_index) connection->server = nobody;
   }
   record_fields self;
   self.name = process.name;
-  self.phase = first_phase;
-  self.weight = first_weight;
+  self.phase = initial_phase;
+  self.weight = initial_weight;
   if (!address.empty()) process.address = *endpoint::parse(address);
   self.address = advertised.empty() ? process.address : *endpoint::parse(advertised);
   process.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
   process.running = process.host_up = true;
   process.frozen = false;
-  process.held.clear();
+  process.buffered_inputs.clear();
   process.events.clear();
   process.bootstrapped_at = base::never;
 }
@@ -316,7 +317,7 @@ void test_cluster::cut(std::size_t from, std::size_t to) {
   cuts_.insert({from, to});
 }
 
-void test_cluster::cut_off(std::size_t member_index) {
+void test_cluster::isolate(std::size_t member_index) {
   for (std::size_t i = 0; i < size(); ++i) {
     if (i == member_index) continue;
     cut(i, member_index);
@@ -332,29 +333,31 @@ std::size_t test_cluster::count(std::size_t member_index, event_kind kind,
                                 const std::string& about) const {
   const auto& events = members_[member_index]->events;
   return static_cast<std::size_t>(
-      std::count_if(events.begin(), events.end(), [&](const seen& output) {
+      std::count_if(events.begin(), events.end(), [&](const observed_event& output) {
         return output.kind == kind && (about.empty() || output.name == about);
       }));
 }
 
 base::time_point test_cluster::last(std::size_t member_index, event_kind kind) const {
   const auto& events = members_[member_index]->events;
-  const auto found = std::find_if(events.rbegin(), events.rend(),
-                                  [kind](const seen& output) { return output.kind == kind; });
+  const auto found =
+      std::find_if(events.rbegin(), events.rend(),
+                   [kind](const observed_event& output) { return output.kind == kind; });
   LIFERING_CHECK(found != events.rend());
   return found->at;
 }
 
 member_state test_cluster::state(std::size_t member_index, const std::string& about) const {
-  view_row row;
-  return members_[member_index]->machine->find_member(about, row) ? row.state : member_state::left;
+  view_entry entry;
+  return members_[member_index]->machine->find_member(about, entry) ? entry.state
+                                                                    : member_state::left;
 }
 
 bool test_cluster::everywhere(const std::string& about, member_state wanted) const {
   for (std::size_t i = 0; i < size(); ++i) {
     if (!members_[i]->running || members_[i]->name == about) continue;
-    view_row row;
-    if (!members_[i]->machine->find_member(about, row) || row.state != wanted) return false;
+    view_entry entry;
+    if (!members_[i]->machine->find_member(about, entry) || entry.state != wanted) return false;
   }
   return true;
 }

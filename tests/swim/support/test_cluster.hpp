@@ -20,7 +20,7 @@ namespace lifering::swim::test {
 using namespace std::chrono_literals;
 
 /// One event that the application of a test_member would have seen.
-struct seen {
+struct observed_event {
   base::time_point at;
   event_kind kind;
   std::string name;
@@ -31,14 +31,15 @@ struct test_member {
   std::string name;
   endpoint address;
   std::unique_ptr<protocol> machine;
-  std::vector<seen> events;
-  std::vector<completed> done;
+  std::vector<observed_event> events;
+  std::vector<completed> completions;
   std::vector<user_received> messages;
   base::time_point bootstrapped_at = base::never;
-  bool running = true;                     ///< Its process exists.
-  bool host_up = true;                     ///< Its host answers for closed ports.
-  bool frozen = false;                     ///< The process is paused, as by SIGSTOP.
-  std::deque<std::function<void()>> held;  ///< The inputs that have arrived during the pause.
+  bool running = true;  ///< Its process exists.
+  bool host_up = true;  ///< Its host reports closed ports.
+  bool frozen = false;  ///< The process is paused, as by SIGSTOP.
+  std::deque<std::function<void()>>
+      buffered_inputs;  ///< The inputs that have arrived during the pause.
 };
 
 class test_cluster {
@@ -63,14 +64,14 @@ class test_cluster {
   void form();
 
   template <class Command>
-  void command(std::size_t member_index, const Command& asked) {
+  void command(std::size_t member_index, const Command& request) {
     call(member_index,
-         [&](protocol& state_machine, effects& out) { state_machine.handle(now_, asked, out); });
+         [&](protocol& state_machine, effects& out) { state_machine.handle(now_, request, out); });
   }
   void join(std::size_t member_index, std::size_t seed);
   void leave(std::size_t member_index);
-  void crash(std::size_t member_index);   ///< Its host refuses packets from now on.
-  void vanish(std::size_t member_index);  ///< Its host is silent.
+  void crash(std::size_t member_index);      ///< Its ports are closed from now on.
+  void power_off(std::size_t member_index);  ///< Its host is unreachable.
   void freeze(std::size_t member_index);
   void thaw(std::size_t member_index);
   /// A new process under the same name. `advertised` is set if it advertises a wrong address.
@@ -79,13 +80,13 @@ class test_cluster {
 
   /// No packet and no stream from `from` to `to`.
   void cut(std::size_t from, std::size_t to);
-  void cut_off(std::size_t member_index);
+  void isolate(std::size_t member_index);
   void heal();
 
-  /// Hands a packet to a member as if it had come from `from`.
+  /// Delivers a packet to a member as if it had come from `from`.
   void inject(std::size_t to, const endpoint& from, const packet& content);
 
-  /// Gives a member an input after that delay, or when it thaws if it is frozen then.
+  /// Delivers an input to a member after that delay, or when it thaws if it is frozen then.
   void deliver_after(base::duration delay, std::size_t to, any_input input);
   /// Delivers a datagram in the same way, whatever paths are cut.
   void deliver_after(base::duration delay, std::size_t to, const endpoint& from, packet content,
@@ -102,23 +103,23 @@ class test_cluster {
   /// Called for every datagram between members. If it returns false, the datagram is dropped.
   std::function<bool(std::size_t from, std::size_t to, const packet&)> filter;
   /// Called for the datagrams to addresses that no member has.
-  std::function<void(std::size_t from, const endpoint& to, const packet&)> outside;
+  std::function<void(std::size_t from, const endpoint& to, const packet&)> on_external_datagram;
   /// May change each stream frame on its way.
   std::function<void(std::size_t to, packet&)> edit_frame;
-  /// Called with the effects of every call of a member, before they are carried out.
+  /// Called with the effects of every call of a member, before they are executed.
   std::function<void(std::size_t member_index, const effects&)> on_effects;
   /// The members' deadlines are rounded up to a multiple of this.
   base::duration timer_resolution = 1ns;
   /// Whether a firewall rejects connections between these members.
-  std::function<bool(std::size_t from, std::size_t to)> refuses_stream;
-  /// Chooses the member that answers at a shared address; by default the newest.
+  std::function<bool(std::size_t from, std::size_t to)> rejects_stream;
+  /// Chooses the member that is reached at a shared address; by default the newest.
   std::function<std::size_t(const endpoint&)> member_at;
   /// Whether the two members have different cluster ids or keys: the error of their streams.
   std::function<std::error_code(std::size_t from, std::size_t to)> mismatch;
   /// The phase and weight with which add() and restart() start a member.
-  member_phase first_phase = member_phase::serving;
-  weight first_weight{};
-  /// Answers resolve_seed; by default texts are endpoints.
+  member_phase initial_phase = member_phase::serving;
+  weight initial_weight{};
+  /// Handles resolve_seed. By default, a seed is parsed as an endpoint.
   std::function<seed_resolved(const std::string&)> resolver;
 
  private:
@@ -129,14 +130,14 @@ class test_cluster {
     stream_id server_id;
   };
 
-  void call(std::size_t member_index, const std::function<void(protocol&, effects&)>& what);
-  void carry_out(std::size_t member_index, effects& out);
+  void call(std::size_t member_index, const std::function<void(protocol&, effects&)>& action);
+  void execute_effects(std::size_t member_index, effects& out);
   void send(std::size_t from, const endpoint& to, const packet& content);
-  void connect(std::size_t from, const open_stream& asked);
+  void connect(std::size_t from, const open_stream& request);
   void push_frame(std::size_t from, stream_id stream, packet content);
   void close(std::size_t from, stream_id stream);
-  void after(base::duration delay, std::function<void()> what);
-  void deliver(std::size_t to, std::function<void()> what);
+  void after(base::duration delay, std::function<void()> action);
+  void deliver(std::size_t to, std::function<void()> action);
   std::size_t by_address(const endpoint& address) const;
   bool is_cut(std::size_t from, std::size_t to) const;
   pipe* find_pipe(std::size_t member_index, stream_id stream);
@@ -145,7 +146,7 @@ class test_cluster {
   base::rng random_;
   base::time_point now_{std::chrono::hours(1)};
   std::vector<std::unique_ptr<test_member>> members_;
-  std::multimap<base::time_point, std::function<void()>> agenda_;
+  std::multimap<base::time_point, std::function<void()>> scheduled_;
   std::set<std::pair<std::size_t, std::size_t>> cuts_;
   std::vector<std::unique_ptr<pipe>> pipes_;
   std::uint64_t accepted_ = 0;

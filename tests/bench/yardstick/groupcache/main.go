@@ -77,7 +77,7 @@ func main() {
 			fmt.Println(len(keys))
 		case "shuffle":
 			rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
-			// As in C++, the caller's keys lie in memory in the order in which it asks for them.
+			// As in C++, the caller's keys lie in memory in the order in which it requests them.
 			for i := range keys {
 				keys[i] = strings.Clone(keys[i])
 			}

@@ -25,7 +25,7 @@ var (
 	size  = flag.Int("n", 100, "members")
 	idle  = flag.Int("idle", 15, "seconds of idling that are measured")
 	kills = flag.Int("kills", 3, "members that end, one after the other")
-	mute  = flag.Int("mute", 0, "further ones, whose hosts are silent afterwards")
+	mute  = flag.Int("mute", 0, "further ones, whose hosts are unresponsive afterwards")
 	mass  = flag.Int("mass", 0, "members that end together")
 	port  = flag.Int("port", 20000, "first port")
 	limit = flag.Int("limit", 120, "seconds that anything is waited for")
@@ -141,8 +141,8 @@ func (v *testbed) rest() {
 		"rss_kib": resident() / float64(*size)})
 }
 
-// Ends members; silences their ports if asked to; waits until every survivor knows.
-func (v *testbed) end(what string, count int, silent bool) {
+// Stops members; optionally leaves their ports open but unresponsive; waits until every survivor knows.
+func (v *testbed) end(what string, count int, unresponsive bool) {
 	since := time.Now()
 	var victims []string
 	for i := 0; i < count; i++ {
@@ -150,7 +150,7 @@ func (v *testbed) end(what string, count int, silent bool) {
 		victims = append(victims, nameOf(v.next))
 		v.ended[nameOf(v.next)] = true
 		v.members[v.next].Shutdown()
-		if silent {
+		if unresponsive {
 			address := fmt.Sprintf("127.0.0.1:%d", *port+v.next)
 			net.ListenPacket("udp", address)
 			net.Listen("tcp", address)
