@@ -170,6 +170,7 @@ class Health(Case):
         late = Agent(self, "late", *self.key_file("late", "b"), seed=a)
         self.check_health(late, "rejected by its seeds: no encryption key in common with the peer", ["late"])
         self.assertEqual(late.fetch("GET", "/ready")[0], 503)
+        self.assertIn("failed to uncordon this member: it is rejected", late.fetch("POST", "/uncordon")[1])
         self.assertEqual(a.why(late.address)["findings"][0]["cause"], "wrong_key")
         self.assertEqual(a.why("nobody")["well"], False)
         self.assertEqual(a.fetch("GET", "/ready")[0], 200)

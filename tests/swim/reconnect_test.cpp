@@ -167,3 +167,22 @@ TEST_CASE("an isolated member joins a seed that has taken the address of a lost 
   cluster.add("new", cluster.at(0).address.to_string());
   CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 60s));
 }
+
+TEST_CASE("a rejection persists while DNS returns no address, and ends if DNS drops only that seed",
+          "[swim]") {
+  config settings;
+  settings.serve_alone = false;
+  test_cluster cluster(2, settings);
+  cluster.mismatch = [](std::size_t, std::size_t) { return make_error_code(errc::wrong_key); };
+  std::vector<endpoint> listed{cluster.at(0).address};
+  cluster.resolver = [&](const std::string& name) { return seed_resolved{name, listed, {}}; };
+  const auto is_rejected = [&] { return cluster.machine(1).rejection() == errc::wrong_key; };
+  cluster.join(1, 0);
+  REQUIRE(cluster.run_until(is_rejected, 10s));
+
+  listed.clear();
+  CHECK(!cluster.run_until([&] { return !is_rejected(); }, 5min));
+
+  listed = {cluster.at(1).address};
+  CHECK(cluster.run_until([&] { return !is_rejected(); }, 1min));
+}

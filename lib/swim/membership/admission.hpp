@@ -6,13 +6,14 @@
 //   1. A member has one address, the one in its record. Replies go to a packet's source address,
 //      but the source address never changes a record.
 //   2. A process becomes a member only after it has responded at its address, by UDP or TCP. It
-//   must
-//      have responded either to us or to a sender that has the right to vouch for it. The same
+//      must have responded to us or to a sender that has the right to vouch for it. The same
 //      holds for a failed member that returns. Anybody can write a member's name into a packet, so
 //      a sender vouches only from its own address. A sender that we don't know never vouches, even
 //      with the encryption key: a member that it names could leave without ever learning of us.
 //   3. A name belongs to the process that responds. A new process at another address replaces an
-//      alive member only after our own probe of that member has failed, whoever vouches for it.
+//      alive member only after our own probe of that member has failed without even connecting,
+//      whoever vouches for it. For `tolerated_outage`, a suspect has the same protection against a
+//      process that contacts us itself.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address. While the view is not changing, an address that
@@ -104,7 +105,7 @@ struct classified_sender {
 struct candidate {
   enum class step : std::uint8_t {
     pinging,  ///< The candidate has not responded at its address yet.
-    /// The candidate has responded, but an alive member (the incumbent) has the same name. We probe
+    /// The candidate has responded, but a member (the incumbent) has the same name. We probe
     /// that member, and admit the candidate only if the probe fails.
     probing_incumbent,
     admitted,
@@ -290,11 +291,11 @@ class admission {
   /// Called when the candidate has responded at its address. Admits it, or first probes the member
   /// that has its name.
   void on_verified(candidate& waiting);
-  /// The index of the alive member whose name this record's process wants to take, or no_member.
+  /// The index of the member whose name this record's process wants to take, or no_member.
   /// There is no such conflict if both have the same address, since the old process must then be
   /// gone, or if both epochs belong to the same process. Evidence: the test "a process with a
   /// duplicate name is rejected at each restart, until the original is gone".
-  member_index incumbent_of(const record& incoming) const noexcept;
+  member_index incumbent_of(const record& incoming, bool is_first_hand) const noexcept;
   void admit(candidate& waiting);
   void reject_candidate(candidate& waiting, rejection reason);
   /// Rejects the candidate because its address is unusable; `problem` says why.

@@ -78,7 +78,7 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
     deadline_ = base::never;
   } else if (address == rejection_.seed) {
     rejection_.is_current = false;
-    if (!outcome.is_inconclusive() || outcome.closed_without_response()) count_seed_absence();
+    if (!outcome.is_inconclusive() || outcome.closed_without_response()) on_rejecting_seed_gone();
   }
   const auto seed = std::ranges::find(seeds_, address, &seed_state::address);
   if (seed == seeds_.end()) return result;
@@ -98,17 +98,22 @@ void bootstrapper::on_seed_absent(const endpoint& address) {
 std::optional<endpoint> bootstrapper::check_rejecting_seed(const seed_lookups& all) noexcept {
   if (!rejection_.error) return std::nullopt;
   if (resolves_to(all, rejection_.seed)) return rejection_.seed;
-  count_seed_absence();
-  return std::nullopt;
+  on_rejecting_seed_gone();
+  // If no name has any address, DNS may be at fault, so the seed may still repeat its rejection.
+  const bool is_dns_empty =
+      std::ranges::all_of(all, [](const auto& seed) { return seed.second.empty(); });
+  return rejection_.error && is_dns_empty ? std::optional(rejection_.seed) : std::nullopt;
 }
 
-void bootstrapper::count_seed_absence() noexcept {
-  if (++rejection_.absences == absences_needed) rejection_ = {};
+void bootstrapper::on_rejecting_seed_gone() noexcept {
+  rejection_.gone_since = std::min(rejection_.gone_since, shared_.now());
+  if (shared_.now() - rejection_.gone_since >= seed_restart_time) rejection_ = {};
 }
 
 void bootstrapper::overrule_rejection() noexcept {
   if (!rejection_.error || rejection_.is_current) return;
   rejection_ = {};
+  is_only_seed_ = true;  // The operator's word also stands in for a peer; see may_own_keys().
   deadline_ = shared_.now();
 }
 

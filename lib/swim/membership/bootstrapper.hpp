@@ -62,16 +62,16 @@ class bootstrapper {
   bool has_serving_peer() const noexcept;
 
   /// The error with which a seed has rejected us, such as wrong_key. A rejection persists even if
-  /// that seed is unresponsive or restarts. It ends when five attempts in a row show that the seed
-  /// is gone or no longer serves, or when we join an established cluster.
+  /// that seed is unresponsive or restarts. It ends when the seed has been gone or not serving for
+  /// `seed_restart_time`, or when we join an established cluster.
   ///
-  /// Evidence: the scenarios wrong-key-outage and good-member-restarts.
+  /// Evidence: the scenarios wrong-key-outage and good-member-restarts-late.
   std::error_code rejection() const noexcept { return rejection_.error; }
   bool is_rejected_by(const endpoint& seed) const noexcept {
     return rejection_.error && seed == rejection_.seed;
   }
-  /// Returns the rejecting seed, which is due for another attempt. If no seed name resolves to it
-  /// any more, that counts as the attempt.
+  /// Returns the rejecting seed, which is due for another attempt. If the seed names now resolve to
+  /// other addresses, that counts as the attempt.
   std::optional<endpoint> check_rejecting_seed(const seed_lookups& all) noexcept;
   /// Clears a rejection, unless the last attempt at that seed has repeated it.
   void overrule_rejection() noexcept;
@@ -89,7 +89,8 @@ class bootstrapper {
     std::error_code error{};
     endpoint seed{};
     bool is_current = true;  ///< The last attempt at `seed` was rejected.
-    unsigned absences = 0;   ///< How many attempts since then have found `seed` gone.
+    /// When an attempt first found `seed` gone, since it last rejected us.
+    base::time_point gone_since = base::never;
   };
 
   /// Whether this seed is not a peer, and has not responded since our claim.
@@ -99,7 +100,7 @@ class bootstrapper {
   /// Establishes this member if no seed can object any more, and otherwise contacts the seeds
   /// again.
   void advance_claim(bool is_joining);
-  void count_seed_absence() noexcept;
+  void on_rejecting_seed_gone() noexcept;
 
   shared_state& shared_;
   stream_handler& streams_;
@@ -119,7 +120,9 @@ class bootstrapper {
 
   /// The most seed addresses that are contacted. In a larger cluster, they are a sample.
   static constexpr std::size_t max_seeds = 32;
-  static constexpr unsigned absences_needed = 5;  ///< See rejection().
+  /// How long a rejecting seed may take to serve again. It covers the first two restart delays of
+  /// Kubernetes, which are 10 s and 20 s.
+  static constexpr base::duration seed_restart_time = std::chrono::seconds(28);
 };
 
 }  // namespace lifering::swim
