@@ -21,11 +21,13 @@ from sidecar import Sidecar
 class Member:
     def __init__(self, number):
         self.host, self.name = namespaces.Host(number, f"10.9.0.{number}"), f"m{number}"
+        self.log = pathlib.Path(f"/run/log{number}")
         self.output, self.control = pathlib.Path(f"/run/output{number}"), f"/run/control{number}.sock"
 
     def start(self, *options):
         words = f"--name {self.name} --cluster test --advertise {self.host.ip} --transport tcp --control {self.control} --join 10.9.0.1"
-        servers.start(cleanup, self.host.inside(sys.argv[1], *words.split(), *options), stdin=subprocess.PIPE, stdout=self.output.open("w"))
+        servers.start(cleanup, self.host.inside(sys.argv[1], *words.split(), *options),
+                      stdin=subprocess.PIPE, stdout=self.output.open("w"), stderr=self.log.open("w"))
 
     def events(self, kind):
         lines = self.output.read_text().split("\n")[:-1]
@@ -57,16 +59,17 @@ def stopped_sidecar_causes_no_false_failures():
 
 def expired_firewall_state_is_not_reported_as_blocked():
     """A firewall drops the packets of connections that have been idle for 2 s. New connections work, so nothing is blocked."""
-    members = [Member(number) for number in (1, 2, 3, 4)]
+    members = [Member(number) for number in range(1, 9)]
     for each in members:
         cleanup.enter_context(each.host.firewall("ct state invalid drop"))
         each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_loose", "0")
         each.host.run("tee /proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established", "2")
-        each.start("--profile", "wan")
-    wait_until_healthy(members)
-    time.sleep(3)  # Until the firewalls have expired the connections.
-    status = members[0].status()
-    assert "blocked" not in status, status
+        each.start()
+    wait_until(lambda: any("responds only on new connections" in each.log.read_text() for each in members),
+               "a member has probed over an expired connection")
+    for each in members:
+        status = each.status()
+        assert "blocked" not in status, status
 
 
 namespaces.isolate("nft")
