@@ -5,6 +5,12 @@ add_custom_target(short_tests)
 add_custom_target(all_tests)
 add_custom_target(release_tests)
 
+# The tests that the full suite repeats under the sanitizers: those of the code that has threads or sockets, the fuzzers
+# and the random scenarios. The release suite runs the other tests under the sanitizers.
+set(LIFERING_ALWAYS_SANITIZED asio balancer cache_basics cache_drivers cluster_facade "fuzz_[a-z_]+" grpc net ownership
+  sim.sweep stress tenants tenants_connections)
+list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
+
 # lifering_test_program(<target> SOURCES <file>... [LAYERS <layer>...] [LINKS <target>...] [OPTIMIZED])
 #
 # A Catch2 program. OBJECT libraries don't pass their objects on, so LAYERS names each layer that it needs, directly or
@@ -75,8 +81,8 @@ endfunction()
 
 # lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
 #
-# A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its folder is one more label. The label `long` keeps it
-# out of the short suite, and the label `release` also keeps it out of the full suite. It occupies a processor unless it
+# A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its directory is one more label. The label `long` keeps it
+# out of the short suite, and the label `release` keeps it out of the full suite. It occupies a processor unless it
 # mostly WAITS; tests/run.sh says how many of either kind run at once. In a tree with sanitizers its name and its labels
 # say so, since one ctest run may cover several trees.
 function(lifering_add_test name)
@@ -90,15 +96,19 @@ function(lifering_add_test name)
   if(arg_WAITS)
     set(resource waiting)
   endif()
-  cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
-  list(APPEND arg_LABELS ${folder})
+  cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME directory)
+  list(APPEND arg_LABELS ${directory})
   if("release" IN_LIST arg_LABELS)
     list(APPEND arg_LABELS long)
+  elseif(LIFERING_SANITIZE AND NOT name MATCHES "^(${LIFERING_ALWAYS_SANITIZED})([.]|$)")
+    list(APPEND arg_LABELS release)
+  endif()
+  set(suites all_tests)
+  if("release" IN_LIST arg_LABELS)
     set(suites release_tests)
-  elseif("long" IN_LIST arg_LABELS)
-    set(suites all_tests)
-  else()
-    set(suites all_tests short_tests)
+  endif()
+  if(NOT "long" IN_LIST arg_LABELS)
+    list(APPEND suites short_tests)
   endif()
   if(LIFERING_SANITIZE MATCHES "^(address|thread)")
     string(SUBSTRING ${LIFERING_SANITIZE} 0 1 letter)
@@ -125,7 +135,7 @@ function(lifering_add_test name)
   endforeach()
 endfunction()
 
-# Adds the target headers_alone to all_tests. It compiles each public header by itself, without exceptions and RTTI.
+# Adds the target headers_alone, which compiles each public header by itself, without exceptions and RTTI.
 function(lifering_check_headers)
   file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/*.hpp)
   list(FILTER headers EXCLUDE REGEX "flags[.]hpp$")  # They throw, and only our own programs include them.
@@ -141,5 +151,9 @@ function(lifering_check_headers)
   target_compile_definitions(headers_alone PRIVATE ASIO_NO_EXCEPTIONS ASIO_NO_TYPEID)
   target_link_libraries(headers_alone PRIVATE lifering::asio lifering_development)
   set_target_properties(headers_alone PROPERTIES CXX_EXTENSIONS OFF UNITY_BUILD OFF)
-  add_dependencies(all_tests headers_alone)
+  if(LIFERING_SANITIZE)
+    add_dependencies(release_tests headers_alone)
+  else()
+    add_dependencies(all_tests headers_alone)
+  endif()
 endfunction()

@@ -9,12 +9,14 @@
 # control it.
 #
 # To shorten the build, it uses minimal optimization, in build/demo. For real use and for measurements, build the release preset.
+# To use programs that are already built, set DEMO_PROGRAMS to their directory.
 set -euo pipefail
 export LC_ALL=C
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-agent=$root/build/demo/bin/lifering-agent
-counter=$root/build/demo/bin/counter
+programs=${DEMO_PROGRAMS:-$root/build/demo/bin}
+agent=$programs/lifering-agent
+counter=$programs/counter
 names=(cache-1 cache-2 cache-3 cache-4 cache-5)
 keys=100000
 
@@ -330,7 +332,7 @@ a_counter_loses_nothing() {
 }
 
 stay_up() {
-  local lifering=$root/build/demo/bin/lifering
+  local lifering=$programs/lifering
   trap 'exit 0' INT TERM
   cat <<EOF
 
@@ -364,15 +366,17 @@ quietly() {
 }
 
 cd "$root"
-log=$root/build/demo/demo.log
-mkdir -p "${log%/*}" && : >"$log"
-[[ -t 1 ]] || echo "Installing and building, which takes a few minutes the first time. The log is $log."
-# If sudo will need a password, it must request it before the progress line can overwrite its prompt.
-((EUID == 0)) || bash cmake/install-deps.sh --check build || sudo -v || true
-quietly "Installing packages" bash cmake/install-deps.sh build
-quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
-quietly "Building" cmake --build --preset demo --target lifering-agent counter ${stay:+lifering-cli}
-[[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
+if [[ -z ${DEMO_PROGRAMS:-} ]]; then
+  log=$root/build/demo/demo.log
+  mkdir -p "${log%/*}" && : >"$log"
+  [[ -t 1 ]] || echo "Installing and building, which takes a few minutes the first time. The log is $log."
+  # If sudo will need a password, it must request it before the progress line can overwrite its prompt.
+  ((EUID == 0)) || bash cmake/install-deps.sh --check build || sudo -v || true
+  quietly "Installing packages" bash cmake/install-deps.sh build
+  quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
+  quietly "Building" cmake --build --preset demo --target lifering-agent counter ${stay:+lifering-cli}
+  [[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
+fi
 
 deadline=$((SECONDS + 55))
 work=$(mktemp -d "${TMPDIR:-/tmp}/lifering-demo.XXXXXX")

@@ -3,7 +3,7 @@
 #
 #   bash tests/run.sh [ctest argument...]             short suite: safety properties and every library (a few minutes)
 #   bash tests/run.sh all [ctest argument...]         full suite, including sanitizer builds
-#   bash tests/run.sh release [ctest argument...]     packaging, other versions and processors, and the formal models
+#   bash tests/run.sh release [ctest argument...]     packaging, other versions and processors, formal models, more sanitized tests
 #   bash tests/run.sh sanitized [ctest argument...]   short suite under AddressSanitizer and UndefinedBehaviorSanitizer
 #   bash tests/run.sh coverage [ctest argument...]    line and branch coverage of lib/
 #
@@ -66,16 +66,17 @@ count_coverage() {
 case ${1:-} in
   all)
     install_packages build test all
-    build dev "all all_tests" -D LIFERING_BUILD_BENCHMARKS=ON
-    build asan all_tests -D LIFERING_COMPARE_WITH="$root/build/dev"
+    build dev "all all_tests"
+    build asan all_tests
     build tsan all_tests
-    build demo "lifering-agent counter" # So that the demo's test doesn't build beside the other tests.
     run_tests "dev asan tsan" --label-exclude '^release$' "${@:2}"
     ;;
   release)
     install_packages build test all
-    build dev "all release_tests"
-    run_tests dev --label-regex '^release$' "${@:2}"
+    build dev "all release_tests" -D LIFERING_BUILD_BENCHMARKS=ON
+    build asan release_tests -D LIFERING_COMPARE_WITH="$root/build/dev"
+    build tsan release_tests
+    run_tests "dev asan tsan" --label-regex '^release$' "${@:2}"
     ;;
   sanitized)
     install_packages build test all

@@ -183,5 +183,9 @@ lifering_add_test(package.asio_check_can_fail LABELS release
 
 # --- The first command of the README ---
 
-lifering_add_test(demo LABELS process long TIMEOUT 900
-  COMMAND bash ${PROJECT_SOURCE_DIR}/examples/demo.sh)
+# tests/release.sh also checks the demo's own build.
+if(TARGET lifering-agent AND TARGET counter)
+  lifering_add_test(demo LABELS process long
+    COMMAND ${CMAKE_COMMAND} -E env DEMO_PROGRAMS=$<TARGET_FILE_DIR:counter> bash ${PROJECT_SOURCE_DIR}/examples/demo.sh)
+  add_dependencies(all_tests lifering-agent counter)
+endif()
