@@ -105,8 +105,8 @@ class reachability {
   const duration partition_timeout_;
   announcement announced_;  ///< What we announce to the other members by gossip.
   gossip_view view_;        ///< Its peers are sorted by announcement::process.
-  std::vector<std::shared_ptr<const member>>
-      serving_peers_;  ///< The peers that any_peer() chooses from.
+  /// The peers that any_peer() chooses from.
+  std::vector<std::shared_ptr<const member>> serving_peers_;
 
   /// The id that our store had before it was wiped or replaced.
   std::uint64_t former_store_id_ = 0;

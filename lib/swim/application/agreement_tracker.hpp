@@ -93,8 +93,8 @@ class agreement_tracker {
   std::uint64_t epoch_ = 0;  ///< Our own epoch when the entries of `confirmed_` were collected.
   base::time_point ring_changed_ = shared_.now();  ///< When the checksum of our rings last changed.
   base::time_point waiting_since_{};  ///< When the first of the current commands began to wait.
-  base::time_point
-      record_awaited_since_{};     ///< When a command began to wait for our latest record.
+  /// When a command began to wait for our latest record.
+  base::time_point record_awaited_since_{};
   base::time_point last_round_{};  ///< When we last sent a round of extra pings.
   std::uint64_t sequence_ = 0;     ///< The sequence number that all pings of the last round share.
   /// How many more background pings may check whether the peers' rings equal ours. The limit exists

@@ -69,8 +69,8 @@ class querier {
     command_id id;
     query_request request;
     base::time_point deadline;
-    base::time_point
-        next_round{};  ///< When we next send the query to members that are unresponsive.
+    /// When we next send the query to members that are unresponsive.
+    base::time_point next_round{};
     /// The members that have not responded yet, by name.
     std::map<std::string, target_state> waiting{};
     /// The next round of requests continues with the member after this name.

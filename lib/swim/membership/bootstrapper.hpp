@@ -113,8 +113,8 @@ class bootstrapper {
   bool is_bootstrapped_ = false;  ///< We have emitted `bootstrapped`.
   /// Until when our claim waits for unresponsive seeds. `never` before it has a deadline.
   base::time_point deadline_ = base::never;
-  base::time_point
-      next_request_{};  ///< When we next contact the seeds that have not responded to our claim.
+  /// When we next contact the seeds that have not responded to our claim.
+  base::time_point next_request_{};
   bool needs_evaluation_ = false;  ///< Something has happened that may decide our claim.
   seed_rejection rejection_;
 

@@ -94,8 +94,8 @@ struct lone_member {
   std::deque<swim::any_input> inputs;
   cluster_detail::lifecycle::component_reports components;
   swim::seed_resolved lookup{"seed", {endpoint::v4({10, 0, 0, 2}, 7946)}, {}};
-  std::error_code
-      seed_error;  ///< How the seed ends each stream. Without an error it doesn't respond.
+  /// How the seed ends each stream. Without an error it doesn't respond.
+  std::error_code seed_error;
   base::time_point seed_started = began - 1min;
   bool publishes = true;
   std::uint64_t unpublished = 0;

@@ -202,13 +202,13 @@ TEST_CASE("a member that becomes unready after a misconfigured peer starts viola
 }
 
 TEST_CASE("a member that stops for a newcomer with its name violates Safe joins", "[guarantees]") {
-  check_noticed("nodes 2\nseeds 1-2\nabsent 2\nat 15s start 2 as 1\nuntil 40s",
-                "it has stopped for a newcomer with its name", [](sim::cluster& all) {
-                  all.world.at(world_begin + 20s, [&all] {
-                    const swim::record_ptr self = all.at(1).machine().self();
-                    all.event(1, {event_kind::superseded, self, 1, member_state::alive});
-                  });
-                });
+  check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 15s start 2 as 1\nuntil 40s",
+                 "it has stopped for a newcomer with its name", [](sim::cluster& all) {
+                   all.world.at(world_begin + 20s, [&all] {
+                     const swim::record_ptr self = all.at(1).machine().self();
+                     all.event(1, {event_kind::superseded, self, 1, member_state::alive});
+                   });
+                 });
 }
 
 TEST_CASE("guarantees.md states the same deadlines that the checkers enforce", "[guarantees]") {

@@ -98,8 +98,8 @@ class random_run {
   std::vector<host> hosts_;
 
   std::map<command_id, std::size_t> pending_;  ///< The member that was given each command.
-  std::set<command_id>
-      abandoned_;  ///< Commands that need not complete, after a crash or lost inputs.
+  /// Commands that need not complete, after a crash or lost inputs.
+  std::set<command_id> abandoned_;
   std::uint64_t last_id_ = 0;
   std::size_t completed_twice_ = 0;
 };
