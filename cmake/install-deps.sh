@@ -18,7 +18,7 @@ build=(
 )
 test=('catch2|libcatch2-dev' ccache python3)
 all=(
-  chromium clang curl libbenchmark-dev libclang-rt-dev prometheus spin
+  chromium clang clang-format curl libbenchmark-dev libclang-rt-dev prometheus spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables 'nginx-light|nginx' qemu-user
   libnginx-mod-http-lua wrk
   doxygen doxygen-awesome-css libevent-dev
@@ -28,7 +28,7 @@ all=(
 )
 packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
 release=(
-  buildah curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
+  buildah clang-tidy curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
 )
 
 # The groups `build` and `test` by the names of Fedora, and of RHEL with EPEL.

@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
 # Runs the checks that an ordinary change rarely breaks. Run it as root before a release; a scheduled workflow runs it every week.
 #
-#   - The tests with the label `release`: packaging, other compilers and library versions, cross builds and the formal models.
+#   - The tests with the label `release`: packaging, other compilers and library versions, cross builds, the formal models,
+#     and the tests that the full suite does not repeat under the sanitizers.
+#   - The checks of clang-tidy.
 #   - The container images and the Debian packages, built from nothing. Warnings are errors, since some need the -O3 of these builds.
 #   - A cluster of ARM and x86 members, and the README's two commands on a fresh Debian 13.
 #   - Programs built through Conan, vcpkg and Bazel, and the short tests with the oldest supported versions. These need micromamba.
@@ -47,6 +49,9 @@ bash cmake/install-deps.sh build release
 
 heading "The tests with the label release"
 bash tests/run.sh release
+
+heading "clang-tidy"
+bash tests/tidy.sh
 
 base=${LIFERING_BASE:-lifering-base}
 if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/null; then

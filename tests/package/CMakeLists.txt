@@ -12,6 +12,7 @@ lifering_add_test(package.includes_follow_the_layering_rules
 lifering_add_test(package.include_check_can_fail LABELS long
   COMMAND ${CMAKE_COMMAND} -D CHECK=${checks}/check_includes.cmake -D SCRATCH=${scratch}/includes
     -P ${here}/check_includes_test.cmake)
+lifering_add_test(package.cpp_is_formatted LABELS long COMMAND bash ${here}/../format.sh --check PROPERTIES SKIP_RETURN_CODE 77)
 lifering_add_test(package.recipes_match_the_source_tree LABELS long COMMAND python3 -B ${here}/recipes_test.py)
 
 # --- The installed copy, static and shared ---
