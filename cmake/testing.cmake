@@ -82,9 +82,9 @@ endfunction()
 # lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
 #
 # A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its directory is one more label. The label `long` keeps it
-# out of the short suite, and the label `release` keeps it out of the full suite. It occupies a processor unless it
-# mostly WAITS; tests/run.sh says how many of either kind run at once. In a tree with sanitizers its name and its labels
-# say so, since one ctest run may cover several trees.
+# out of the short suite, and the label `release` keeps it out of the full suite. It occupies a CPU
+# unless it mostly WAITS; tests/run.sh sets how many of either kind run concurrently. In a tree with
+# sanitizers its name and its labels say so, since one ctest run may cover several trees.
 function(lifering_add_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "TIMEOUT" "COMMAND;LABELS;PROPERTIES")
   if(NOT arg_TIMEOUT AND LIFERING_SANITIZE)

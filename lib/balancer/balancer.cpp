@@ -98,9 +98,10 @@ class balancer::balancer_driver : component {
     double load;
   };
 
-  /// Until the first round, keeps querying our peers whether the operator has paused balancing. The
-  /// pause is stored only in the memory of members. A rolling restart can replace all of them in
-  /// less than one round, so a new member that waited for its first round could miss the pause.
+  /// Until the first round, keeps polling our peers to learn whether the operator has paused
+  /// balancing. The pause is stored only in the memory of members. A rolling restart can replace
+  /// all of them in less than one round, so a new member that waited for its first round could miss
+  /// the pause.
   void fetch_pause_command(clock::time_point first_round) {
     std::chrono::milliseconds retry_after{100};
     base::unique_lock lock(mutex_);

@@ -11,7 +11,7 @@ namespace {
 
 /// How many peers we poll for their loads in each balancing round.
 constexpr std::size_t peers_polled_per_round = 8;
-/// The most times in one round that we ask a peer to take a segment.
+/// The most offers that we make in one round.
 constexpr unsigned offers_per_round = 32;
 /// Loads are smoothed by moving averages over about this many rounds.
 constexpr unsigned rounds_averaged = 4;
@@ -31,13 +31,13 @@ constexpr double largest_share_fraction = 0.33;
 
 // How long an overloaded member waits before each of its countermeasures.
 
-/// We ask peers to take over segments once we have been overloaded for this many balancing rounds.
+/// We offer segments to peers once we have been overloaded for this many balancing rounds.
 /// One round doesn't suffice, because it may be a brief spike, or only the start of a rise in load.
 constexpr unsigned rounds_until_offers = 2;
 /// If we are still clearly overloaded after this many rounds, we conclude that no peer has room for
 /// our segments, and turn to more disruptive measures.
 constexpr unsigned rounds_until_stuck = 4;
-/// After this many overloaded rounds we ask peers to take over even segments with little load.
+/// After this many overloaded rounds we offer even segments with little load.
 /// These come last, because many of them must move to make a difference.
 constexpr unsigned rounds_until_small_moves = 7;
 /// As a last resort, a member that is overloaded by one busy segment offloads all its small
@@ -423,7 +423,7 @@ bool machine::is_cold(const tracked_segment& tracked) const {
   return share_without_one < largest_share_fraction / 2 * usual_load_;
 }
 
-/// Whether we should withdraw our claim, that is, stop asking to serve this segment. We do so if
+/// Whether we should withdraw our claim, that is, stop requesting this segment. We do so if
 /// too many members share the segment, or if it has long had little load. In the second case only
 /// the last of its members withdraws, so that they don't all withdraw together. `rank` is our
 /// position among them.
@@ -437,7 +437,7 @@ bool machine::should_withdraw(const tracked_segment& tracked, std::size_t rank) 
 
 // Learning the loads of our peers.
 
-/// Returns a query that asks the next few peers for their loads. We go through all peers in a
+/// Returns a query that polls the next few peers for their loads. We go through all peers in a
 /// random order, so that we hear from each one regularly.
 std::optional<question> machine::poll_peers(const ring_table& ring) {
   std::erase_if(peer_loads_, [&](const auto& each) { return ring.find(each.first) == nullptr; });
@@ -532,7 +532,7 @@ std::optional<question> machine::resume(const ring_table& ring, const query_resu
   return std::nullopt;
 }
 
-/// Decides which of our segments we ask peers to take in this round. The longer we are overloaded,
+/// Decides which of our segments we offer to peers in this round. The longer we are overloaded,
 /// the more disruptive are our measures:
 ///   1. A very busy segment is shared with more members immediately, even without an overload.
 ///   2. After a short overload, segments are moved to peers that have room for them.
@@ -567,8 +567,8 @@ std::vector<std::uint32_t> machine::segments_worth_a_claim() const {
   return segments;
 }
 
-/// For each segment that puts too much load on each of its members, plans to ask further peers to
-/// share it.
+/// For each segment that puts too much load on each of its members, plans offers to share it with
+/// further peers.
 void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments) {
   const std::size_t fan_out_limit = std::min<std::size_t>(options_.max_width, serving_members_);
   const double max_share = largest_share_fraction * usual_load_;
@@ -586,14 +586,14 @@ void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t
       if (targets > 0) planned_offers_.push_back({offer_kind::share, segment, targets, fan_out});
     } else if (is_stuck() && tracked.share() > 0.6 * max_share && planned_offers_.empty()) {
       // We have long been overloaded, and no peer has room for our whole part of this segment. So
-      // we ask one more peer to share it. We do that only above 0.6 * `max_share`, because below
-      // 0.5 * `max_share` the new member would find the load too low and leave again.
+      // we offer to share it with one more peer. We do that only above 0.6 * `max_share`, because
+      // below 0.5 * `max_share` the new member would find the load too low and leave again.
       planned_offers_.push_back({offer_kind::share, segment, 1, tracked.fan_out + 1});
     }
   }
 }
 
-/// If we are overloaded, plans to ask peers to take over our segments. We may plan more moves than
+/// If we are overloaded, plans to offer our segments to peers. We may plan more moves than
 /// needed, because target_limit() cancels the remaining ones once our load is low enough.
 void machine::plan_moves(std::span<const std::uint32_t> segments) {
   // Wait until the overload has lasted for some rounds. If we don't know yet how much extra load a
@@ -624,7 +624,7 @@ void machine::shed_one_segment(const ring_table& ring, std::span<const std::uint
     overloaded_rounds_ = rounds_until_offers;
     return planned_offers_.clear();
   }
-  // Second choice: ask a peer to take a large segment even though that overloads the peer, which
+  // Second choice: offer a peer a large segment even though that overloads the peer, which
   // will then pass on small segments of its own. We begin with the smallest of our large segments,
   // because moving it disrupts the least.
   for (auto segment = segments.rbegin(); segment != segments.rend(); ++segment) {
@@ -782,9 +782,9 @@ double machine::cold_cache_limit() const {
   return usual_load_ + std::max(factor * excess, 2 * margin());
 }
 
-/// Chooses the peer that we ask next to take the segment, or returns null if none is suitable. The
-/// peer must not have been asked yet, and its load relative to its weight must stay within `limit`
-/// when the load `share` is added.
+/// Chooses the next peer to offer the segment to, or returns null if none is suitable. The
+/// peer must not have had this offer yet, and its load relative to its weight must stay within
+/// `limit` when the load `share` is added.
 machine::peer* machine::choose_target(const ring_table& ring, const planned_offer& planned,
                                       double share, double limit) {
   const ring_node* self = ring.find(name_);
@@ -824,8 +824,8 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
            (each.large_load + next_share) / each.capacity > large_limit;
   };
   // A peer's load peaks just after it takes a segment, while its caches are cold, and we limit that
-  // peak too. When we ask several peers to share a segment, we assume the worst case, in which only
-  // this peer accepts and gets `next_share`.
+  // peak too. When we offer to share a segment with several peers, we assume the worst case, in
+  // which only this peer accepts and gets `next_share`.
   const bool is_costly = assumed_move_cost() > 1;
   const double peak_share =
       is_costly ? assumed_move_cost() * (is_move ? share : next_share) : share;
@@ -843,7 +843,7 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
   return best;
 }
 
-/// Returns the message that asks the next peer to take or share the planned segment. Returns
+/// Returns the message that offers the planned segment to the next peer. Returns
 /// nothing if enough peers have accepted, or if no suitable peer is left.
 std::optional<question> machine::make_offer(const ring_table& ring, const planned_offer& planned) {
   const auto found = tracked_.find(planned.segment);

@@ -76,18 +76,18 @@ class machine {
  public:
   machine(std::string name, const balancer_options& options, base::rng random);
 
-  /// Returns a query that asks a few of these peers whether the operator has paused balancing. A
-  /// member sends it when it starts. `peers` must not be empty.
+  /// Returns a query that polls a few of these peers to learn whether the operator has paused
+  /// balancing. A member sends it when it starts. `peers` must not be empty.
   question make_pause_query(std::vector<std::string> peers);
   /// Adopts the newest pause command in the replies. Returns whether any balancer has responded.
   bool learn_pause_command(const query_result& replies);
 
   /// Starts a balancing round, given each segment's load in the round that has just ended. Returns
-  /// a query that asks some peers for their loads, or nothing if there are no peers.
+  /// a query that polls some peers for their loads, or nothing if there are no peers.
   std::optional<question> begin_round(const ring_table& ring, std::span<const segment_load> loads);
 
-  /// Continues the round with the replies to our last query. Returns the next query, which asks a
-  /// peer to take one of our segments, or nothing if the round is over.
+  /// Continues the round with the replies to our last query. Returns the next query, which offers
+  /// one of our segments to a peer, or nothing if the round is over.
   std::optional<question> resume(const ring_table& ring, const query_result& replies);
 
   /// Responds to a peer's query for our load, or to its offer of a segment. Returns
@@ -166,7 +166,7 @@ class machine {
     std::size_t fan_out = 1;
     /// The highest `fan_out` since we began to track the segment.
     std::size_t greatest_fan_out = 1;
-    /// Whether our member record asks the ring to give us this segment.
+    /// Whether our member record claims this segment.
     bool is_claimed = false;
     /// Whether one of its keys is assigned to us manually, so that the segment must not move.
     bool is_pinned = false;
@@ -193,7 +193,7 @@ class machine {
     /// tenth of the peer's ideal load.
     double large_load;
     bool is_warming_up;  ///< It has just started, and its weight is still being ramped up.
-    /// The segment that we have last asked this peer to take.
+    /// The segment that we have last offered to this peer.
     std::optional<std::uint32_t> last_offered_segment{};
     bool has_accepted = false;  ///< Whether it has accepted `last_offered_segment`.
   };
@@ -204,7 +204,7 @@ class machine {
     displace,  ///< Like `move`, but the peer must then pass on smaller segments to make room.
   };
 
-  /// A segment that we will ask peers to take over or to share in this round.
+  /// A segment that we will offer to peers in this round, to take over or to share.
   struct planned_offer {
     offer_kind kind;
     std::uint32_t segment;
@@ -232,19 +232,19 @@ class machine {
   /// Whether we should withdraw our claim to the segment. `rank` is our position in the list of the
   /// members that serve it.
   bool should_withdraw(const tracked_segment& tracked, std::size_t rank) const;
-  /// Returns a query that asks the next few peers for their loads.
+  /// Returns a query that polls the next few peers for their loads.
   std::optional<question> poll_peers(const ring_table& ring);
   /// Records the loads that peers have reported, and updates our estimate of a typical load.
   void learn_loads(const ring_table& ring, const query_result& replies);
 
-  // Deciding which segments we ask peers to take in this round. These functions fill
+  // Deciding which segments we offer to peers in this round. These functions fill
   // `planned_offers_`. Each parameter `segments` is the result of segments_worth_a_claim().
   void plan(const ring_table& ring);
   /// Our segments that have enough load to be worth moving or sharing, the busiest first.
   std::vector<std::uint32_t> segments_worth_a_claim() const;
-  /// Plans to ask more members to share each segment that has too much load for its present ones.
+  /// Plans offers to share each segment that has too much load for its current members.
   void plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments);
-  /// If we are overloaded, plans to ask peers to take over some of our segments.
+  /// If we are overloaded, plans to offer some of our segments to peers.
   void plan_moves(std::span<const std::uint32_t> segments);
   /// In a long overload, gets rid of one of our busiest segments although no peer has room for it.
   void shed_one_segment(const ring_table& ring, std::span<const std::uint32_t> segments);
@@ -269,7 +269,7 @@ class machine {
   /// The best peer to take the planned segment, or null if no peer has room for the load `share`.
   peer* choose_target(const ring_table& ring, const planned_offer& planned, double share,
                       double limit);
-  /// The query that asks the next peer to take the planned segment, or nothing if we are done.
+  /// The query that offers the planned segment to the next peer, or nothing if we are done.
   std::optional<question> make_offer(const ring_table& ring, const planned_offer& planned);
   /// Processes a peer's reply to our request to take a segment.
   void note_offer_reply(const query_result& replies);
@@ -301,7 +301,7 @@ class machine {
   /// Whether our load exceeds fair_load() by more than the fraction
   /// `tolerances * options_.tolerance`.
   bool is_overloaded_by(double tolerances) const;
-  /// Whether we are still clearly overloaded after several rounds of asking peers to take segments.
+  /// Whether we are still clearly overloaded after several rounds of offering segments to peers.
   bool is_stuck() const;
   /// When we compare the loads of two members (relative to their weights), we ignore a difference
   /// that is smaller than this.
@@ -362,12 +362,12 @@ class machine {
   std::map<std::string, double> peer_loads_;
 
   // The state of the current round.
-  /// The peers that we may ask to take segments in this round.
+  /// The peers to which we may offer segments in this round.
   std::vector<peer> peers_;
-  std::deque<planned_offer> planned_offers_;  ///< The segments that we will still ask them to take.
-  /// The index in `peers_` of the peer that we have asked to take a segment, until it replies.
+  std::deque<planned_offer> planned_offers_;  ///< The segments that we have yet to offer them.
+  /// The index in `peers_` of the peer to which we have offered a segment, until it replies.
   std::optional<std::size_t> offer_target_;
-  /// How many more times we may ask a peer to take a segment in this round.
+  /// How many more offers we may make in this round.
   unsigned offers_left_ = 0;
 
   // Decisions and counts that last for several rounds.

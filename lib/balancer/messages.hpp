@@ -1,5 +1,5 @@
-// The messages between balancers, which balancer.proto encodes. A query with an empty payload asks
-// for the receiver's load. Any other query is an offer_message.
+// The messages between balancers, which balancer.proto encodes. A query with an empty payload
+// requests the receiver's load. Any other query is an offer_message.
 #pragma once
 
 #include <compare>
@@ -49,7 +49,7 @@ struct reply_message {
   bool is_representative;
   /// Whether the member is currently willing to take segments from its peers.
   bool accepts_offers;
-  /// Whether the member has accepted the segment that the query asked it to take.
+  /// Whether the member has accepted the segment that the query offered.
   bool has_accepted = false;
   /// The member's load from large segments only. A segment is large if it alone makes up at least a
   /// tenth of the member's ideal load.

@@ -47,7 +47,8 @@ constexpr misconfiguration misconfigurations[] = {
 };
 
 /// Makes the finding for a process that can't join because of a wrong setting. `code` says which
-/// setting, and `target` is the process's name and address. `doubt` comes from doubt_about().
+/// setting, and `target` is the process's name and address. `doubt` comes from
+/// local_fault_caveat().
 finding misconfigured(std::error_code code, const std::string& target, const std::string& detail,
                       const std::string& doubt = {}) {
   const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
@@ -88,9 +89,9 @@ member_names names_without_response(const reachability_by_member& peers, protoco
   return names;
 }
 
-/// If the wrong setting may be ours, returns the text that leads up to the remedy. Otherwise
-/// returns an empty string.
-std::string doubt_about(errc code, const process_evidence& evidence) {
+/// If this member, rather than the target, may be the misconfigured one, returns a caveat to print
+/// before the remedy. Otherwise returns an empty string.
+std::string local_fault_caveat(errc code, const process_evidence& evidence) {
   if (!evidence.is_joined)
     return "This member has no peers, so check its own settings first. If they are correct, ";
   // Open connections outlive a certificate, so the one that has expired may be ours.
@@ -105,7 +106,8 @@ std::string doubt_about(errc code, const process_evidence& evidence) {
 std::optional<finding> compare_settings(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   const auto wrong = [&evidence](errc code, const std::string& detail) {
-    return misconfigured(code, describe_target(evidence), detail, doubt_about(code, evidence));
+    return misconfigured(code, describe_target(evidence), detail,
+                         local_fault_caveat(code, evidence));
   };
   for (const auto code : {errc::wrong_key, errc::wrong_cluster, errc::wrong_version,
                           errc::wrong_transport, errc::not_a_member})

@@ -74,7 +74,7 @@ struct process_evidence {
 };
 
 /// Returns the target's faults: first those in its settings, network paths and membership, and then
-/// those that the cluster's health check has found. Returns none for a healthy member.
+/// those that the cluster's health report lists. Returns none for a healthy member.
 std::vector<finding> diagnose(const process_evidence& evidence);
 
 /// Explains why the member `reporter` rejected a packet or a join, `age` ago.

@@ -66,7 +66,7 @@ class peer_service : component {
   std::timed_mutex rotation_mutex_;
   /// The id of the encryption key that the most recent rotation has installed on this member.
   std::string new_key_id_;
-  /// Until this time, routine health checks skip the test of UDP and TCP to our successor in the
+  /// Until this time, routine health queries skip the test of UDP and TCP to our successor in the
   /// sorted member list, because that test has succeeded recently.
   std::atomic<std::chrono::steady_clock::time_point> skip_path_test_until_{};
 };

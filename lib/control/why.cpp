@@ -124,7 +124,7 @@ class investigation {
     return found;
   }
 
-  /// Queries whether the members in `peers` can reach the member `name`.
+  /// Queries the members in `peers` to learn whether they can reach the member `name`.
   reachability_by_member query_peers(const std::string& name, member_names peers) {
     reachability_by_member all;
     if (peers.empty()) return all;

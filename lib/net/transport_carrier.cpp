@@ -25,7 +25,7 @@ constexpr std::size_t max_inbox_bytes = std::size_t{4} << 20;
 constexpr std::size_t max_inbox_streams = 128;  // Like the backlog of a listening socket.
 
 /// One event that the application's transport has reported: an incoming stream if `stream` is set,
-/// a report that nothing listens at `peer` if `is_refusal` is set, and otherwise a datagram.
+/// a report that nothing listens at `peer` if `is_port_closed` is set, and otherwise a datagram.
 struct arrival {
   endpoint peer;
   std::vector<std::uint8_t> bytes{};

@@ -492,8 +492,8 @@ void ownership_driver::run_gossip() {
   }
 }
 
-// Queries whether that member holds shards. Each member gets a separate query, so that an
-// unresponsive one doesn't delay the responses of the others.
+// Queries that member to learn whether it holds shards. Each member gets a separate query, so that
+// an unresponsive one doesn't delay the responses of the others.
 void ownership_driver::send_holder_query(const std::string& name, milliseconds timeout) {
   const auto handle_response = [weak = weak_from_this()](const result<query_result>& outcome) {
     const auto self = weak.lock();

@@ -680,7 +680,7 @@ void key_machine::call_handler(key_state& key, stage next, time_point now) {
 /// Called when `acquire` or `start` has failed.
 void key_machine::note_start_failure(key_state& key, const result<>& error, time_point now) {
   key.start_backoff.note_failure(now, min_start_pause, max_start_pause);
-  // Waiting requests get the handler's error, unless we had requested the handler to stop. In that
+  // Waiting requests get the handler's error, unless we had signaled the handler to stop. In that
   // case we have probably caused the error ourselves, so the requests wait for the next attempt.
   key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
   // Two kinds of failure are not reported to operators: one that we have probably caused, and one

@@ -155,7 +155,7 @@ class key_machine {
   /// state in memory, but the application's background job for it is stopped.
   enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
 
-  /// Whether we have requested the application to stop its work on a held key, or have lost the
+  /// Whether we have signaled the application to stop its work on a held key, or have lost the
   /// key. After a stop request, the key is served again only once the handlers `stop` and `start`
   /// have run.
   enum class tenure_status : std::uint8_t { normal, stop_requested, lost };

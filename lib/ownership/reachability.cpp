@@ -101,7 +101,7 @@ std::string reachability::find_conflict(const session_table& sessions,
 // so the only sign is a peer that holds shards but has no record in our store. Stale gossip about a
 // dead member looks the same, so the peer must confirm it directly.
 std::string reachability::find_store_copy(const session_table& sessions, time_point listed_at) {
-  // Whether each process has missed a lease renewal, judged by its latest record.
+  // Whether each process has missed a lease renewal, according to its latest record.
   std::map<std::uint64_t, bool> is_overdue;
   for (const auto& [key, each] : sessions.all())
     is_overdue[each.record.process] = each.is_overdue;

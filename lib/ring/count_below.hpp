@@ -12,7 +12,7 @@ namespace lifering::ring_detail {
 
 // Counts how many of the first `count` entries are below `sought`. The entries are ascending,
 // `count` is at most 8, and eight entries must be readable. There is no branch, because the
-// processor can't predict where a hash falls, and one misprediction costs more than this whole
+// CPU can't predict where a hash falls, and one misprediction costs more than this whole
 // function.
 inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t count,
                                  std::uint32_t sought) noexcept {

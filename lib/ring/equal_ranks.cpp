@@ -9,7 +9,7 @@ namespace lifering::ring_detail {
 namespace {
 
 // We use the compiler's generic vector types instead of intrinsics, so that the same code compiles
-// to whatever vector instructions the target processor has.
+// to whatever vector instructions the target CPU has.
 constexpr std::size_t lanes = 8;
 /// The vectors needed to hold one batch.
 constexpr std::size_t vectors = equal_ranks_batch / lanes;

@@ -110,7 +110,7 @@ class placement_rule {
 
   /// Estimates the time for a change in which `changes` nodes join, leave or change their weight,
   /// and after which the ring has `nodes` nodes. `points` is the size of the ring before the
-  /// change. The estimate is for a processor of about 3 GHz, and may be off by a small factor in
+  /// change. The estimate is for a CPU of about 3 GHz, and may be off by a small factor in
   /// either direction. A cluster uses it to decide whether to build on a separate thread.
   virtual std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t points,
                                           std::uint64_t nodes,
@@ -172,7 +172,7 @@ class table_with_lookups final : public Table {
   void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                const ring_node** owners) const noexcept override {
     // We first hash all keys of a batch and then read the table for all of them, so that the
-    // processor can wait for several cache misses concurrently.
+    // CPU can wait for several cache misses concurrently.
     hash_batch hashes{};
     for (std::size_t first = 0; first < keys.size(); first += hashes.size()) {
       const auto batch = keys.subspan(first, std::min(hashes.size(), keys.size() - first));

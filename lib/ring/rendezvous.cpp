@@ -19,7 +19,7 @@ namespace lifering::ring_detail {
 namespace {
 
 // We use the compiler's generic vector types, so that this becomes vector instructions with every
-// compiler, at every level of optimisation and on every processor.
+// compiler, at every level of optimisation and on every CPU.
 using group_words = std::uint32_t __attribute__((vector_size(lane_group::lanes * 4)));
 using group_pairs = std::uint64_t __attribute__((vector_size(lane_group::lanes * 4)));
 

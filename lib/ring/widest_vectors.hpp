@@ -1,4 +1,4 @@
-// Runs a function with AVX2 if the processor has it, even if the build targets older processors.
+// Runs a function with AVX2 if the CPU has it, even if the build targets older CPUs.
 #pragma once
 
 namespace lifering::ring_detail {
@@ -10,7 +10,7 @@ __attribute__((target("avx2"))) auto with_avx2(auto&... arguments) noexcept {
 }
 #endif
 
-/// Calls the function `Kernel` in a version compiled for AVX2 if the processor has that, and
+/// Calls the function `Kernel` in a version compiled for AVX2 if the CPU has that, and
 /// otherwise in the normal version. For the compiler to make both, `Kernel` must be `always_inline`
 /// and use generic vector types.
 template <auto Kernel>

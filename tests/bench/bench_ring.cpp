@@ -194,7 +194,7 @@ void cluster_owner(benchmark::State& state) {
   }
 }
 
-// With the processor's instructions if it has them, or else with the portable tables.
+// With the CPU's instructions if it has them, or else with the portable tables.
 void crc(benchmark::State& state) {
   using namespace lifering::ring_detail;
   const auto size = static_cast<std::size_t>(state.range(0));

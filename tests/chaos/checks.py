@@ -116,9 +116,10 @@ def removed_values(history, excuses):
 
 
 def disturbed_neighbours(history, bad_member, began, ended, patience):
-    """cache.hpp: "a get() on a member whose own loader works never fails because of another member". Other requests may
-    fail for `patience` seconds, or if the error comes from the bad member itself. ownership.hpp: "Any number of members may
-    fail, and any one that reaches the store goes on". A deposit also needs the path from its member to the holder."""
+    """cache.hpp: if the local loader works, "get() never fails because of another member". Other
+    requests may fail for `patience` seconds, or if the error comes from the bad member itself.
+    ownership.hpp: "one member that reaches the store can serve all keys". A deposit also needs the
+    path from its member to the holder."""
     for request in (each for each in history if each.verb != "deposit"):
         allowed = 0 if request.verb in ("get", "browse") else math.inf if "it misbehaves" in request.response else patience
         is_within = began + allowed < request.began and request.ended < ended

@@ -77,8 +77,8 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
   CHECK(thrown_by([&] { member.update({.metadata = std::string(512, 'm')}); }) ==
         errc::metadata_too_large);
   for (const char* text : {"127.0.0.1:0", "0.0.0.0:7946", "224.0.0.1:7946"}) {
-    const auto nobody = *lifering::endpoint::parse(text);
-    CHECK(thrown_by([&] { return lifering::extension(member).inspect(nobody, ignore_result); }) ==
+    const auto invalid = *lifering::endpoint::parse(text);
+    CHECK(thrown_by([&] { return lifering::extension(member).inspect(invalid, ignore_result); }) ==
           errc::invalid_address);
   }
   CHECK(member.self().weight == 1);

@@ -154,7 +154,7 @@ TEST_CASE("lifering ring diff needs no member") {
         "0.166512\ta\tc\n0.166969\tb\tc\n0.333481\ttotal\n");
 }
 
-TEST_CASE("with the read token lifering only reads, and changes need the control token") {
+TEST_CASE("the CLI can read with the read-only token, but changes require the control token") {
   const key_file control_token(new_key());
   const key_file read_token(new_key());
   const auto at = any_port().substr(0, any_port().find(':')) + ":17947";

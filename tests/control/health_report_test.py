@@ -356,7 +356,7 @@ class Server(Case):
             return time.monotonic() - began < seconds
         eventually(is_quick)
 
-    def test_events_and_long_poll_timeouts_are_sent_immediately(self):
+    def test_the_server_does_not_delay_events_or_the_response_to_an_expired_long_poll(self):
         a = Agent(self, "a")
         with a.request("GET", "/events?last=0") as stream:
             def await_three_updates():
@@ -380,7 +380,7 @@ class Server(Case):
         with a.request("GET", "/events"):
             eventually(is_idle_while_it_waits)
 
-    def test_the_bearer_tokens_of_the_environment_protect_a_tcp_address(self):
+    def test_bearer_tokens_from_environment_variables_are_enforced_on_a_tcp_address(self):
         def status(method, path, bearer_token):
             with contextlib.closing(http.client.HTTPConnection(HOST, 17947, PATIENCE)) as connection:
                 connection.request(method, path, headers={"Authorization": "Bearer " + bearer_token})

@@ -103,7 +103,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     assert browser.evaluate("[...document.querySelectorAll('#members tbody th')].map(cell => cell.textContent)") == ["new", "old"]
     assert not browser.exceptions, browser.exceptions
 
-# The read token, as the browser's password, opens the page and its stream of events.
+# The read-only token, as the browser's password, opens the page and its stream of events.
 with Browser() as browser, Cluster(sys.argv[1]) as cluster, tempfile.NamedTemporaryFile("w") as token:
     print("token-for-reading", file=token, flush=True)
     cluster.start("first", "--control-read-token-file", token.name)

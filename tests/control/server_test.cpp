@@ -204,7 +204,7 @@ TEST_CASE(
 }
 
 TEST_CASE("clients that don't read their ring tables are disconnected", "[long]") {
-  // The server must be full before it cuts off the first follower. With a sanitizer, a table of
+  // The server must be full before it disconnects the first follower. With a sanitizer, a table of
   // this size can take longer than that to make and send.
   if (is_sanitized) return;
   auto options = controlled();

@@ -129,12 +129,12 @@ TEST_CASE("writing to a peer that has closed its socket raises no SIGPIPE") {
 TEST_CASE("a stream to a closed port fails as unreachable") {
   asio::io_context context;
   stream_host client(context);
-  endpoint nobody;
+  endpoint closed_address;
   {
     stream_host gone(context);
-    nobody = gone.address;
+    closed_address = gone.address;
   }
-  client.streams->open(first, nobody, 20s);
+  client.streams->open(first, closed_address, 20s);
   REQUIRE(run_until(context, [&] { return client.ended.size() == 1; }));
   CHECK(client.ended[0] == std::pair{first, std::error_code(errc::unreachable)});
   CHECK(client.count.streams_failed == 1);

@@ -112,7 +112,7 @@ TEST_CASE("a component never bypasses an authenticating transport with plain soc
   CHECK_THROWS_AS(open(), std::system_error);
 }
 
-TEST_CASE("a stream that the transport rejects fails the join, and both ends log the reason") {
+TEST_CASE("a transport's rejection of a stream is logged, and fails the join if it is outgoing") {
   const bool is_outgoing = GENERATE(false, true);
   auto options = slow_options();
   options.protocol.expects_join = true;

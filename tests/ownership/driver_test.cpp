@@ -397,7 +397,7 @@ TEST_CASE("an error is logged if the announcement doesn't fit into the member's 
 }
 
 // The driver also polls four times a second. If it waited for that, ten steps would take 2.5 s.
-TEST_CASE("the threads wake immediately for a deadline or a change, and otherwise sleep") {
+TEST_CASE("ownership threads wake promptly for a timeout or a drain, and sleep when idle") {
   world here;
   here.placement.segments = 10;  // Under a sanitizer, a full-size ring takes a step's whole time.
   test_member a(here, "a", {}, {.shard_bits = 2, .lease = 2s});

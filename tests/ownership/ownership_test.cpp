@@ -305,7 +305,7 @@ TEST_CASE("thousands of keys are acquired from several threads concurrently", "[
   CHECK(a.keys->status().acquired == 3000);
 }
 
-TEST_CASE("a forked child can destroy the object") {
+TEST_CASE("a forked child can destroy an ownership object without hanging") {
   if (is_sanitized) return;  // The sanitizers' own locks don't survive a fork with threads.
   world here;
   test_member a(here, "a", {});

@@ -193,7 +193,7 @@ TEST_CASE("an agent that isn't ready, drains or is unhealthy owns nothing and st
 }
 
 TEST_CASE(
-    "agreement reports the peers' ring agreement, and tombstones lists failed and left members",
+    "the agreement command counts agreeing peers, and the tombstones command lists departures",
     "[agent]") {
   auto all = form_cluster(3);
   const auto agreement = [&] { return all[0]->run_command("agreement")["agreement"]; };

@@ -112,7 +112,7 @@ TEST_CASE("the control address reports the cluster's state, and can pin a key an
   CHECK(b.member.owner("acme") == other);
 
   CHECK(a.status_of("GET /ring/table") == 200);
-  b.member.run_command("set-service moved:80");  // That changes the table, but not the fingerprint.
+  b.member.run_command("set-service moved:80");  // Changes the table, but not the ring checksum.
   CHECK(eventually(
       [&] { return a.send_request("GET /ring/table").find("moved:80") != std::string::npos; }));
 

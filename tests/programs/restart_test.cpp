@@ -166,7 +166,7 @@ TEST_CASE("members that are all killed and restarted in any order form one clust
 TEST_CASE(
     "concurrent crashes, leaves and restarts among 50 members cause no events about the others",
     "[restart][long]") {
-  // Two processors can't carry thirty under ThreadSanitizer: they fail each other.
+  // Two CPUs can't carry thirty under ThreadSanitizer: they fail each other.
   constexpr std::size_t count = is_sanitized ? 16 : 50;
   constexpr std::size_t unaffected_count = count - 8;
   const words lan{"--profile", "lan"};

@@ -126,7 +126,7 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
   }
 }
 
-TEST_CASE("a session stays on its backend, which delays its shutdown until the session ends",
+TEST_CASE("a draining backend keeps serving its sessions, and exits only after they end",
           "[examples]") {
   deployment service(2, {"--timeout", "60000"});
   const std::string owner = service.served_by("GET", "acme");

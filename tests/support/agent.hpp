@@ -83,7 +83,7 @@ using agents = std::vector<std::unique_ptr<agent>>;
 agents form_cluster(std::size_t count, const agent::words& more = {});
 
 /// Waits until all agents see the same instances of `count` members and have the same ring; throws
-/// otherwise. The fingerprint alone wouldn't show a restart.
+/// otherwise. The ring checksum alone wouldn't show a restart.
 void await_agreement(const agents& all, std::size_t count);
 
 }  // namespace lifering_test

@@ -55,7 +55,7 @@ TEST_CASE("a join by an older established process is rejected with the address t
         std::string::npos);
 }
 
-TEST_CASE("a restarted process learns the previous epoch of its name, whether present or failed",
+TEST_CASE("a sync reply reports the requester's previous epoch, even if that member has failed",
           "[swim]") {
   const bool gone = GENERATE(false, true);
   fixture tested(3);
@@ -269,9 +269,8 @@ TEST_CASE("a join that times out during the seed lookup reports the unresolved s
   CHECK(tested.completions.front().detail == "the seed addresses have not been resolved yet");
 }
 
-TEST_CASE(
-    "while the seed's response is pending, a joiner also requests the view from known members",
-    "[swim]") {
+TEST_CASE("while the seed's response is pending, a newcomer also requests known members' views",
+          "[swim]") {
   // At 40 % packet loss, the view would take long to arrive if only the seed sent it.
   config settings = paper_settings();
   fixture tested(8, settings);

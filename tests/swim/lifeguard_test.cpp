@@ -96,8 +96,7 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
   CHECK(tested.machine.stats().probes == 2);
 }
 
-TEST_CASE("a member with poor local health probes at the normal rate while it gets acks",
-          "[swim]") {
+TEST_CASE("acks restore the worst local health score to 0 without slowing the probes", "[swim]") {
   fixture tested(9, piggyback_only());
   for (unsigned i = 0; i < 8; ++i)
     tested.receive(1, tested.suspect(0, 1, i + 1));

@@ -63,7 +63,7 @@ TEST_CASE("when half of a cluster is paused, no member of the other half is decl
   }
 }
 
-TEST_CASE("members that are all paused together, as on a sleeping laptop, suspect nobody",
+TEST_CASE("pausing all members together, as on a sleeping laptop, causes no suspicion",
           "[swim][stall]") {
   test_cluster cluster(6);
   cluster.form();

@@ -158,7 +158,7 @@ TEST_CASE("a flooded or hung tenant causes no rejections for others, and nothing
                                       {hangs ? fault::hung_tenant : fault::none, 1000, 10'000});
   CHECK(outcomes(history, 1).failures() == 0);
   CHECK(outcomes(history, 0).count(errc::busy) > 4000);
-  CHECK(world.requests_on_links < history.size() * 7 / 10);  // A third needs no link.
+  CHECK(world.requests_on_links < history.size() * 7 / 10);  // A third is served locally.
 }
 
 TEST_CASE("on one CPU, cheap tenants don't wait for a tenant that is flooded with expensive work") {
@@ -269,7 +269,7 @@ TEST_CASE("a request that waits in a queue is not sent again") {
     const std::size_t requests = world.run_load(slow_cpu.resources, {{100, 0, 8000}}).size();
     return 100 * world.requests_on_links / requests;
   };
-  CHECK(attempts_per_100_requests(rule::none) < 75);  // A third needs no link.
+  CHECK(attempts_per_100_requests(rule::none) < 75);  // A third is served locally.
   CHECK(attempts_per_100_requests(rule::no_resend) > 150);
 }
 

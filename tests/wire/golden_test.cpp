@@ -370,7 +370,7 @@ TEST_CASE("a packet of a newer version decodes, and a relay preserves its unknow
 }
 
 // Writes the files that aren't there yet; run by name after adding a packet to the list.
-TEST_CASE("record golden bytes", "[.record]") {
+TEST_CASE("write the golden files that are missing", "[.record]") {
   codec packet_codec(cluster);
   const auto record = [](const std::string& name, const bytes& content) {
     if (std::ifstream(path_of(name))) return;

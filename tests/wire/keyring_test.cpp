@@ -221,7 +221,7 @@ TEST_CASE("generated keys are distinct, and a key's id is not a substring of the
   static_assert(!std::is_copy_constructible_v<secret_text>);
 }
 
-TEST_CASE("malformed keys are rejected", "[wire][encryption]") {
+TEST_CASE("malformed encryption keys are rejected", "[wire][encryption]") {
   const auto good = text_of(*test_key(7));
   CHECK(secret_key::from_text(good));
   for (const auto& bad :

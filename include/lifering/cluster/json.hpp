@@ -14,7 +14,7 @@
 
 namespace lifering {
 
-/// A ring's fingerprint as 16 hexadecimal digits.
+/// A ring checksum (ring_table::fingerprint()) as 16 hexadecimal digits.
 inline std::string fingerprint_text(std::uint64_t fingerprint) {
   char digits[17];
   std::snprintf(digits, sizeof digits, "%016" PRIx64, fingerprint);

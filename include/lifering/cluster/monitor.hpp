@@ -34,7 +34,7 @@ class LIFERING_API monitor {
   /// The options as they were given to the constructor.
   const options& settings() const noexcept;
 
-  /// The address that start() has bound, with the port that the system chose if you asked for 0.
+  /// The address that start() has bound, with the port that the system chose if you specified 0.
   endpoint local_address() const;
 
   /// Whether this member is alone, joined, refused or isolated. Takes no lock.

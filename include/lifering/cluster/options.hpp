@@ -34,7 +34,7 @@ struct protocol_options {
   /// time.
   std::chrono::milliseconds probe_timeout{200};
 
-  /// How many peers are asked to probe a member that didn't respond. 0 to 16.
+  /// How many peers indirectly probe a member that didn't respond. 0 to 16.
   unsigned indirect_probes = 3;
 
   /// Scales how long a member is suspected before it is declared failed. 1 to 100. Increase it if

@@ -222,9 +222,9 @@ void node_driver::start_machine(rejoin_state carried_over) {
   next_maintenance_ = {};
 }
 
-void node_driver::note_use() {
-  // From its first use on, the node may start a new group of cache nodes if it knows of none. So
-  // read the cluster's members again first: a join() may just have found an existing group.
+void node_driver::note_first_use() {
+  // After the application's first use, the node may bootstrap a cache group if it knows of none.
+  // Refresh the member list before that, because a join() may just have found an existing group.
   if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
@@ -238,7 +238,7 @@ void node_driver::submit(shard_request request, reply done) {
     lock.unlock();
     return done(*std::move(rejection));
   }
-  note_use();
+  note_first_use();
   inbox_.emplace_back(std::move(request), std::move(done));
   schedule_iteration();
 }
@@ -251,7 +251,7 @@ void node_driver::submit_many(read_list reads, multi_reply done) {
     lock.unlock();
     return done(read_results(reads.size(), *rejection));
   }
-  note_use();
+  note_first_use();
   multi_inbox_.emplace_back(std::move(reads), std::move(done));
   schedule_iteration();
 }
@@ -322,7 +322,7 @@ void node_driver::call_when_reached(goal wanted, std::chrono::milliseconds timeo
   }
   waiters_.push_back(
       {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
-  note_use();
+  note_first_use();
   leave_requested_ = leave_requested_ || wanted == goal::left;
   // Read the cluster's state again, since the caller may have just changed this member's weight.
   cluster_changed_ = true;
@@ -613,7 +613,7 @@ void node_driver::rejoin() {
 void node_driver::advance_machine(instant now) {
   if (machine_->group().must_rejoin()) rejoin();
   machine_->set_time(now);
-  if (used_) machine_->note_use();
+  if (used_) machine_->note_first_use();
   if (leave_requested_) machine_->leave();
   submit_queued_requests(now);
   for (auto& [reads, done] : multi_inbox_) {

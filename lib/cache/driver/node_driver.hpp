@@ -158,7 +158,7 @@ class node_driver final : effects, component, network::listener {
   std::optional<result<std::string>> rejection_for(operation kind) const LIFERING_REQUIRES(mutex_);
   /// Notes that the application has begun to use the node. Only from then on may the node start a
   /// new group of cache nodes, if it finds none to join.
-  void note_use() LIFERING_REQUIRES(mutex_);
+  void note_first_use() LIFERING_REQUIRES(mutex_);
   /// Makes sure that lock-free reads of the store stop when our lease ends. The lease is the time
   /// for which the other nodes have allowed us to serve.
   void limit_reads_to_lease() LIFERING_REQUIRES(mutex_);

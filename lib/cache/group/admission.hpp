@@ -36,19 +36,19 @@ class admission {
   bool requests_admission() const { return requests_admission_ && view_.current().group_id == 0; }
 
   /// Handles a report from a new node that is outside our group. Returns true if the node may join
-  /// now. If its request is too early, remembers the node, so that advance() asks it to apply
+  /// now. If its request is too early, remembers the node, so that advance() invites it to apply
   /// again.
   bool consider_join(node_id newcomer, const report& peer_report);
 
   /// Records which members have crashed. Once a new node that we have deferred may be admitted,
-  /// asks it to apply again. Call it again after all members have agreed on the view.
+  /// invites it to apply again. Call it again after all members have agreed on the view.
   void advance();
 
  private:
   /// A new node that has requested admission.
   struct applicant {
     instant admitted_from;  ///< The earliest time at which the node may be admitted.
-    /// We have deferred the node's admission, and will later ask it to apply again.
+    /// We have deferred the node's admission, and will later invite it to apply again.
     bool was_deferred = false;
   };
 
@@ -58,9 +58,9 @@ class admission {
   const machine_context& context_;
   route_table& routes_;
   const group_view& view_;
-  /// We have connections to most members of a running group, so our reports ask to join it.
+  /// We have connections to most members of a running group, so our reports request admission.
   bool requests_admission_ = false;
-  std::map<node_id, applicant> applicants_;  ///< The new nodes that have asked to join the group.
+  std::map<node_id, applicant> applicants_;  ///< The new nodes that have requested admission.
   /// The round (version) of the view that note_crashes() examined last.
   std::uint32_t seen_round_ = 0;
   /// The names of the members that were not leaving in that view. If one of them disappears from

@@ -23,8 +23,8 @@ void cache_group::observe(const gossip_view& gossip, bool leaving) {
   // loader can fetch the entries again, we treat all peers as gone instead, so that the last
   // surviving node keeps caching.
   const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
-  const std::set<std::string> nobody;
-  if (gossip_.update(drops_all_peers ? nobody : gossip.addresses, context_.now)) {
+  const std::set<std::string> no_addresses;
+  if (gossip_.update(drops_all_peers ? no_addresses : gossip.addresses, context_.now)) {
     // A peer is removed only after a ping without a pong, so ping those that gossip no longer
     // lists.
     for (auto& [id, peer] : peers_) {

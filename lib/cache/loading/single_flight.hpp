@@ -134,7 +134,7 @@ class single_flight {
     instant current_at;
     /// Callers may get this result until then.
     instant until;
-    bool is_being_checked = false;  ///< We are asking the owner whether it still has this result.
+    bool is_being_checked = false;  ///< We are checking whether the owner still has this result.
   };
 
   /// A load that has ended, with the outcome that is to be stored at the key's owner.
@@ -173,7 +173,7 @@ class single_flight {
     std::optional<stale_result> stale{};
     /// The load whose outcome is being stored at the owner.
     finished_ptr filled{};
-    /// The pause before we next ask the owner whether another member's load has ended.
+    /// The pause before we next check with the owner whether another member's load has ended.
     duration poll_interval = milliseconds{1};
   };
 
@@ -195,7 +195,7 @@ class single_flight {
     /// The id of the local load that we run without the key's load lock, or 0 if none is running.
     load_id fallback_load = 0;
     instant fallback_began{};  ///< When the load `fallback_load` began.
-    /// When we next ask the key's owner whether another member's load of the key has ended.
+    /// When we next check with the key's owner whether another member's load of the key has ended.
     instant next_poll_at = forever;
     /// When on_caller_deadlines() is next due: the earliest `deadline` or `fallback_at` in
     /// `callers`.
@@ -262,7 +262,7 @@ class single_flight {
   bool has_fallback_load(const key_fetch& fetch, const waiting_caller& waiting) const;
   /// Whether this caller may get the expired result instead of an error.
   bool may_get_stale(const key_fetch& fetch, const waiting_caller& waiting) const;
-  /// Asks the owner whether the key's expired result has been replaced, and drops it if so.
+  /// Checks with the owner whether the key's expired result has been replaced, and drops it if so.
   void revalidate_stale_result(key_fetch& fetch);
   void complete_callers(key_fetch& fetch, instant current_at, result<std::string> outcome,
                         bool is_hit = false);

@@ -149,8 +149,8 @@ void replicator::compute_targets() {
   const auto& members = group_.current().members;
   const bool ignores_weights = std::ranges::any_of(members, &node_record::leaving) &&
                                std::ranges::none_of(members, &node_record::weight);
-  // If two nodes have the same name, as after a restart, only the one that joined later goes on the
-  // ring.
+  // If two nodes have the same name, as after a restart, only the one that joined later is added to
+  // the ring.
   std::map<std::string_view, ring_node> by_name;
   for (const node_record* each : group_.current().oldest_first()) {
     const weight share =

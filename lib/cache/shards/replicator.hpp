@@ -74,7 +74,7 @@ class replicator {
   /// The shard assignments that must be sent to the peers along with our view.
   reported_assignments to_report() const;
   /// The owners from assignments(), by shard. Each request looks one up, and this compact copy fits
-  /// into the processor's cache.
+  /// into the CPU's cache.
   const node_list& owners() const { return owners_; }
   /// Whether a shard that we own is being moved, or has a write that some backup still lacks.
   bool busy() const { return !busy_shards_.empty(); }

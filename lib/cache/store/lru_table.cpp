@@ -83,7 +83,7 @@ void lru_table::erase(item& erased) noexcept {
   ::operator delete(&erased);
 }
 
-// Collects the first item of every bucket, then the second ones, and so on. That lets the processor
+// Collects the first item of every bucket, then the second ones, and so on. That lets the CPU
 // fetch many items from memory in parallel.
 std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   if (shard >= shards_.size()) return {};

@@ -259,7 +259,7 @@ memory_store::entry memory_store::find_as_reader(shard_id shard, const hashed_ke
   table::item* stored = table_->items.find(shard, key);
   if (stored == nullptr || now >= stored->expires || table_->needs_refresh(*stored)) return {};
   // Record the read for the LRU order. The item is written at most once a second, because each
-  // write invalidates it in the caches of the other processors.
+  // write invalidates it in the caches of the other CPUs.
   const auto second =
       static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
   if (stored->read_in_second != second)

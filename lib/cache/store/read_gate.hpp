@@ -4,7 +4,7 @@
 // the shard's entries or hands off the shard, and closing waits for the current readers. A reader
 // that finds its shard closed takes the lock instead, and reopens the shard if that is safe.
 //
-// A reader announces its shard in a slot that belongs to its processor, as with a hazard pointer.
+// A reader announces its shard in a slot that belongs to its CPU, as with a hazard pointer.
 // So readers share no cache line, and a write blocks only the readers of one shard.
 #pragma once
 
@@ -30,7 +30,7 @@ inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
 /// as much. It can be too early only if that tick is more than 10 ms late.
 instant clock_bound() noexcept;
 
-/// One value for each processor, each in a separate cache line.
+/// One value for each CPU, each in a separate cache line.
 template <class Value>
 class per_processor {
  public:
@@ -38,14 +38,14 @@ class per_processor {
     Value value{};
   };
 
-  /// The value of the calling thread's processor. Another thread may get the same value, since
-  /// threads migrate and share processors.
+  /// The value of the calling thread's CPU. Another thread may get the same value, since
+  /// threads migrate and share CPUs.
   Value& local() { return lines_[static_cast<unsigned>(::sched_getcpu()) & mask_].value; }
-  /// The values of all processors.
+  /// The values of all CPUs.
   const std::vector<cache_line>& lines() const { return lines_; }
 
  private:
-  /// Maps a processor's number to an index in `lines_`.
+  /// Maps a CPU's number to an index in `lines_`.
   const std::size_t mask_ = std::bit_ceil(std::thread::hardware_concurrency()) - 1;
   std::vector<cache_line> lines_ = std::vector<cache_line>(mask_ + 1);
 };
@@ -69,7 +69,7 @@ class read_gate {
   // For readers, on any thread. These functions never wait.
 
   /// Begins a lock-free read of the shard. Returns null if the shard is closed to such reads, or if
-  /// all slots of this processor are taken.
+  /// all slots of this CPU are taken.
   pass enter(shard_id shard) {
     if (!open_[shard].load(std::memory_order_relaxed)) return nullptr;
     for (slot& each : slots_.local()) {
@@ -115,7 +115,7 @@ class read_gate {
 
  private:
   std::vector<std::atomic<bool>> open_;  ///< For each shard, whether lock-free reads are allowed.
-  /// The shards that are being read at the moment, by up to 8 readers on each processor.
+  /// The shards that are being read at the moment, by up to 8 readers on each CPU.
   per_processor<std::array<slot, 8>> slots_;
   std::atomic<instant> until_{instant{}};  ///< Lock-free reading ends at this time, for all shards.
 };

@@ -94,7 +94,7 @@ struct dns_response {
   }
 };
 
-/// The callback of c-ares for an address query. `to` points to the dns_answer to fill in.
+/// The callback of c-ares for an address query. `to` points to the dns_response to fill in.
 void on_host_reply(void* to, int status, int, ares_addrinfo* reply) {
   auto& response = *static_cast<dns_response<endpoint>*>(to);
   response.status = status;
@@ -106,7 +106,7 @@ void on_host_reply(void* to, int status, int, ares_addrinfo* reply) {
   ares_freeaddrinfo(reply);
 }
 
-/// The callback of c-ares for an SRV query. `to` points to the dns_answer to fill in.
+/// The callback of c-ares for an SRV query. `to` points to the dns_response to fill in.
 void on_service_reply(void* to, int status, int, unsigned char* reply, int size) {
   auto& response = *static_cast<dns_response<srv_target>*>(to);
   ares_srv_reply* first = nullptr;

@@ -23,7 +23,7 @@ struct bad_command : std::runtime_error {
 };
 
 /// The length of an encryption key's id. Error messages never quote a longer argument of an
-/// encryption command, because it might be the secret key itself.
+/// encryption command, because it might be the encryption key itself.
 constexpr std::size_t key_id_size = 16;
 
 /// Quotes input for an error message, unless it is so long that it might be an encryption key.

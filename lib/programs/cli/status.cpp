@@ -93,7 +93,7 @@ int run_why(const invocation& call) {
 int run_keys(const invocation& call) {
   if (call.words.empty() || call.words[0] == "list") return list_keys(call);
   if (call.words[0] == "rotate") return rotate_keys(call);
-  // The message doesn't quote the word, because it may be a secret key.
+  // The message doesn't quote the word, because it may be an encryption key.
   throw failure(exit_usage, "invalid keys action: expected list or rotate");
 }
 

@@ -1,5 +1,5 @@
 // The implementations of CRC-32 (IEEE). Each can be called directly, so that tests can compare them
-// with each other. `lifering::crc32` uses the fastest one that the processor supports.
+// with each other. `lifering::crc32` uses the fastest one that the CPU supports.
 #pragma once
 
 #include <cstddef>
@@ -29,7 +29,7 @@ struct crc32_implementation {
 /// All implementations compiled in, the best one first; the last is portable and always supported.
 std::span<const crc32_implementation> crc32_implementations() noexcept;
 
-/// The fastest implementation that this processor supports. It is chosen at the first call.
+/// The fastest implementation that this CPU supports. It is chosen at the first call.
 const crc32_implementation& crc32_best() noexcept;
 
 // crc32_x86 and crc32_arm are defined only on their own architecture.

@@ -178,7 +178,7 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t finish_folding(fold_state p) 
   return ~reduce(p.value);
 }
 
-// Folds four independent blocks in each step, so that the processor need not wait for the result of
+// Folds four independent blocks in each step, so that the CPU need not wait for the result of
 // one multiplication before it starts the next.
 LIFERING_TARGET_FOLD LIFERING_INLINE fold_state fold_four_at_a_time(fold_state p) {
   if (p.bytes_left < 112) {
@@ -222,7 +222,7 @@ LIFERING_TARGET_FOLD std::uint32_t clmul_crc_of_key(std::string_view key) {
                           : crc_of(0, key.data(), key.size());
 }
 
-// Whether the processor has carry-less multiplication and the other instructions used here.
+// Whether the CPU has carry-less multiplication and the other instructions used here.
 bool has_clmul() noexcept {
   __builtin_cpu_init();
   return __builtin_cpu_supports("pclmul") && __builtin_cpu_supports("ssse3") &&

@@ -2,7 +2,7 @@
 // the writer, which runs rarely.
 //
 // A reader stores its hazard pointer and then loads the current state again. A writer stores the
-// new state and then loads the hazard pointers (see publication.hpp). Processors may execute a load
+// new state and then loads the hazard pointers (see publication.hpp). CPUs may execute a load
 // before an earlier store has become visible, so normally both sides need a full fence, which would
 // add about 2 ns to every lookup.
 //

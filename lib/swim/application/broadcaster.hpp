@@ -69,7 +69,7 @@ class broadcaster {
   void give_up_to(delivery_state& delivery, std::uint64_t sequence) noexcept;
   /// Sets the time to request missing broadcasts, or cancels it if none is missing.
   void schedule_pull(delivery_state& delivery);
-  /// Requests from a peer the broadcasts of member `id` that we have missed.
+  /// Sends a peer a request for the broadcasts of member `id` that we have missed.
   void pull(member_index id, delivery_state& delivery);
 
   shared_state& shared_;

@@ -2,7 +2,7 @@
 // diagnostic for processes that have failed to become members, so it needs no admission and changes
 // no view.
 //
-// If only TCP gets a response, we query on a second stream whether our datagrams have arrived. That
+// If only TCP gets a response, we check on a second stream whether our datagrams have arrived. That
 // tells in which direction UDP is blocked.
 #pragma once
 

@@ -132,7 +132,7 @@ void run_faults_then_heal(shard_simulator& world) {
   world.run_until_balanced();
 }
 
-void many_faults_at_once(std::uint64_t seed) {
+void many_concurrent_faults(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 5);
   world.workload = true;
   world.indirect_probes = seed % 5 < 3;
@@ -626,11 +626,11 @@ TEST_CASE("the change log returns whole shards only for the rounds whose keys it
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults") {
-  sweep(0, 6, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
+  sweep(0, 6, {planned_moves, one_fault_at_a_time, many_concurrent_faults, split_brains});
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults, with more seeds", "[long]") {
-  sweep(6, 100, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
+  sweep(6, 100, {planned_moves, one_fault_at_a_time, many_concurrent_faults, split_brains});
 }
 
 TEST_CASE("no entry is lost in a network outage during which no node served") {

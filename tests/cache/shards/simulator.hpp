@@ -80,7 +80,7 @@ class shard_simulator {
   struct call {
     std::string key;
     bool writes;
-    bool had_joined;  ///< The node through which it was made had had a lease by then.
+    bool had_joined;  ///< Its node had already held a lease when the call was made.
     recorded_operation seen;
     std::optional<detail::outcome> result{};
   };

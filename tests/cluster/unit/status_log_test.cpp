@@ -150,7 +150,7 @@ info This member is still alone (no live peers).
 )");
 }
 
-TEST_CASE("a blocked path of another transport is logged without mentioning UDP", "[status_log]") {
+TEST_CASE("the log of a blocked path mentions the custom transport, and not UDP", "[status_log]") {
   using lifering::swim::transport_protocol;
   logged_status test;
   lifering::swim::record_fields peer;

@@ -216,7 +216,7 @@ class scenario_generator {
     draw_roles();
   }
 
-  /// Joins, drains and leaves, as in a rollout or a change of scale, and also several concurrently.
+  /// Joins, drains and leaves, as in a rollout or a change of scale. Some of them overlap.
   void draw_planned_changes(base::duration at, std::uint64_t count) {
     for (; count > 0; --count) {
       const member_set one(draw_member());

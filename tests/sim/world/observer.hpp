@@ -21,7 +21,7 @@ class observer {
   /// The process has terminated.
   virtual void on_stopped(member_id) {}
 
-  /// Its application requests it to serve or to drain.
+  /// The member's application has requested a phase: serving or draining.
   virtual void on_phase_requested(member_id, member_phase) {}
 
   /// Called after each call of a member's state machine: first its events in order, then the step

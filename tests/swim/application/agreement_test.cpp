@@ -130,7 +130,7 @@ TEST_CASE("peers confirm the local record even if their rings never match", "[sw
 TEST_CASE("a wait for agreement continues while the peers' rings contain an older local record",
           "[swim]") {
   const auto wanted = GENERATE(confirmation::own_record, confirmation::same_rings);
-  // The rings of all peers have this record of m1. Their fingerprints are equal to ours throughout.
+  // The rings of all peers have this record of m1. Their checksums are equal to ours throughout.
   record_ptr in_rings;
   config settings;
   settings.record_in_rings = [&](std::string_view name) {

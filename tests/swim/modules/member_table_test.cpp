@@ -332,7 +332,7 @@ TEST_CASE("random_failed() chooses among the newest tombstones, and never a memb
   CHECK(drawn.size() == 6);
 }
 
-TEST_CASE("a new epoch resets a member's ever_heard flag and ring fingerprint", "[swim]") {
+TEST_CASE("a new epoch resets a member's ever_heard flag and ring checksum", "[swim]") {
   base::rng random(14);
   member_table table = table_with(1, random);
   const member_index id = table.find("n0");
