@@ -175,9 +175,11 @@ TEST_CASE("a rejection persists while DNS returns no address, and ends if DNS dr
   test_cluster cluster(2, settings);
   cluster.mismatch = [](std::size_t, std::size_t) { return make_error_code(errc::wrong_key); };
   std::vector<endpoint> listed{cluster.at(0).address};
-  cluster.resolver = [&](const std::string& name) { return seed_resolved{name, listed, {}}; };
+  cluster.resolver = [&](const std::string& name) {
+    return seed_resolved{name, name == "own" ? std::vector{cluster.at(1).address} : listed, {}};
+  };
   const auto is_rejected = [&] { return cluster.machine(1).rejection() == errc::wrong_key; };
-  cluster.join(1, 0);
+  cluster.command(1, join_command{command_id{900}, {"own", "other"}, 10s});
   REQUIRE(cluster.run_until(is_rejected, 10s));
 
   listed.clear();

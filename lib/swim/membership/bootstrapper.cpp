@@ -74,11 +74,15 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
   if (result == conflict_result::lost) {
     rejection_ = {outcome.error, address};
     shared_.seniority.withdraw();
-    is_only_seed_ = false;
+    is_only_seed_ = is_overruled_ = false;
     deadline_ = base::never;
   } else if (address == rejection_.seed) {
     rejection_.is_current = false;
-    if (!outcome.is_inconclusive() || outcome.closed_without_response()) on_rejecting_seed_gone();
+    if (!outcome.is_inconclusive() || outcome.closed_without_response()) {
+      on_rejecting_seed_gone();
+    } else if (rejection_.is_listed) {  // Its host may be rebooting.
+      rejection_.gone_since = base::never;
+    }
   }
   const auto seed = std::ranges::find(seeds_, address, &seed_state::address);
   if (seed == seeds_.end()) return result;
@@ -97,12 +101,14 @@ void bootstrapper::on_seed_absent(const endpoint& address) {
 
 std::optional<endpoint> bootstrapper::check_rejecting_seed(const seed_lookups& all) noexcept {
   if (!rejection_.error) return std::nullopt;
-  if (resolves_to(all, rejection_.seed)) return rejection_.seed;
+  rejection_.is_listed = resolves_to(all, rejection_.seed);
+  if (rejection_.is_listed) return rejection_.seed;
   on_rejecting_seed_gone();
-  // If no name has any address, DNS may be at fault, so the seed may still repeat its rejection.
-  const bool is_dns_empty =
-      std::ranges::all_of(all, [](const auto& seed) { return seed.second.empty(); });
-  return rejection_.error && is_dns_empty ? std::optional(rejection_.seed) : std::nullopt;
+  // If a name has no address at all, DNS may be at fault, so the seed may still repeat its
+  // rejection.
+  const bool is_dns_suspect =
+      all.empty() || std::ranges::any_of(all, [](const auto& seed) { return seed.second.empty(); });
+  return rejection_.error && is_dns_suspect ? std::optional(rejection_.seed) : std::nullopt;
 }
 
 void bootstrapper::on_rejecting_seed_gone() noexcept {
@@ -113,7 +119,7 @@ void bootstrapper::on_rejecting_seed_gone() noexcept {
 void bootstrapper::overrule_rejection() noexcept {
   if (!rejection_.error || rejection_.is_current) return;
   rejection_ = {};
-  is_only_seed_ = true;  // The operator's word also stands in for a peer; see may_own_keys().
+  is_overruled_ = true;
   deadline_ = shared_.now();
 }
 
@@ -144,6 +150,7 @@ bool bootstrapper::has_serving_peer() const noexcept {
 }
 
 bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
+  if (is_overruled_) return true;
   const bool has_joined = shared_.connectivity() == connectivity::joined;
   const unsigned expected = shared_.settings.bootstrap_expect;
   if (expected == 0) return is_only_seed_ || (has_joined && !is_searching);

@@ -73,7 +73,8 @@ class bootstrapper {
   /// Returns the rejecting seed, which is due for another attempt. If the seed names now resolve to
   /// other addresses, that counts as the attempt.
   std::optional<endpoint> check_rejecting_seed(const seed_lookups& all) noexcept;
-  /// Clears a rejection, unless the last attempt at that seed has repeated it.
+  /// Clears a rejection and lets this member serve alone, unless the last attempt at that seed has
+  /// repeated the rejection.
   void overrule_rejection() noexcept;
 
  private:
@@ -89,7 +90,8 @@ class bootstrapper {
     std::error_code error{};
     endpoint seed{};
     bool is_current = true;  ///< The last attempt at `seed` was rejected.
-    /// When an attempt first found `seed` gone, since it last rejected us.
+    bool is_listed = true;   ///< A seed name still resolves to `seed`.
+    /// Since when every attempt has found `seed` gone.
     base::time_point gone_since = base::never;
   };
 
@@ -110,6 +112,7 @@ class bootstrapper {
   bool expects_join_ = shared_.settings.expects_join;
   bool has_seeds_ = false;  ///< The application has told us at least one seed.
   bool is_only_seed_ = false;
+  bool is_overruled_ = false;     ///< An operator has told us to serve without our seeds.
   bool is_bootstrapped_ = false;  ///< We have emitted `bootstrapped`.
   /// Until when our claim waits for unresponsive seeds. `never` before it has a deadline.
   base::time_point deadline_ = base::never;
