@@ -35,7 +35,7 @@ class bootstrapper {
   void observe(const gossip_view& gossip);
   /// Notes that the application wants the node to serve. Before that, the member may still be about
   /// to join a cluster, so no group is bootstrapped.
-  void note_use(instant since) { used_since_ = used_since_.value_or(since); }
+  void note_first_use(instant since) { used_since_ = used_since_.value_or(since); }
   /// The port at this address is closed, so we stop waiting to hear from a node there.
   void port_closed(const std::string& address) { unheard_.erase(address); }
   /// Notes that this other node belongs to a group which we haven't joined yet.

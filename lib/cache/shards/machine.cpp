@@ -22,7 +22,7 @@ machine::machine(machine_context context, node_record self, rejoin_state carried
       group_(context_, with_settings(std::move(self), context.settings)),
       leaving_(carried_over.leaving) {
   router_.erasures() = std::move(carried_over.erasures);
-  if (carried_over.used_since) group_.bootstrap().note_use(*carried_over.used_since);
+  if (carried_over.used_since) group_.bootstrap().note_first_use(*carried_over.used_since);
   group_.bootstrap().forbid_until(carried_over.no_bootstrap_until);
 }
 
@@ -32,18 +32,18 @@ void machine::observe(gossip_view gossip) {
 }
 
 void machine::submit(shard_request request) {
-  note_use();
+  note_first_use();
   router_.submit(std::move(request));
 }
 
 void machine::submit_many(call_id id, read_list reads) {
-  note_use();
+  note_first_use();
   router_.submit_many(id, std::move(reads));
 }
 
 void machine::leave() {
   if (std::exchange(leaving_, true)) return;
-  note_use();
+  note_first_use();
   group_.observe(gossip_, leaving_);
 }
 

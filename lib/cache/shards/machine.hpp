@@ -59,7 +59,7 @@ class machine {
   void receive(node_id from, message incoming);
   /// Notes that the application wants the node to serve, so that it may bootstrap a group. Each
   /// request implies this.
-  void note_use() { group_.bootstrap().note_use(context_.now); }
+  void note_first_use() { group_.bootstrap().note_first_use(context_.now); }
   /// Starts a read or a write. The outcome goes to effects::complete().
   void submit(shard_request request);
   /// Submits one or more reads. They end together with effects::complete_many(), within

@@ -64,7 +64,7 @@ struct scripted_peers final : effects {
 
 /// A node that has been in use since the time 0, and hears from no other.
 struct lone_node final : effects {
-  lone_node() { node.note_use(); }
+  lone_node() { node.note_first_use(); }
 
   /// Advances the node, and returns whether it has a group then.
   bool has_group_at(instant now, const gossip_view& gossip) {

@@ -64,7 +64,7 @@ class large_cache {
     made.address = "10.0." + std::to_string(made.index / 250) + '.' +
                    std::to_string(made.index % 250) + ":8946";
     new_machine(made, {});
-    made.machine->note_use();
+    made.machine->note_first_use();
     return made;
   }
 

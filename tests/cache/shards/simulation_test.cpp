@@ -128,7 +128,7 @@ void run_faults_then_heal(shard_simulator& world) {
   world.breaks_per_thousand = 0;
   world.run_for(1s);
   world.workload = false;
-  world.hosts[0].node->note_use();  // In case that the whole group has died.
+  world.hosts[0].node->note_first_use();  // In case that the whole group has died.
   world.run_until_balanced();
 }
 
@@ -149,7 +149,7 @@ void split_brains(std::uint64_t seed) {
   world.indirect_probes = seed % 5 < 3;
   world.hosts[5].has_seeds = false;
   world.start(5);
-  world.hosts[5].node->note_use();
+  world.hosts[5].node->note_first_use();
   run_faults_then_heal(world);
   world.allow_two_owners = false;
   world.workload = true;
@@ -205,7 +205,7 @@ void scale_out(std::uint64_t seed) {
     if (i >= old) world.start(i);
   }
   world.run_for(500ms);
-  world.hosts[old].node->note_use();
+  world.hosts[old].node->note_first_use();
   pause_up_to(world, 3000);
   for (std::size_t i = 0; i < old; ++i) {
     world.hosts[i].frozen = false;
@@ -817,7 +817,7 @@ TEST_CASE("the last node of a crashed group loses against the empty group that h
     world.start(i);
   }
   world.run_for(500ms);
-  world.hosts[0].node->note_use();
+  world.hosts[0].node->note_first_use();
   world.run_until_balanced();
   world.heal();
   world.run_for(3s);
@@ -851,7 +851,7 @@ TEST_CASE("a firewalled node doesn't prevent healthy nodes from starting") {
   world.hosts[3].firewalled = true;
   world.start(3);
   world.run_for(500ms);
-  world.hosts[3].node->note_use();
+  world.hosts[3].node->note_first_use();
   auto long_wait = 2s;
   SECTION("one node restarts in a running group") {
     world.crash(1);
@@ -863,7 +863,7 @@ TEST_CASE("a firewalled node doesn't prevent healthy nodes from starting") {
     for (std::size_t i = 0; i < 3; ++i)
       world.start(i);
     world.run_for(1s);
-    world.hosts[0].node->note_use();
+    world.hosts[0].node->note_first_use();
     long_wait = 11s;
   }
   world.run_for(long_wait);

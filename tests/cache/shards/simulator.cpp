@@ -111,7 +111,7 @@ shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_option
     if (i < running) start(i);
   }
   if (running == 0) return;
-  hosts[0].node->note_use();
+  hosts[0].node->note_first_use();
   run_until_balanced();
 }
 
