@@ -72,13 +72,16 @@ trace() {
 compare() {
   awk -v component="$1" '
     { run = substr($0, length($1) + 2); key = run SUBSEP (++uses[FILENAME, run]) }
-    NR == FNR { first[key] = $1 ""; ++results[$1, $2]; ++unpaired; next }
-    !(key in first) && results[$1, $2]-- <= 0 { ++unpaired; next }
-    { ++paired; --unpaired }
+    NR == FNR { first[key] = $1 ""; ++results[$1, $2]; ++only_first; next }
+    !(key in first) && results[$1, $2]-- <= 0 { ++only_second; next }
+    { ++paired; --only_first }
     key in first && first[key] != $1 "" && ++differing <= 10 { print component ": seed " $2 " differs: " substr(run, length($2) + 2) }
     END {
-      printf "%s: %d of %d runs differ%s\n", component, differing, paired, unpaired ? "; only one build has " unpaired " more" : ""
-      exit (differing > 0 || paired == 0)
+      printf "%s: %d of %d runs differ", component, differing, paired
+      if (only_first || only_second) printf "; %d are only in the first build, and %d only in the second", only_first, only_second
+      print ""
+      # Runs that are left on both sides may be those of a renamed case that behaves differently.
+      exit (differing > 0 || paired == 0 || (only_first > 0 && only_second > 0))
     }' "$2" "$3"
 }
 

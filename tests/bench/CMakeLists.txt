@@ -52,6 +52,6 @@ endif()
 if(TARGET bench_member AND TARGET control_test AND NOT LIFERING_SANITIZE)
   lifering_add_test(control.large_cluster
     COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/control/large_cluster_test.py $<TARGET_FILE:bench_member>
-    LABELS process long
+    LABELS process release
     PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()
