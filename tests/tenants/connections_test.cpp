@@ -161,7 +161,8 @@ struct raw_end {
 
 TEST_CASE("requests share a connection, and only those without a reply fail when it closes") {
   peer a, b;
-  const std::string large(8 << 20, 'x');
+  // Several chunks. A sanitized build may take longer than a heartbeat to copy a much larger one.
+  const std::string large(1 << 20, 'x');
   a.port.send(b.port.address(), numbered(1, large));
   a.port.send(b.port.address(), numbered(2));
   const connections::connection_id connection = b.await_requests(2);
