@@ -13,7 +13,7 @@ using lifering::event_kind;
 using lifering::ring_event;
 
 TEST_CASE("a blocked listener later receives every ring change, even if other events were merged",
-          "[handover]") {
+          "[handoff]") {
   event_recorder seen;
   cluster first(member_options("a"));
   set_event_queue_size(first, 16);
@@ -45,7 +45,7 @@ TEST_CASE("a blocked listener later receives every ring change, even if other ev
   CHECK(stat(first, "events_merged") > 0);
 }
 
-TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handover]") {
+TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handoff]") {
   cluster late(member_options("late"));
   late.start();
   cluster slow(member_options("slow"));
@@ -64,7 +64,7 @@ TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handov
 }
 
 TEST_CASE("a leaving member with a service address and a peer lingers for external clients",
-          "[handover]") {
+          "[handoff]") {
   const std::string address = GENERATE("service", "named service", "none");
   const bool has_peer = GENERATE(true, false);
   CAPTURE(address, has_peer);
@@ -92,7 +92,7 @@ TEST_CASE("a leaving member with a service address and a peer lingers for extern
 }
 
 TEST_CASE("a leaving member lingers longer for external clients if a peer was slow to confirm",
-          "[handover]") {
+          "[handoff]") {
   auto options = never_failing_options("leaver");
   options.service = "10.0.0.1:80";
   cluster leaver(options);
@@ -111,7 +111,7 @@ TEST_CASE("a leaving member lingers longer for external clients if a peer was sl
 }
 
 TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equal the leaver's",
-          "[handover]") {
+          "[handoff]") {
   cluster leaver(member_options("leaver"));
   leaver.start();
   cluster restless(member_options("restless"));
@@ -128,7 +128,7 @@ TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equ
 }
 
 TEST_CASE("serve(), update() and drain() return only after the member's own ring has the change",
-          "[handover]") {
+          "[handoff]") {
   cluster first(member_options("a"));
   first.start();
   event_recorder seen;
@@ -154,7 +154,7 @@ TEST_CASE("serve(), update() and drain() return only after the member's own ring
 }
 
 TEST_CASE("peers learn of a drain only after the member has removed itself from its own ring",
-          "[handover]") {
+          "[handoff]") {
   std::atomic<const cluster*> drainer{nullptr};
   std::promise<bool> was_out;
   auto options = member_options("b");
@@ -181,7 +181,7 @@ TEST_CASE("peers learn of a drain only after the member has removed itself from 
 TEST_CASE(
     "after a drain, serve or leave, the wait for agreement ends only when all rings have the "
     "change",
-    "[handover]") {
+    "[handoff]") {
   std::list<cluster> all;
   for (int i = 0; i < 6; ++i) {
     all.emplace_back(member_options("m" + std::to_string(i))).start();
@@ -205,7 +205,7 @@ TEST_CASE(
 }
 
 TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't confirm the ring",
-          "[handover]") {
+          "[handoff]") {
   cluster first(never_failing_options("a"));
   first.start();
   CHECK(first.await_agreement(patience).or_throw().empty());
@@ -238,7 +238,7 @@ TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't c
 }
 
 TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait for a frozen peer",
-          "[handover]") {
+          "[handoff]") {
   auto options = never_failing_options("a");
   options.protocol.probe_interval = 1min;  // A leave doesn't wait for a suspect.
   cluster first(options);
@@ -266,7 +266,7 @@ TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait
 
 TEST_CASE(
     "a member that was declared failed while frozen gets a declared_failed event when it resumes",
-    "[handover]") {
+    "[handoff]") {
   event_recorder seen;
   cluster first(member_options("a"));
   seen.attach(first);
@@ -282,9 +282,11 @@ TEST_CASE(
   CHECK(monitor(first).times_declared_failed() == 0);
 }
 
-TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handover]") {
+TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handoff]") {
   event_recorder seen;
-  cluster first(never_failing_options("a"));
+  auto options = never_failing_options("a");
+  options.protocol.tolerated_outage = 1s;  // A paused process keeps its name for this long.
+  cluster first(options);
   seen.attach(first);
   first.start();
   freezable_member old_process(member_options("b"), first);
@@ -303,7 +305,7 @@ TEST_CASE("a restart shows in events and in the diff, though no key moves", "[ha
   CHECK(difference.restarted()[0]->name == "b");
 }
 
-TEST_CASE("suspect() probes a member immediately", "[handover]") {
+TEST_CASE("suspect() probes a member immediately", "[handoff]") {
   auto options = member_options("a");
   options.protocol.probe_interval = 1min;
   cluster first(options);
@@ -321,7 +323,7 @@ TEST_CASE("suspect() probes a member immediately", "[handover]") {
 }
 
 TEST_CASE("named services can be added and removed individually, and the peers see the changes",
-          "[handover]") {
+          "[handoff]") {
   auto options = member_options("b");
   options.services = {{"http", "10.0.0.2:80"}, {"old", "10.0.0.2:81"}};
   pair_of_members both(options);

@@ -62,7 +62,7 @@ struct slow_component : lifering::component {
   std::atomic<int> calls = 0;
 };
 
-TEST_CASE("serve_when_joined() waits until the seed has responded", "[life]") {
+TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]") {
   cluster seed(never_failing_options("seed"));
   std::optional<freezer> frozen(seed.start());
   cluster member(service_options("a", seeds_of(seed)));
@@ -97,7 +97,7 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[life]") {
 
 TEST_CASE(
     "serve_when_joined() makes a member ready if it has no seed, or the seed's port is closed",
-    "[life]") {
+    "[lifecycle]") {
   auto options = service_options("a");
   if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
   cluster member(options);
@@ -107,7 +107,7 @@ TEST_CASE(
 
 TEST_CASE(
     "a member that must not serve alone doesn't bootstrap if the seeds of join() didn't respond",
-    "[life]") {
+    "[lifecycle]") {
   auto options = service_options("a");
   options.serve_alone = false;
   cluster member(options);
@@ -116,7 +116,7 @@ TEST_CASE(
   CHECK_FALSE(member.owner("key"));
 }
 
-TEST_CASE("a member without seeds finds its cluster in its peers file", "[life][long]") {
+TEST_CASE("a member without seeds finds its cluster in its peers file", "[lifecycle][long]") {
   const scratch_directory directory;
   auto options = never_failing_options("b");
   options.peers_file = directory / "peers";
@@ -129,7 +129,7 @@ TEST_CASE("a member without seeds finds its cluster in its peers file", "[life][
   CHECK(eventually([&] { return find_member(next, "a").has_value(); }));
 }
 
-TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[life]") {
+TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[lifecycle]") {
   cluster seed(member_options("seed"));
   const bool has_same_name = GENERATE(true, false);
   auto options = service_options(has_same_name ? "seed" : "a", seeds_of(seed.start()));
@@ -144,7 +144,7 @@ TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[
 }
 
 TEST_CASE("a member that has joined keeps running if a seed of another cluster rejects it",
-          "[life]") {
+          "[lifecycle]") {
   pair_of_members both(service_options("b"));
   auto options = member_options("stranger");
   options.cluster = "another";
@@ -154,7 +154,8 @@ TEST_CASE("a member that has joined keeps running if a seed of another cluster r
   CHECK(both.second.readiness());
 }
 
-TEST_CASE("if begin_leave() is called before start(), no peer learns of the member", "[life]") {
+TEST_CASE("if begin_leave() is called before start(), no peer learns of the member",
+          "[lifecycle]") {
   event_recorder seen;
   cluster seed(member_options("seed"));
   seen.attach(seed);
@@ -170,7 +171,7 @@ TEST_CASE("if begin_leave() is called before start(), no peer learns of the memb
 }
 
 TEST_CASE("if a member never starts, stop() or its destructor completes wait_for_termination()",
-          "[life]") {
+          "[lifecycle]") {
   std::future<result<>> canceled, ended;
   {
     cluster member(member_options("a"));
@@ -185,7 +186,7 @@ TEST_CASE("if a member never starts, stop() or its destructor completes wait_for
 TEST_CASE(
     "a signal handler may call begin_leave() on a static member at any time, even after "
     "destruction",
-    "[life]") {
+    "[lifecycle]") {
   alignas(cluster) static std::byte storage[sizeof(cluster)];
   static std::atomic<cluster*> member;
   for (int round = 0; round < 20; ++round) {
@@ -206,7 +207,7 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("only a leave with a shorter timeout changes the components' timeout", "[life]") {
+TEST_CASE("only a leave with a shorter timeout changes the components' timeout", "[lifecycle]") {
   slow_component queue;
   std::string last_line;
   auto options = member_options("a");
@@ -229,7 +230,7 @@ TEST_CASE("only a leave with a shorter timeout changes the components' timeout",
 }
 
 TEST_CASE("a leave reports the error of a component that gives up exactly at its timeout",
-          "[life]") {
+          "[lifecycle]") {
   const bool has_unresponsive_peer = GENERATE(true, false);
   CHECK(best_time_is_below(1s, [&] {
     slow_component queue;
@@ -251,7 +252,7 @@ TEST_CASE("a leave reports the error of a component that gives up exactly at its
 }
 
 TEST_CASE("a flap-damped member drains, reports the reason, and can still broadcast and leave",
-          "[life][long]") {
+          "[lifecycle][long]") {
   std::atomic<bool> has_arrived = false;
   flapping_cluster all(1h);
   all.start_damping();
@@ -271,7 +272,7 @@ TEST_CASE("a flap-damped member drains, reports the reason, and can still broadc
 }
 
 TEST_CASE("an isolated member still reports its flap damping after that time has elapsed",
-          "[life][long]") {
+          "[lifecycle][long]") {
   flapping_cluster all(4s);
   std::optional<std::chrono::seconds> time_left;
   // On a busy machine a failure may not count, or the damping may end before the next partition.

@@ -103,7 +103,7 @@ struct lone_member {
   base::duration granted{};  ///< The components' time for their handoff.
 };
 
-TEST_CASE("an unresponsive seed delays readiness for ten seconds", "[life_cycle]") {
+TEST_CASE("an unresponsive seed delays readiness for ten seconds", "[lifecycle]") {
   lone_member member({.seeds = {"seed"}});
   member.run_for(9999ms);
   CHECK(member.lifecycle->stage() == lifecycle_stage::joining);
@@ -115,7 +115,7 @@ TEST_CASE("an unresponsive seed delays readiness for ten seconds", "[life_cycle]
   CHECK(member.lifecycle->status().may_bootstrap);
 }
 
-TEST_CASE("only a first join that begins soon after the start delays readiness", "[life_cycle]") {
+TEST_CASE("only a first join that begins soon after the start delays readiness", "[lifecycle]") {
   lone_member member;
   CHECK(member.is_ready());
   if (GENERATE(true, false)) {
@@ -134,7 +134,7 @@ TEST_CASE("only a first join that begins soon after the start delays readiness",
 
 TEST_CASE(
     "a member that its seed rejects is unready until the seed is gone or the member is uncordoned",
-    "[life_cycle]") {
+    "[lifecycle]") {
   lone_member member({.seeds = {"seed"}});  // The network comes late.
   member.run_for(15s);
   CHECK(member.is_ready());
@@ -161,14 +161,14 @@ TEST_CASE(
   if (end == "other address") member.lookup.addresses = {endpoint::v4({10, 0, 0, 3}, 7946)};
   if (end.find("name") != std::string::npos)
     member.lookup = {"seed", {}, errc::unreachable, false, end == "unknown name"};
-  member.run_for(4s);  // As long as a restart of the seed.
+  member.run_for(25s);  // As long as a restart of the seed.
   CHECK_FALSE(member.is_ready());
-  member.run_for(40s);
+  member.run_for(25s);
   CHECK(member.is_ready() == (end != "no name server"));
 }
 
 TEST_CASE("seeds that reject a member make it unready only if they have started before it",
-          "[life_cycle]") {
+          "[lifecycle]") {
   lone_member member;
   member.lookup.addresses.push_back(endpoint::v4({10, 0, 0, 3}, 7946));
   if (GENERATE(true, false)) member.lookup.addresses.push_back(member.lifecycle->self()->address);
@@ -183,7 +183,7 @@ TEST_CASE("seeds that reject a member make it unready only if they have started 
   CHECK(member.is_ready() == are_newcomers);
 }
 
-TEST_CASE("a join that is rejected doesn't make a long-serving member unready", "[life_cycle]") {
+TEST_CASE("a join that is rejected doesn't make a long-serving member unready", "[lifecycle]") {
   lone_member member;
   member.run_for(1h);
   member.seed_error = errc::wrong_key;
@@ -193,7 +193,7 @@ TEST_CASE("a join that is rejected doesn't make a long-serving member unready", 
   CHECK(member.is_ready());
 }
 
-TEST_CASE("a member that must not serve alone stays joining", "[life_cycle]") {
+TEST_CASE("a member that must not serve alone stays joining", "[lifecycle]") {
   lone_member member({.seeds = {"seed"}, .serve_alone = false});
   member.run_for(1min);
   CHECK(member.lifecycle->self()->phase == member_phase::joining);
@@ -202,7 +202,7 @@ TEST_CASE("a member that must not serve alone stays joining", "[life_cycle]") {
 }
 
 TEST_CASE("serve_when_joined() serves if no seed responds, and leaves if a seed rejects the member",
-          "[life_cycle]") {
+          "[lifecycle]") {
   lone_member member({.phase = member_phase::joining});
   const bool is_rejected = GENERATE(false, true);
   if (is_rejected) member.seed_error = errc::wrong_key;
@@ -217,7 +217,7 @@ TEST_CASE("serve_when_joined() serves if no seed responds, and leaves if a seed 
         (is_rejected ? end_cause::refused : end_cause::stopped));
 }
 
-TEST_CASE("a new phase is gossiped only after the member's own ring has it", "[life_cycle]") {
+TEST_CASE("a new phase is gossiped only after the member's own ring has it", "[lifecycle]") {
   lone_member member({.phase = member_phase::joining});
   member.publishes = false;
   member.lifecycle->set_phase(first_call, member_phase::serving);
@@ -232,7 +232,7 @@ TEST_CASE("a new phase is gossiped only after the member's own ring has it", "[l
   CHECK_FALSE(member.ended.at(second_call).error);
 }
 
-TEST_CASE("a leave passes through its stages, and waits for the components", "[life_cycle]") {
+TEST_CASE("a leave passes through its stages, and waits for the components", "[lifecycle]") {
   lone_member member;
   component_report& queue = member.components["queue"] = {.settled_in = member_phase::serving};
   member.publishes = false;
@@ -257,7 +257,7 @@ TEST_CASE("a leave passes through its stages, and waits for the components", "[l
   CHECK(member.ended.at(second_call).error == errc::stopped);
 }
 
-TEST_CASE("a second leave can shorten the first, but not prolong it", "[life_cycle]") {
+TEST_CASE("a second leave can shorten the first, but not prolong it", "[lifecycle]") {
   lone_member member;
   member.components["queue"] = {};
   member.lifecycle->leave(first_call, 8s, member.now);
@@ -272,7 +272,7 @@ TEST_CASE("a second leave can shorten the first, but not prolong it", "[life_cyc
 }
 
 TEST_CASE("await_agreement() waits for the components only while the member drains",
-          "[life_cycle]") {
+          "[lifecycle]") {
   lone_member member;
   member.components["queue"] = {};
   const bool drains = GENERATE(true, false);
@@ -285,7 +285,7 @@ TEST_CASE("await_agreement() waits for the components only while the member drai
 }
 
 TEST_CASE("without its peers a member is ready only if it may serve alone, or holds a lease",
-          "[life_cycle]") {
+          "[lifecycle]") {
   const lifering::options config{.serve_alone = GENERATE(true, false)};
   readiness_inputs now{.is_running = true, .phase = member_phase::serving};
   CHECK(compute_readiness(now, config));
@@ -303,7 +303,7 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
 }
 
 TEST_CASE("a component's report counts as a change only if it matters to the lifecycle",
-          "[life_cycle]") {
+          "[lifecycle]") {
   components attached;
   component queue;
   attached.attach(queue, "queue");
