@@ -186,6 +186,7 @@ std::size_t snapshot::bytes() const noexcept {
   };
   std::size_t sum = sizeof *this + table_->bytes() + claims_.bytes();
   for (const ring_node& node : nodes_) {
+    // NOLINTNEXTLINE(bugprone-sizeof-expression): a pointer to each node is stored too.
     sum += sizeof node + sizeof &node + heap_bytes_of(node.name) + heap_bytes_of(node.zone);
     sum += node.claims.segments.capacity() * sizeof(std::uint32_t);
     for (const auto& pin : node.claims.pins)

@@ -119,8 +119,9 @@ void scheduler::stop(time_point now) {
 
 bool scheduler::reject_early(const request& req, origin_id from, time_point now) {
   std::optional<reply> rejection = check(nullptr, req, now);
-  if (rejection) out_.replies.emplace_back(from, addressed_to(req, *std::move(rejection)));
-  return rejection.has_value();
+  if (!rejection) return false;
+  out_.replies.emplace_back(from, addressed_to(req, *std::move(rejection)));
+  return true;
 }
 
 void scheduler::admit(activation& tenant, request req, origin_id from, std::unique_ptr<permit> held,

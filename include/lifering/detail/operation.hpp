@@ -68,6 +68,7 @@ void* address_of(Function& function) noexcept {
 /// Calls the type-erased `function` where it is, without copying it.
 template <class Function, class Result>
 void call_borrowed(void* function, Result&& outcome) {
+  // NOLINTNEXTLINE(bugprone-move-forwarding-reference): Result is never deduced.
   (*reinterpret_cast<std::remove_reference_t<Function>*>(function))(std::move(outcome));
 }
 

@@ -19,6 +19,7 @@ struct access {
   /// Invokes the application's callback in place.
   template <class Result>
   static void call(callback<Result>& done, Result&& outcome) {
+    // NOLINTNEXTLINE(bugprone-move-forwarding-reference): `done` fixes Result.
     done.call_(done.function_, std::move(outcome));
   }
   /// Moves or copies the application's callback to the heap, so that it can be invoked later.

@@ -132,6 +132,7 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t crc_of_short_key(const char* 
     // We shift twice by half the distance, because a single shift by 64 bits is undefined.
     const auto half = static_cast<unsigned>(4 * (16 - size));
     const __m128i value =
+        // NOLINTNEXTLINE(bugprone-misplaced-widening-cast): only the sign changes.
         _mm_set_epi64x(static_cast<long long>(late), static_cast<long long>(early << half << half));
     return reduce(value) ^ length_corrections[size];
   }

@@ -222,10 +222,9 @@ void anti_entropy::on_compare(member_index peer, std::uint64_t peer_members,
   }
   for (view_summary& content : datagrams) {
     packet& sent = shared_.datagram(peer);
-    sent.body = std::move(content);
-    if (attaches_own_record && &content == &datagrams.front()) {
+    if (attaches_own_record && &content == &datagrams.front())
       sent.updates.push_back(shared_.own_update());
-    }
+    sent.body = std::move(content);
   }
 }
 
