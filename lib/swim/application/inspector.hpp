@@ -10,7 +10,7 @@
 #include <cstdint>
 #include <map>
 
-#include "swim/membership/seed_list.hpp"
+#include "swim/join/seed_list.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 

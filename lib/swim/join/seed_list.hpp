@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "swim/membership/bootstrapper.hpp"
+#include "swim/join/bootstrapper.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 

@@ -8,10 +8,10 @@
 
 #include <cstddef>
 
+#include "swim/join/bootstrapper.hpp"
+#include "swim/join/joiner.hpp"
+#include "swim/join/seed_list.hpp"
 #include "swim/membership/anti_entropy.hpp"
-#include "swim/membership/bootstrapper.hpp"
-#include "swim/membership/joiner.hpp"
-#include "swim/membership/seed_list.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 

@@ -1,4 +1,4 @@
-#include "swim/membership/joiner.hpp"
+#include "swim/join/joiner.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>

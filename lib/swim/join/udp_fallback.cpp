@@ -1,4 +1,4 @@
-#include "swim/membership/udp_fallback.hpp"
+#include "swim/join/udp_fallback.hpp"
 
 #include <algorithm>
 #include <cstddef>

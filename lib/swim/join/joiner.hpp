@@ -16,12 +16,12 @@
 #include <utility>
 #include <vector>
 
+#include "swim/join/bootstrapper.hpp"
+#include "swim/join/join_targets.hpp"
+#include "swim/join/seed_list.hpp"
+#include "swim/join/udp_fallback.hpp"
 #include "swim/membership/anti_entropy.hpp"
-#include "swim/membership/bootstrapper.hpp"
-#include "swim/membership/join_targets.hpp"
-#include "swim/membership/seed_list.hpp"
 #include "swim/membership/stream_handler.hpp"
-#include "swim/membership/udp_fallback.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {

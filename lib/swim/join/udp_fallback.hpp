@@ -4,8 +4,8 @@
 
 #include <vector>
 
+#include "swim/join/join_targets.hpp"
 #include "swim/membership/anti_entropy.hpp"
-#include "swim/membership/join_targets.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {

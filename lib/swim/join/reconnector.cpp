@@ -1,4 +1,4 @@
-#include "swim/membership/reconnector.hpp"
+#include "swim/join/reconnector.hpp"
 
 #include <algorithm>
 #include <bit>

@@ -1,4 +1,4 @@
-#include "swim/membership/bootstrapper.hpp"
+#include "swim/join/bootstrapper.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>

@@ -1,4 +1,4 @@
-#include "swim/membership/seed_list.hpp"
+#include "swim/join/seed_list.hpp"
 
 #include <algorithm>
 
