@@ -246,7 +246,7 @@ class protocol {
   prober prober_{shared_, local_, detector_, admission_, streams_};
   anti_entropy anti_entropy_{shared_, admission_, streams_};
   disseminator disseminator_{shared_};
-  bootstrapper bootstrapper_{shared_, streams_};
+  bootstrapper bootstrapper_{shared_, local_, streams_};
   seed_list seeds_{shared_, bootstrapper_};
   joiner joiner_;
   reconnector reconnector_{shared_, streams_, anti_entropy_, bootstrapper_, seeds_, joiner_};

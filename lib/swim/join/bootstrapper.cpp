@@ -27,8 +27,8 @@ bool is_rejection(const stream_outcome& outcome) noexcept {
           (error == errc::invalid_address && !outcome.detail.empty()));
 }
 
-bootstrapper::bootstrapper(shared_state& shared, stream_handler& streams)
-    : shared_(shared), streams_(streams) {
+bootstrapper::bootstrapper(shared_state& shared, const local_member& local, stream_handler& streams)
+    : shared_(shared), local_(local), streams_(streams) {
   if (awaits_bootstrap()) return;
   shared_.seniority.claim(shared_.now());
   deadline_ = shared_.now() + max_wait;
@@ -163,6 +163,11 @@ bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
   return counted >= expected || (has_joined && has_serving_peer());
 }
 
+bool bootstrapper::has_lost_contact() const noexcept {
+  return shared_.peer_count() > 0 &&
+         local_.last_accepted() < shared_.now() - shared_.probe_interval();
+}
+
 void bootstrapper::update(bool is_joining, bool is_searching) {
   seniority& own = shared_.seniority;
   if ((own.is_confirmed() && is_bootstrapped_) || !shared_.running()) return;
@@ -181,7 +186,7 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
   if (own.is_claiming()) advance_claim(is_joining);
   // A confirmed member may still lack the members that `bootstrap_expect` requires.
   const bool may_serve = own.is_confirmed() ? may_own_keys(is_searching) : own.is_established();
-  if (may_serve && !std::exchange(is_bootstrapped_, true))
+  if (may_serve && !has_lost_contact() && !std::exchange(is_bootstrapped_, true))
     shared_.emit(bootstrapped{!has_serving_peer()});
 }
 

@@ -20,6 +20,7 @@
 #include <system_error>
 #include <vector>
 
+#include "swim/membership/local_member.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
@@ -33,7 +34,7 @@ class bootstrapper {
   /// How long a claim waits for unresponsive seeds.
   static constexpr base::duration max_wait = std::chrono::seconds(10);
 
-  bootstrapper(shared_state& shared, stream_handler& streams);
+  bootstrapper(shared_state& shared, const local_member& local, stream_handler& streams);
 
   /// The application has begun to join through these seeds.
   void on_join(const std::vector<std::string>& seeds);
@@ -99,12 +100,16 @@ class bootstrapper {
   bool is_awaited(const seed_state& seed) const noexcept;
   /// Whether the options allow this member to own keys; see the top of this file.
   bool may_own_keys(bool is_searching) const noexcept;
+  /// Whether we have peers, but none has just accepted us. If we began to own keys now, we might
+  /// take all of them. Evidence: the scenario isolated-before-bootstrap.
+  bool has_lost_contact() const noexcept;
   /// Establishes this member if no seed can object any more, and otherwise contacts the seeds
   /// again.
   void advance_claim(bool is_joining);
   void on_rejecting_seed_gone() noexcept;
 
   shared_state& shared_;
+  const local_member& local_;
   stream_handler& streams_;
   std::vector<seed_state> seeds_;
   std::set<std::string> unresolved_;  ///< The seeds whose first lookup has not ended.
