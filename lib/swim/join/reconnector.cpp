@@ -14,6 +14,7 @@ constexpr std::size_t recent_tombstones = 1024;
 
 /// The most times that the pause between reconnects doubles while we look for a failed member. It
 /// grows with the cluster, because every member looks for the failed one.
+/// Evidence: the scenario survivor-meets-new-cluster.
 unsigned backoff_limit(std::size_t present) noexcept {
   return std::clamp(static_cast<unsigned>(std::bit_width(present)), 2u, max_backoff_doublings + 1) -
          1;
@@ -51,7 +52,9 @@ void reconnector::reconnect_soon() {
 
 base::duration reconnector::next_pause() {
   const base::duration first = 4 * shared_.probe_interval();
-  const std::size_t seekers = bootstrapper_.rejection() ? 1 : shared_.table.present();
+  const bool seeks_alone =
+      bootstrapper_.rejection() || shared_.connectivity() == connectivity::isolated;
+  const std::size_t seekers = seeks_alone ? 1 : shared_.table.present();
   const unsigned limit = seeks_members_ ? backoff_limit(seekers) : max_backoff_doublings;
   const base::duration full = first * (std::int64_t{1} << std::min(backoff_doublings_, limit));
   return full / 2 + shared_.jitter(full);
