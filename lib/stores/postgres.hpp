@@ -134,7 +134,7 @@ class postgres_connection {
   /// server sends data between two statements only when it closes the connection.
   bool is_open() const {
     pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
-    return ::poll(&socket, 1, 0) == 0;
+    return ::poll(&socket, 1, 0) <= 0;  // A signal interrupts it only if nothing is readable.
   }
 
   /// Throws a store_error that names the server.
