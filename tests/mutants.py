@@ -32,7 +32,7 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 PROCESSORS = len(os.sched_getaffinity(0))
 
 # These tests build their own copy of the library, don't run it, or need the machine alone.
-LABELS_LEFT_OUT = ["package", "cross", "model", "bench", "chaos", "hosts"]
+LABELS_LEFT_OUT = ["package", "release", "bench", "chaos", "hosts"]
 SLOWEST_TEST = 90  # Seconds. A test that takes longer without a mutant is left out.
 MAX_MEMORY = 6 << 30  # Bytes for one process, since a mutant may allocate in an endless loop.
 

@@ -77,13 +77,19 @@ jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 300
+    container:
+      # The checks download ARM libraries and an old Asio from the system's Debian mirror, and the cross builds require Catch2 2.
+      image: debian:12
+      options: --privileged --init
+      # buildah's overlay storage can't be on the container's own overlay file system.
+      volumes: [/var/lib/containers]
     steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo env "PATH=$PATH" bash tests/release.sh
+      - run: bash tests/release.sh
       - uses: actions/upload-artifact@v4
         with:
           name: packages
