@@ -18,6 +18,11 @@ if(TARGET lifering::ownership)
   guide_program(on_epoll LINKS lifering::ownership)
 endif()
 
+# tenants.md
+if(TARGET lifering::tenants)
+  guide_program(tenant_errors LINKS lifering::tenants)
+endif()
+
 # deploying.md
 guide_program(encrypted)
 

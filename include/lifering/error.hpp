@@ -109,7 +109,7 @@ enum class errc {
   wrong_transport,  ///< The peer uses a different transport, or the transport rejected it.
 
   // Failures of a tenant's own code.
-  internal_error,     ///< A tenant's function threw an exception.
+  internal_error,     ///< A tenant's function threw an exception, or misused reject().
   undecodable_state,  ///< The tenant's stored state could not be decoded.
 };
 

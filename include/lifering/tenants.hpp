@@ -24,7 +24,7 @@
 // has expired, the state store's clock must not be set back to a time before that expiry.
 //
 // A member that is overloaded keeps serving at its full capacity. A request that is unlikely to
-// finish within its timeout fails immediately with errc::busy; see request_options::timeout.
+// finish within its timeout fails with errc::busy; see request_options::timeout.
 //
 // The state is stored exactly as your encode() returned it, so you can query it with SQL. See
 // "Managing tenant data" in the guide.
@@ -81,8 +81,9 @@ class tenants_driver;  ///< The implementation of `tenants`.
 /// object. Requests, responses and states are arbitrary bytes.
 ///
 /// An exception from these functions is an internal error. The request fails with
-/// errc::internal_error, whatever the function has changed is undone, and the member logs the
-/// exception. No other request is affected.
+/// errc::internal_error, and whatever the function has changed is undone. No other request is
+/// affected. The member logs at most one internal error or decoding failure every 10 s, for all
+/// tenants combined.
 ///
 /// These functions, the destructor and the factory must not make a request to any `tenants` object,
 /// not even a read. Such a request fails immediately with errc::would_deadlock.
@@ -109,10 +110,13 @@ class LIFERING_API tenant {
 
  protected:
   /// The result that rejects a request. The caller receives the code and the message, and
-  /// tenants::is_rejection() is true for that code. `code` must not be zero. If it has your own
-  /// category, list that in tenants_options::error_categories.
+  /// tenants::is_rejection() is true for that code. If `code` has your own category, list that in
+  /// tenants_options::error_categories.
+  ///
+  /// `code` must be neither zero, which means success, nor a lifering::errc. Such a code is an
+  /// internal error, and has the same effect as an exception. Start your own error enum at 1.
   static result<std::string> reject(std::error_code code, std::string message) {
-    return {{code, std::move(message)}, {}};
+    return {{code ? code : make_error_code(errc::internal_error), std::move(message)}, {}};
   }
   /// Rejects a request with a standard code, such as std::errc::invalid_argument.
   static result<std::string> reject(std::errc code, std::string message) {
@@ -123,10 +127,12 @@ class LIFERING_API tenant {
 /// Creates a tenant from the result of encode(), or from an empty string if the tenant is new or
 /// was erased. The factory is called concurrently on several threads.
 ///
-/// Throw or return null unless you can decode all of the bytes. If you ignored a field that a newer
-/// version has stored, the next change would delete it. The stored record then remains unchanged,
-/// and only tenants::erase() can modify it, because erase() never calls the factory. See "Upgrade a
-/// tenant's class" in the guide.
+/// If the bytes contain a field that a newer version has stored, either preserve the field so that
+/// encode() writes it back, or fail. If you ignored the field, the next change would delete it. See
+/// "Upgrade a tenant's class" in the guide.
+///
+/// To fail, throw or return null. Requests then fail with errc::undecodable_state, and the stored
+/// record remains unchanged. tenants::erase() still works, because it never calls the factory.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
@@ -157,8 +163,8 @@ struct LIFERING_API tenants_options {
 
   /// The categories of your own error codes, with which tenants reject requests. A code is
   /// transmitted as its value and its category's name, so the names must be unique. The standard
-  /// categories need not be listed. A code of any other category, including lifering's own, reaches
-  /// the caller with its value and message, but in the category "lifering.rejection".
+  /// categories need not be listed. A code of any other category reaches the caller with its value
+  /// and message, but in the category "lifering.rejection".
   std::vector<const std::error_category*> error_categories{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
@@ -231,9 +237,9 @@ struct request_options {
   ///
   /// The timeout also limits queueing. A request fails immediately with errc::busy if the queues
   /// ahead of it are expected to take more than two thirds of its remaining time. Queues whose
-  /// oldest entry has waited for less than an eighth of that time count as a burst, and reject
-  /// nothing. A request that is still queued after seven eighths of its time fails with errc::busy
-  /// too. Waiting for a handoff is not queueing, and causes no rejection.
+  /// oldest entry has waited for less than an eighth of that time count as a burst, and admit the
+  /// request. A request that is still queued after seven eighths of its time fails with errc::busy
+  /// too. Waiting for a handoff does not count as queueing delay.
   std::chrono::milliseconds timeout{15000};
 };
 
@@ -251,7 +257,7 @@ struct tenants_status {
   std::size_t queued_requests = 0;
 
   std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
-  std::uint64_t conflicts = 0;     ///< Saves rejected because the stored record had changed.
+  std::uint64_t conflicts = 0;     ///< Saves not applied because the stored record had changed.
   std::uint64_t store_errors = 0;  ///< Loads and saves that have failed.
   std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
   std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
@@ -267,9 +273,10 @@ struct tenants_status {
 ///
 /// A tenant's key has 1 to 1024 bytes. After these errors, the call has not been applied and never
 /// will be:
-///   - Any code for which is_rejection() is true: the tenant has rejected the request. Such a code
-///     is not an `errc`, so check for it before you call may_have_taken_effect().
-///   - errc::internal_error: your function threw, and the message includes its what().
+///   - Any code for which is_rejection() is true: the tenant has rejected the request. Check for
+///     this first, because may_have_taken_effect() is true for every code that is not an `errc`.
+///   - errc::internal_error: your function threw, or used an invalid code in tenant::reject(). The
+///     message includes the exception's what(), or your message.
 ///   - errc::idempotency_key_reused: that key was already used for a different request.
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.

@@ -200,7 +200,7 @@ void caller::give_up(call& pending, time_point now) {
       !is_read && pending.may_be_applied
           ? failure(errc::unreachable, req,
                     "may have been applied, but was not retried because " + *pending.overload)
-          : failure(errc::busy, req, "was rejected because " + *pending.overload),
+          : failure(errc::busy, req, "failed because " + *pending.overload),
       now);
 }
 

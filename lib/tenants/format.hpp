@@ -73,7 +73,7 @@ enum class reply_type : std::uint8_t {
   redirect,  ///< The text is the holder's address.
   retry,     ///< The text is the reason.
 
-  threw,    ///< Ends the request, because the tenant's function has thrown.
+  threw,    ///< Ends the request. The tenant has thrown, or has returned an invalid error code.
   busy,     ///< The request must not be sent again; see admission.hpp. The text is the reason.
   stopped,  ///< The member has left. Like `retry`, unless that member is the caller itself.
 };

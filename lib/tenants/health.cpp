@@ -33,7 +33,8 @@ std::string describe(const request_stats::summary& recent) {
 
 void health::add_error(error_kind kind, const std::string& text, base::time_point now) {
   // Runbook: "the state store lost acknowledged writes", "failed to decode the stored state",
-  // "cannot reach the tenants port of member", "rejected by the allow list", "threw an exception"
+  // "cannot reach the tenants port of member", "rejected by the allow list", "threw an exception",
+  // "invalid error code"
   event_log_(kind, kind == error_kind::data_loss ? log_level::error : log_level::warning, now,
              [&] { return text; });
   show(kind, text, now);

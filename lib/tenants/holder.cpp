@@ -14,8 +14,11 @@ namespace {
 /// have created and erased the tenant meanwhile, and its empty record must still be there. The
 /// other half of that record's time is a margin for a slow call of the store.
 constexpr auto creation_time = state_store::empty_record_time / 2;
-/// The text of an exception is truncated after this many bytes.
-constexpr std::size_t max_exception_size = 1000;
+/// The application's text in an internal error is truncated after this many bytes.
+constexpr std::size_t max_details_size = 1000;
+constexpr const char* threw_text = "threw an exception";
+constexpr const char* invalid_code_text =
+    "rejected a request with an invalid error code (zero or a lifering::errc)";
 constexpr const char* lease_ended_text = "the member that held the tenant lost its lease";
 
 std::uint64_t hash_of_body(const request& req) {
@@ -223,20 +226,21 @@ void holder::keep_response(std::string name, const request& req, const reply& ma
 reply holder::call_tenant(const auto& function, std::size_t max_size, const char* limit_name) {
   result<std::string> got;
   const result<> ran = base::run_catching([&] { got = function(); });
-  if (!ran) return exception_reply(ran.message);
-  if (!got) {
+  if (!ran) return internal_error_reply(threw_text, ran.message);
+  if (tenants::is_rejection(got.error)) {
     return {.type = reply_type::rejected,
             .text = got.message.substr(0, options_.max_request_size),
             .code = {got.error.value(), got.error.category().name()}};
   }
+  if (!got) return internal_error_reply(invalid_code_text, got.message);
   if (got.value.size() > max_size)
     return too_large("the response", got.value.size(), limit_name, max_size);
   return {reply_type::succeeded, std::move(got.value)};
 }
 
-reply holder::exception_reply(const std::string& what) {
-  const std::string text = "a method of tenant " + base::quoted(known_.key) +
-                           " threw an exception: " + what.substr(0, max_exception_size);
+reply holder::internal_error_reply(const char* what, const std::string& details) {
+  const std::string text = "a method of tenant " + base::quoted(known_.key) + ' ' + what + ": " +
+                           details.substr(0, max_details_size);
   notices_.push_back({notice::kind::tenant_error, text});
   return {reply_type::threw, text};
 }
@@ -288,7 +292,7 @@ reply holder::erase(pass& current) {
 std::optional<reply> holder::encode_state(pass& current) {
   std::string encoded;
   const result<> ran = base::run_catching([&] { encoded = object_->encode(); });
-  if (!ran) return exception_reply(ran.message);
+  if (!ran) return internal_error_reply(threw_text, ran.message);
   // Reject a state above `max_state_size` only if it has grown. A member with a higher limit may
   // have stored a larger state, and changes that shrink it must still work.
   if (encoded.size() > std::max(options_.max_state_size, state().size()))

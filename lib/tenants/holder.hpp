@@ -159,8 +159,9 @@ class holder {
   reply erase(pass& current);
   /// Calls change() or read() of the tenant object. Its response may have `max_size` bytes.
   reply call_tenant(const auto& function, std::size_t max_size, const char* limit_name);
-  /// Reports an exception of the application's code, and returns the reply.
-  reply exception_reply(const std::string& what);
+  /// Reports a failure of the application's code, and returns the reply. `what` completes the
+  /// sentence "a method of tenant KEY ...".
+  reply internal_error_reply(const char* what, const std::string& details);
   /// Whether the tenant object still encodes to state().
   bool is_object_unchanged() const;
   /// Encodes the tenant object into `unsaved_`. If that fails, returns the error reply.

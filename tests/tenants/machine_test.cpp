@@ -209,6 +209,45 @@ TEST_CASE("an exception is reported with the tenant's name, and a rejection is n
   CHECK(at.has_notice(holder::notice::kind::tenant_error));
 }
 
+TEST_CASE("a rejection with code 0 or a lifering::errc is an internal error, and is undone") {
+  /// Each request but "a" makes a mistake. A change appends its request first.
+  struct careless final : tenant {
+    explicit careless(std::string_view stored) : text(stored) {}
+    result<std::string> change(std::string_view request) override {
+      text += request;
+      return read(request);
+    }
+    result<std::string> read(std::string_view request) const override {
+      const std::error_code first_enumerator(0, std::iostream_category());
+      if (request == "empty code") return reject(std::error_code(), "no");
+      if (request == "std::errc") return reject(std::errc(), "no");
+      if (request == "own enum") return reject(first_enumerator, "no");
+      if (request == "no message") return reject(first_enumerator, "");
+      if (request == "lifering::errc") return reject(errc::busy, "no");
+      return {{}, text};
+    }
+    std::string encode() const override { return text; }
+    std::string text;
+  };
+  const std::string mistake = GENERATE(as<std::string>(), "empty code", "std::errc", "own enum",
+                                       "no message", "lifering::errc");
+  INFO(mistake);
+  holder_fixture at;
+  at.make = make_tenant<careless>;
+  for (const request& each : {at.change(mistake, "k"), at.reading(mistake)}) {
+    const result<std::string> got = result_of(at.run({each})[0], {});
+    CHECK(got.error == errc::internal_error);
+    CHECK(got.message ==
+          "a method of tenant \"acme\" rejected a request with an invalid error code (zero or a "
+          "lifering::errc): " +
+              std::string(mistake == "no message" ? "" : "no"));
+    CHECK(at.has_notice(holder::notice::kind::tenant_error));
+  }
+  CHECK(at.apply("a", "k").text == "a");  // The state is unchanged, and the key is unused.
+  at.run({at.change("a"), at.change(mistake), at.change("a")});
+  CHECK(at.store.state == "aaa");
+}
+
 TEST_CASE("the response to a read may be as large as a state and a request together") {
   struct talker final : tenant {
     explicit talker(std::string_view) {}

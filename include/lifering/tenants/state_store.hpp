@@ -73,7 +73,7 @@ struct state_write {
   /// Whether to make the `bytes` of all the tenant's earlier responses empty. If there are many, it
   /// is enough that load() returns them as empty, and that remove_expired() clears them soon.
   bool blanks_responses = false;
-  store_time deadline = store_time::max();  ///< From then on, the write must be rejected.
+  store_time deadline = store_time::max();  ///< From then on, the write must not be applied.
   /// Whether `state` is not empty and equals the state of `old_version`, as after a rejected
   /// change. The store then need not write the state again. It may ignore this hint.
   bool is_state_unchanged = false;
@@ -110,7 +110,7 @@ class LIFERING_API state_store {
 
   /// Applies each write whose conditions hold, and returns for each whether it was applied. There
   /// are 1 to 64 writes, with different keys. They need not be one transaction, though that is
-  /// faster. A write to a record that is locked may be rejected instead of waiting.
+  /// faster. A write to a record that is locked may be skipped instead of waiting.
   ///
   /// After an error, any of the writes may still be applied at any later time, if its conditions
   /// hold at that time. Don't retry the call; lifering determines the outcome.

@@ -59,7 +59,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::keys_lost,
      "the member left the cluster, but failed to persist the state of some keys before leaving"},
     {errc::idempotency_key_reused, "the idempotency key was used for a different request"},
-    {errc::internal_error, "internal error: a tenant's function threw an exception"},
+    {errc::internal_error, "internal error in a tenant's function"},
     {errc::undecodable_state, "the tenant's stored state could not be decoded"},
 };
 
