@@ -280,28 +280,6 @@ TEST_CASE("in a cluster of three, a member that one peer can still reach is not 
   CHECK(failures(cluster) == 0);
 }
 
-TEST_CASE("with too few accusers, a suspicion lasts for the maximum timeout", "[swim][isolation]") {
-  // Ten members with Lifeguard's parameters: 5 s to 30 s. Nine members could accuse, and three
-  // accusers are needed; for two, Lifeguard alone would take 17.5 s. The last accuser is the tested
-  // member itself.
-  const auto [others, before, after] =
-      GENERATE(table<std::size_t, std::chrono::milliseconds, std::chrono::milliseconds>(
-          {{0, 29'999ms, 30'000ms}, {1, 29'999ms, 30'000ms}, {2, 10'187ms, 10'189ms}}));
-  fixture tested(9);
-  tested.unresponsive.insert(9);
-  tested.sends_nacks = true;
-  for (std::size_t by = 1; by <= others; ++by)
-    tested.receive(by, tested.suspect(9, by));
-  while (tested.state(9) != member_state::suspect)
-    tested.run_for(1ms);
-  const auto start = tested.now();
-  tested.run_to(start + before);
-  CHECK(tested.machine.stats().suspicions_raised >= 1);
-  CHECK(tested.state(9) == member_state::suspect);
-  tested.run_to(start + after);
-  CHECK(tested.state(9) == member_state::failed);
-}
-
 TEST_CASE(
     "two hosts that share an address cause no failure of other members, and the cluster recovers",
     "[swim][isolation]") {

@@ -269,23 +269,6 @@ TEST_CASE("a join that times out during the seed lookup reports the unresolved s
   CHECK(tested.completions.front().detail == "the seed addresses have not been resolved yet");
 }
 
-TEST_CASE("while the seed's response is pending, a newcomer also requests known members' views",
-          "[swim]") {
-  // At 40 % packet loss, the view would take long to arrive if only the seed sent it.
-  config settings = paper_settings();
-  fixture tested(8, settings);
-  tested.make_all_unresponsive();
-  tested.handle(join_command{command_id{1}, {"10.9.9.9:7946"}, 30s});
-  tested.handle(seed_resolved{"10.9.9.9:7946", {endpoint::v4({10, 9, 9, 9}, 7946)}, {}});
-  tested.datagrams.clear();
-  tested.run_for(3s);
-  std::set<std::string> recipients;
-  for (const auto& sent : tested.datagrams_with<view_compare>())
-    recipients.insert(sent.to.to_string());
-  CHECK(recipients.contains("10.9.9.9:7946"));
-  CHECK(recipients.size() >= 3);
-}
-
 TEST_CASE("a join can be canceled, and a concurrent join fails as busy", "[swim]") {
   fixture tested(0);
   tested.handle(join_command{command_id{1}, {"10.0.0.9:7946"}, 4s});

@@ -108,10 +108,10 @@ TEST_CASE("acks restore the worst local health score to 0 without slowing the pr
 TEST_CASE("Lifeguard IV-B: each independent confirmation shortens the suspicion timeout",
           "[swim][paper]") {
   // Ten members, alpha 5, beta 6, K 3: 5 s to 30 s, less 0, .5, .7925, 1 of the difference.
-  // Unlike in the paper, two accusers are too few to shorten it, and one is too few to end it.
+  // Unlike in the paper, one accuser is too few to end it.
   const auto [confirmations, before, after] =
       GENERATE(table<std::size_t, std::chrono::milliseconds, std::chrono::milliseconds>(
-          {{1, 29'999ms, 30'000ms},
+          {{1, 17'499ms, 17'500ms},
            {2, 10'187ms, 10'189ms},
            {3, 4'999ms, 5'000ms},
            {5, 4'999ms, 5'000ms}}));
@@ -160,7 +160,8 @@ TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta ti
   const auto start = tested.now();
   for (std::size_t by = 1; by <= (confirmed ? 4u : 2u); ++by)
     tested.receive(by, tested.suspect(9, by));
-  const base::duration expected = confirmed ? 10'535ms : 63'210ms;
+  // One confirmation of three puts the timeout halfway between Min and Max.
+  const base::duration expected = confirmed ? 10'535'000us : (10'535'000us + 63'210'000us) / 2;
   run_suspicion_to(tested, 9, start + expected - 1ms);
   tested.receive(2, tested.suspect(9, 2));  // Unlike in the paper, two accusers must persist.
   CHECK(tested.state(9) == member_state::suspect);

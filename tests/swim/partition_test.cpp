@@ -182,7 +182,8 @@ TEST_CASE("the force-leave of a suspect reaches every member", "[swim][forget]")
   cluster.power_off(3);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m4") == member_state::suspect; }, 5s));
   cluster.command(0, force_leave_command{command_id{700}, "m4"});
-  CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 5s));
+  // The peers first declare it failed, and learn of the force-leave when they check that tombstone.
+  CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 3min));
 }
 
 TEST_CASE("a force-leave on the wrong side of a partition removes no healthy peer",

@@ -85,7 +85,7 @@ TEST_CASE(
   tested.streams.clear();
   tested.run_for(2s);
   CHECK(tested.streams.empty());
-  CHECK(tested.machine.stats().probes_failed == 1);
+  CHECK(tested.machine.stats().probes_failed == 2);  // The second probe began before the ack.
 }
 
 TEST_CASE("a direct ping is retried until its probe ends", "[swim]") {

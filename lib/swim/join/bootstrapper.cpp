@@ -80,7 +80,8 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
     rejection_.is_current = false;
     if (!outcome.is_inconclusive() || outcome.closed_without_response()) {
       on_rejecting_seed_gone();
-    } else if (rejection_.is_listed) {  // Its host may be rebooting.
+    } else if (rejection_.is_listed) {
+      // Its host may be rebooting. Evidence: the scenario good-member-reboots.
       rejection_.gone_since = base::never;
     }
   }
@@ -105,7 +106,8 @@ std::optional<endpoint> bootstrapper::check_rejecting_seed(const seed_lookups& a
   if (rejection_.is_listed) return rejection_.seed;
   on_rejecting_seed_gone();
   // If a name has no address at all, DNS may be at fault, so the seed may still repeat its
-  // rejection.
+  // rejection. Evidence: the test "a rejection persists while DNS returns no address, and ends if
+  // DNS drops only that seed".
   const bool is_dns_suspect =
       all.empty() || std::ranges::any_of(all, [](const auto& seed) { return seed.second.empty(); });
   return rejection_.error && is_dns_suspect ? std::optional(rejection_.seed) : std::nullopt;

@@ -105,6 +105,7 @@ class bootstrapper {
   bool has_lost_contact() const noexcept;
   /// Establishes this member if no seed can object any more, and otherwise contacts the seeds
   /// again.
+  /// Evidence: the scenario two-bad-newcomers.
   void advance_claim(bool is_joining);
   void on_rejecting_seed_gone() noexcept;
 

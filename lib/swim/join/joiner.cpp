@@ -192,6 +192,7 @@ void joiner::on_agreement(const endpoint& peer) {
 
 void joiner::retry_later(const endpoint& address) {
   // A seed runs out of streams when a whole cluster joins concurrently: back off, with jitter.
+  // Evidence: the scenario join-busy-seed.
   join_attempt& join = *attempt_;
   if (join.targets.backing_off.empty()) {
     const base::duration first = shared_.timing.probe_timeout;

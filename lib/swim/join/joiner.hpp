@@ -97,6 +97,7 @@ class joiner {
   void join(const join_command& command);
   /// Starts a join without a command, unless we are bootstrapped already. It tries all seeds to
   /// find out whether a cluster is running, which a reconnect to one address cannot show.
+  /// Evidence: the test "a single member bootstraps a cluster however late its DNS record appears".
   void start_background_join();
   /// Cancels the pending join, if the command `target` has started it.
   void cancel(command_id target);

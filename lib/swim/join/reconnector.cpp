@@ -31,6 +31,7 @@ void reconnector::on_resolved(seed_addresses found) {
   }
   // We skip the seeds that are in one cluster with us, since they can't lead us to other members.
   // An isolated member skips none, because a new process may have taken a lost peer's address.
+  // Evidence: the test "an isolated member joins a seed that has taken the address of a lost peer".
   std::erase_if(addresses, [this](const endpoint& address) {
     const bool is_peer = shared_.connectivity() == connectivity::joined &&
                          shared_.table.find_address(address) != no_member;
@@ -76,6 +77,7 @@ void reconnector::reconnect() {
   seeks_members_ = failed != no_member || shared_.connectivity() != connectivity::joined ||
                    bootstrapper_.awaits_bootstrap() || !shared_.seniority.is_established();
   // The members reject us, so we request admission again; any of them can admit us.
+  // Evidence: the scenario address-is-corrected.
   if (shared_.is_rejected() && shared_.peer_count() > 0 && streams_.exchanges() == 0)
     reconnect_to_seed(shared_.address_of(shared_.random_peer()));
   if (failed != no_member) {

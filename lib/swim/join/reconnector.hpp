@@ -30,6 +30,7 @@ class reconnector {
         joiner_(joins) {}
 
   /// Contacts one of the addresses of a seed that was looked up for a reconnect.
+  /// Evidence: the scenario force-leave-on-both-sides.
   void on_resolved(seed_addresses found);
 
   /// Resets the backoff, and starts the first pause now.
@@ -49,6 +50,8 @@ class reconnector {
   void reconnect_to_seed(const endpoint& address);
   /// Checks who listens at a failed member's address, and exchanges views if it is that member. If
   /// it is another process, the address is not tried again.
+  /// Evidence: the test "members stop reconnecting to a dead member's address once another process
+  /// responds there".
   ///
   /// A new process with the same name may be the restarted member, or a member of an unrelated
   /// cluster. We exchange views with it only if it has no peers on two checks in a row; `was_alone`
@@ -69,6 +72,7 @@ class reconnector {
   unsigned backoff_doublings_ = 0;  ///< How often the pause between reconnects has doubled.
   /// We are looking for other members, so reconnects are more frequent. It is set while some member
   /// is failed, and while we are alone, isolated, rejected or not bootstrapped.
+  /// Evidence: the scenario survivor-meets-new-cluster.
   bool seeks_members_ = false;
   base::time_point next_reconnect_ = shared_.now() + next_pause();
   /// A failed member that seems to have restarted: a new process without peers has responded under

@@ -23,6 +23,8 @@ seed_addresses seed_list::on_resolved(const seed_resolved& result) {
   const bool is_awaited = awaited_.erase(result.seed) > 0;
   // Once we have joined, we drop the peer addresses that were saved before our restart. Unrelated
   // processes may have those addresses by now.
+  // Evidence: the test "peers from the last run are no longer contacted after the member has
+  // joined".
   if (result.is_remembered && shared_.seniority.is_confirmed()) {
     std::erase(names_, result.seed);
     return {.seed = result.seed, .is_obsolete = true};

@@ -40,12 +40,6 @@ void udp_fallback::advance(join_targets& targets) {
     anti_entropy_.introduce_to(queued.front());
     std::rotate(queued.begin(), queued.begin() + 1, queued.end());
   }
-  // We also request the member list from peers that we know already. Several requests make up for
-  // packet loss. In a large cluster we send fewer, to limit the traffic.
-  const std::size_t peers = shared_.peer_count();
-  const std::size_t requests = peers <= mass_join_size ? 4 : 2;
-  for (std::size_t i = 0; peers > 0 && i < requests; ++i)
-    anti_entropy_.introduce_to(shared_.random_peer());
 }
 
 base::time_point udp_fallback::next_deadline(const join_targets& targets) const noexcept {

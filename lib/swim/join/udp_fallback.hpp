@@ -28,7 +28,7 @@ class udp_fallback {
   void on_empty_response(const endpoint& address);
   bool is_tcp_port_closed(const endpoint& address) const noexcept;
 
-  /// Sends our record to the targets and to some peers, if a round is due.
+  /// Sends our record to the targets, if a round is due. Evidence: the scenario join-lossy-40.
   void advance(join_targets& targets);
   base::time_point next_deadline(const join_targets& targets) const noexcept;
 

@@ -37,11 +37,12 @@ void anti_entropy::digest_differs(member_index peer, std::uint64_t peer_members)
   if (shared_.now() < next_compare_) return;
   const base::duration gossip = shared_.gossip_interval();
   next_compare_ = shared_.now() + shared_.paced(gossip) + shared_.jitter(gossip);
+  // A side that knows at most half as many members has probably just restarted. Only an exchange
+  // over TCP tells it the age of the cluster. Evidence: the scenario wrong-key-seed-restarts.
   const std::uint64_t own_members = shared_.table.present();
-  // Whole views are exchanged if one side knows at most half as many members as the other.
-  const bool far_apart =
-      2 * peer_members <= own_members || 2 * own_members <= peer_members || shared_.is_rejected();
-  if (far_apart && exchange_or_introduce(peer)) return;
+  const bool is_far_apart = 2 * peer_members <= own_members || 2 * own_members <= peer_members;
+  // If we are rejected, datagrams may not reach us. Evidence: the scenario rejected-follows-view.
+  if ((is_far_apart || shared_.is_rejected()) && exchange_or_introduce(peer)) return;
   tries_ = 0;
   compare_with(peer);
 }
@@ -53,7 +54,8 @@ bool anti_entropy::exchange_or_introduce(member_index peer) {
   const endpoint address = shared_.address_of(peer);
   const std::uint32_t addressee = shared_.addressee_of(peer);
   // If TCP fails, we compare by datagrams, which a firewall may still let through. We do so even if
-  // the connection was accepted and then timed out, since a proxy may have accepted it.
+  // the connection was accepted and then timed out, since a proxy may have accepted it. Evidence:
+  // the test "without TCP, a member that is missing most of the view catches up within 1.5 s".
   const auto done = [this, address, addressee](const stream_outcome& outcome) {
     const bool is_dropped = outcome.error == errc::timed_out && !shared_.is_late();
     if (outcome.error == errc::unreachable || is_dropped) introduce_to(address, addressee);
@@ -68,6 +70,7 @@ void anti_entropy::send_compare(member_index peer) {
 
 void anti_entropy::compare_with(member_index peer) {
   // A retry carries our record: the peer may be unresponsive because it does not know our epoch.
+  // Evidence: the scenario restart-without-streams.
   if (tries_ == 0)
     send_compare(peer);
   else
@@ -92,7 +95,8 @@ void anti_entropy::advance() {
     const bool is_present = shared_.is_present(peer);
     if (is_present && tries_ < max_tries) {
       compare_with(peer);
-    } else if (is_present) {  // No datagram got a response, so we try TCP.
+    } else if (is_present) {
+      // No datagram got a response, so we try TCP. Evidence: the scenario no-datagrams.
       exchange_whole_views(peer);
     }
   }

@@ -80,8 +80,7 @@ class anti_entropy {
   std::size_t body_budget() const;
   void send_compare(member_index peer);
   /// Sends the peer a view_compare, and schedules a retry in case it does not respond.
-  /// Evidence: the test "without TCP, a member that is missing most of the view catches up
-  /// within 1.5 s".
+  /// Evidence: the scenario restart-without-streams.
   void compare_with(member_index peer);
   /// A view_compare with as many digests of our member table's buckets as fit into `bytes`.
   view_compare make_compare(std::size_t bytes) const;

@@ -33,7 +33,8 @@ class flap_damping {
   /// has accepted us as a member at or after end(). An isolated member thus never takes back keys
   /// that its peers are serving.
   ///
-  /// Evidence: the scenarios damped-and-last and damped-and-isolated.
+  /// Evidence: in this order, the scenario damped-and-needed, the scenario damped-and-abandoned
+  /// and the scenario damped-and-isolated.
   void update(base::time_point last_accepted);
 
   /// Ends the damping, and clears our failure history.
@@ -41,7 +42,7 @@ class flap_damping {
 
  private:
   /// Whether more than three quarters of the members of each of our rings take keys without us.
-  /// Otherwise the rest might be overloaded.
+  /// Otherwise the rest might be overloaded. Evidence: the scenario damped-and-needed-while-paused.
   bool can_be_spared() const;
 
   shared_state& shared_;

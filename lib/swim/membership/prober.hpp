@@ -70,8 +70,7 @@ class prober {
   /// One of our probes that has not ended yet.
   struct probe {
     member_index target = no_member;
-    /// The target's epoch, incarnation and state when the probe started.
-    precedence target_at_start{};
+    std::uint64_t target_epoch = 0;  ///< The target's epoch when the probe started.
     /// The sequence number of this probe's indirect pings and TCP pings. Direct pings carry their
     /// send time as their sequence number; the first one carries `sequence` - 1.
     std::uint64_t sequence = 0;
@@ -130,15 +129,12 @@ class prober {
   /// Sets the retry times and the deadline of a probe that begins now. The probe lasts until
   /// `deadline`, but at least two ping timeouts, so that a distant target gets a second try.
   void set_timers(probe& pending, base::time_point deadline);
-  /// Extends the probe's timers if our estimate of the round trip to its target has grown since the
-  /// probe started.
-  void extend_for_round_trip(probe& pending) const noexcept;
   void send_ping(probe& pending, std::uint64_t timestamp);
   /// Updates our round-trip estimates from the ack of a direct ping. Ignores the ack if our own
   /// process was just paused, since that may have delayed it.
   void measure_round_trip(std::uint64_t sequence, member_index peer);
   /// How many rounds of indirect probes this member gets. A suspect gets only one, because many
-  /// members probe it at the same time. Evidence: the scenario link-narrow.
+  /// members probe it at the same time. Evidence: the scenario partition-traffic.
   unsigned rounds_for(member_index target) const noexcept;
   /// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
   void retry(probe& pending);
@@ -152,7 +148,8 @@ class prober {
   /// Handles the success of a probe. `not_a_member` says that the ack rejected us.
   void on_probe_acked(const probe& pending, bool not_a_member);
   /// Shortens the probe if the target's UDP and TCP ports are both closed. We then wait only as
-  /// long as the indirect probers need to respond.
+  /// long as the indirect probers need to respond, and their last nack ends the probe.
+  /// Evidence: the scenario crash-any-moment.
   void shorten_if_ports_closed(probe& pending) const noexcept;
   /// Ends a probe that got no ack by UDP.
   void end_without_ack(probe& pending);

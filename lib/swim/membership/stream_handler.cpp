@@ -214,7 +214,7 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
   response.from.ring_incarnation = shared_.ring_incarnation_of(peer.index);
   // Gossip by UDP may not reach the sender, so we add two updates to the ack. If our table lists
   // the sender as failed or outdated, we add that entry. If the ping carried updates, which may
-  // accuse us, we add our own entry as the refutation.
+  // accuse us, we add our own entry as the refutation. Evidence: the scenario no-datagrams-pause.
   const member_index id =
       peer.state == sender_state::replaced ? shared_.table.find(peer.name) : peer.index;
   if (id != no_member && peer.state != sender_state::member) {

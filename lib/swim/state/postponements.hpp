@@ -9,7 +9,7 @@ namespace lifering::swim {
 /// process wakes late, since the awaited response may lie unread in the socket. Without a limit, a
 /// process that always wakes late, as under a CPU quota, would never detect a failure. The limit is
 /// safe because we read the socket at each wake-up: a peer that sends nothing during several of
-/// them is really unresponsive.
+/// them is really unresponsive. Evidence: the scenario cpu-quota.
 class postponements {
  public:
   /// Counts a postponement. Returns false if there have been too many, and the deadline must stay.

@@ -180,6 +180,24 @@ TEST_CASE("a wait for agreement continues while the peers' rings contain an olde
   CHECK_FALSE(has_ended(command_id{53}));
 }
 
+TEST_CASE("a returning member learns that it was declared failed, even if gossip to it is lost",
+          "[swim]") {
+  test_cluster cluster(5, {}, GENERATE(range<std::uint64_t>(1, 6)));
+  cluster.form();
+  cluster.freeze(4);
+  REQUIRE(cluster.run_until([&] { return cluster.everywhere("m5", member_state::failed); }, 30s));
+  cluster.at(4).buffered_inputs.clear();
+  cluster.filter = [](std::size_t, std::size_t to, const packet& sent) {
+    return to != 4 || std::holds_alternative<ping>(sent.body);
+  };
+  cluster.thaw(4);
+  cluster.command(4, drain());  // Its new record brings it back without a refutation.
+  REQUIRE(cluster.run_until([&] { return cluster.everywhere("m5", member_state::alive); }, 5s));
+  cluster.filter = nullptr;
+  cluster.run_for(10s);
+  CHECK(cluster.count(4, event_kind::declared_failed, "m5") == 1);
+}
+
 TEST_CASE("a paused member learns once that it was declared failed, before any peer readmits it",
           "[swim]") {
   const bool loses_buffer = GENERATE(false, true);
