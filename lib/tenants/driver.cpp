@@ -501,7 +501,7 @@ void tenants_driver::add_metrics(std::vector<metric>& all) {
   add("saves", "Total number of tenant records saved. One save can include several updates.",
       counters.saves);
   add("conflicts",
-      "Total number of saves rejected because the stored record was locked or modified.",
+      "Total number of saves not applied because the stored record was locked or modified.",
       counters.conflicts);
   add("store_errors", "Total number of failed state store loads and saves.", counters.store_errors);
   add("undecodable", "Total number of loaded tenant records that could not be decoded.",

@@ -173,6 +173,12 @@ TEST_CASE("a forged datagram makes the cluster send a third party at most five t
     forged.body = view_delta{
         {{make_record(false_record), false_record.incarnation, member_state::failed}}, {}};
   }
+  SECTION("as the address of a member's earlier processes") {
+    view_delta delta;
+    for (false_record.epoch = 1; false_record.epoch <= 20; ++false_record.epoch)
+      delta.entries.push_back({make_record(false_record), false_record.incarnation});
+    forged.body = delta;
+  }
   SECTION("as the target of an indirect probe") {
     forged.body = ping_request{1, false_record.name, false_record.epoch, false_record.address, 500};
   }

@@ -84,7 +84,7 @@ class LIFERING_API monitor {
   /// Force-leave: tells the cluster that a failed or suspected member won't return, so that it
   /// counts as having left. Peers that can still reach the member keep it, and if it is still
   /// running, it rejoins through a seed when the network heals. Waits until tombstones() shows the
-  /// change.
+  /// change. A peer that has not yet declared the member failed may take minutes to learn of it.
   ///
   /// Errors: unknown_member for any other name.
   result<> force_leave(std::string_view name) const;

@@ -166,7 +166,7 @@ bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
 }
 
 bool bootstrapper::has_lost_contact() const noexcept {
-  return shared_.peer_count() > 0 &&
+  return !is_overruled_ && shared_.peer_count() > 0 &&
          local_.last_accepted() < shared_.now() - shared_.probe_interval();
 }
 

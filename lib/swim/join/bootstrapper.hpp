@@ -10,7 +10,8 @@
 //   - Without it: we have met another member, or the joiner has found that we are the only seed.
 //
 // It then contacts every seed that is not a peer. The claim stands unless a seed with more
-// seniority rejects it. A seed that is unresponsive for `max_wait` is ignored.
+// seniority rejects it. A seed that is unresponsive for `max_wait` is ignored. A process that has
+// peers also waits until one of them has accepted it within the last probe interval.
 #pragma once
 
 #include <chrono>

@@ -29,12 +29,12 @@ class flap_damping {
   /// Evidence: the test "forged failures cause no flap damping of a healthy member".
   void on_declared_failed();
 
-  /// Brings end() forward if the cluster needs us. Ends the damping if no peer is left, or if one
-  /// has accepted us as a member at or after end(). An isolated member thus never takes back keys
-  /// that its peers are serving.
+  /// Brings end() forward if the cluster needs us. Evidence: the scenario damped-and-needed.
   ///
-  /// Evidence: in this order, the scenario damped-and-needed, the scenario damped-and-abandoned
-  /// and the scenario damped-and-isolated.
+  /// Ends the damping if no peer is left. Evidence: the scenario damped-and-abandoned.
+  ///
+  /// Otherwise a peer must have accepted us at or after end(), so that an isolated member never
+  /// takes back keys that its peers are serving. Evidence: the scenario damped-and-isolated.
   void update(base::time_point last_accepted);
 
   /// Ends the damping, and clears our failure history.
