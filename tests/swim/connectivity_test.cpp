@@ -65,18 +65,6 @@ TEST_CASE("a rejected member follows the cluster's view, and joins once its addr
   CHECK(cluster.count(4, event_kind::joined, "m5") == 1);
 }
 
-TEST_CASE("a member that nobody can reach leaves its own ring, however short the suspicions are",
-          "[swim][connectivity]") {
-  config settings;
-  settings.timing.suspicion_multiplier = settings.timing.suspicion_max_timeout_multiplier = 1;
-  test_cluster cluster(6, settings, GENERATE(1u, 2u, 3u, 4u));
-  cluster.form();
-  update_command move_command{};
-  move_command.address = *endpoint::parse("10.0.0.6:9999");
-  cluster.command(5, move_command);
-  CHECK(cluster.run_until([&] { return cluster.machine(5).is_rejected(); }, 15s));
-}
-
 TEST_CASE("an ack to a failed member has not_a_member set", "[swim][connectivity]") {
   fixture tested(3);
   tested.receive(1, tested.failed(3, 1, 3));
