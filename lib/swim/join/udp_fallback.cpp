@@ -27,7 +27,8 @@ void udp_fallback::advance(join_targets& targets) {
   has_sent_ = true;
   schedule_next_round();
   // If we are overloaded ourselves, the responses may be waiting unread in our socket.
-  // Evidence: `bench_cluster -n 700 -encryption 1 -idle 0 -kills 0` reports false failures.
+  // Evidence: `bench_cluster -n 700 -encryption 1 -idle 0 -kills 0` takes longer, and reports false
+  // failures on a slow machine.
   if (shared_.is_late()) return;
 
   for (const endpoint& address : targets.in_progress)

@@ -52,9 +52,6 @@ class prober {
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Whether a probe of ours is pending.
-  bool has_pending_probes() const noexcept { return !probes_.empty(); }
-
   /// Lets pending probes start over: our process has stalled, so missing acks mean nothing.
   void restart();
 
@@ -124,6 +121,7 @@ class prober {
   member_index successor();
   /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
   /// wake up at the same moments, and waking up is most of what an idle member costs.
+  /// Evidence: `bench_cluster -kills 0` uses twice as much CPU time while idle.
   base::time_point probe_time_after(base::duration pause) const noexcept;
   void start_probe(member_index id, base::time_point deadline);
   /// Sets the retry times and the deadline of a probe that begins now. The probe lasts until

@@ -10,8 +10,8 @@
 // it by a short time, and so does each member by which a peer's view differs in size from ours. It
 // ends at most twelve probe intervals after the last such event, even if we are still late, and at
 // the latest two minutes after our own start.
-// Evidence: the scenario join-overloaded, for the dropped gossip. The simulator does not model the
-// CPU time that repeated pings and false suspicions cost.
+// Evidence: the scenario join-overloaded for the dropped gossip, and false failures in
+// `bench_cluster -n 700 -encryption 1 -idle 0 -kills 0` for the probes.
 #pragma once
 
 #include <algorithm>
