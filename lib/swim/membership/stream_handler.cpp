@@ -143,6 +143,7 @@ void stream_handler::on_request(stream_state& state, const packet& content,
     state.is_join = request->join;
     state.peer_rank = {from.is_starting, request->cluster_age_ms};
     state.peer_name = from.name;
+    state.peer_salt = salt_of(from.epoch);
     state.epoch = from.epoch;
     ++shared_.counters.syncs_served;
     if (auto reason = admission_.check_request(from, *request))
@@ -179,6 +180,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
              reply && is_exchange && state.stage == step::opening) {
     state.stage = step::receiving;
     state.peer_name = from.name;
+    state.peer_salt = salt_of(from.epoch);
     state.peer_rank = {from.is_starting, reply->cluster_age_ms};
     if (!shared_.is_epoch_confirmed() && reply->remembered_epoch > shared_.self()->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
@@ -289,15 +291,17 @@ void stream_handler::resume_exchange(stream_state& state) {
   const bool is_rejected = peer != nullptr && peer->stage == candidate::step::rejected;
   if (is_rejected && state.kind == purpose::serve) return reject_stream(state, peer->rejection);
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
-  const bool is_member = !is_rejected && !shared_.is_self(state.peer_name) &&
-                         shared_.is_present(shared_.table.find(state.peer_name));
+  // A process that only shares its name with a member must not lend its age to our cluster.
+  // Evidence: the scenario duplicate-admitted-first.
+  const member_index id = shared_.table.find(state.peer_name);
+  const bool is_member = !is_rejected && id != shared_.self_index() && shared_.is_present(id) &&
+                         salt_of(shared_.record_of(id).epoch) == state.peer_salt;
   if (is_member) shared_.seniority.on_peer(state.peer_rank, shared_.now());
   if (state.kind == purpose::serve) {
     if (!shared_.running())
       return reject_stream(state,
                            {rejection_reason::busy, "the target member is leaving the cluster"});
     if (!std::exchange(state.has_replied, true)) {
-      const member_index id = shared_.table.find(state.peer_name);
       const std::uint64_t remembered = id == no_member ? 0 : shared_.record_of(id).epoch;
       shared_.frame(state.stream).body = sync_reply{remembered, shared_.cluster_age_ms()};
       state.stage = step::receiving;
