@@ -126,8 +126,11 @@ TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the lo
   first.wait_for_event("joined", "b");
   second.run_command("drain");
   CHECK(eventually_logs(first, second.address() + ": draining."));
-  second.child().signal(SIGSTOP);
-  agent successor("b", {first.address()});
+  // The observer is paused during the restart, so that it can't detect a failure first.
+  first.child().signal(SIGSTOP);
+  second.kill();
+  agent successor("b", {first.address()}, {}, second.address());
+  first.child().signal(SIGCONT);
   CHECK(eventually_logs(first, "restarted, replacing the process at " + second.address()));
   successor.kill();
   CHECK(eventually_logs(first, successor.address() + ": failed."));
