@@ -30,9 +30,6 @@ std::size_t anti_entropy::body_budget() const {
 }
 
 void anti_entropy::digest_differs(member_index peer, std::uint64_t peer_members) {
-  // We compare member lists only after a member has accepted us. The exception is when the cluster
-  // rejects us: we then get no gossip, and can learn of changes only by comparing.
-  if (!shared_.is_epoch_confirmed() && !shared_.is_rejected()) return;
   ++shared_.counters.digest_mismatches;
   if (shared_.now() < next_compare_) return;
   const base::duration gossip = shared_.gossip_interval();
@@ -43,7 +40,9 @@ void anti_entropy::digest_differs(member_index peer, std::uint64_t peer_members)
   const bool is_far_apart = 2 * peer_members <= own_members || 2 * own_members <= peer_members;
   // If we are rejected, datagrams may not reach us. Evidence: the scenario rejected-follows-view.
   if ((is_far_apart || shared_.is_rejected()) && exchange_or_introduce(peer)) return;
-  tries_ = 0;
+  // If each mismatch reset the count, a member without UDP would never fall back to TCP.
+  // Evidence: the scenario join-without-datagrams.
+  if (awaited_peer_ == no_member) tries_ = 0;
   compare_with(peer);
 }
 

@@ -112,7 +112,7 @@ class anti_entropy {
   member_index awaited_peer_ =
       no_member;  ///< The peer that has not responded to our view_compare yet.
   base::time_point retry_at_{};
-  unsigned tries_ = 0;  ///< How many view_compare messages we have sent to `awaited_peer_`.
+  unsigned tries_ = 0;  ///< How many view_compare messages have had no response so far.
   /// The end of the period for which `entries_scanned_` and `responses_sent_` count our work for
   /// peers.
   base::time_point quota_period_end_{};
