@@ -217,7 +217,9 @@ class protocol {
   void respond_to_replaced_process(const packet_received& input, const classified_sender& peer);
   /// Handles the messages that only senders in our member table may send.
   void handle_member_request(const packet_received& input, const classified_sender& peer);
-  void on_ack(const sender& from, const classified_sender& peer, const ack& response);
+  /// Lets the modules on which stream_handler depends ping over TCP.
+  stream_pinger ping_by_stream();
+  void on_ack(const packet_received& input, const classified_sender& peer, const ack& response);
   /// Every packet carries a digest of its sender's view. If that differs from ours, anti-entropy
   /// finds and repairs the difference.
   void compare_digests(const sender& from, const classified_sender& peer);
@@ -239,7 +241,7 @@ class protocol {
   shared_state shared_;
   failure_detector detector_{shared_};
   flap_damping damping_{shared_};
-  local_member local_{shared_, detector_, damping_};
+  local_member local_{shared_, detector_, damping_, ping_by_stream()};
   membership members_;
   admission admission_;
   stream_handler streams_{shared_, admission_, local_};

@@ -125,7 +125,7 @@ class generator {
     switch (below(18)) {
       case 1: return ping{sequence, name(), epoch()};
       case 2: return ping_request{sequence, name(), epoch(), address(), number32()};
-      case 3: return ack{sequence, flag(), number()};
+      case 3: return ack{sequence, flag(), {number(), number(), flag(), flag()}};
       case 4: return nack{sequence};
       case 5: return sync_request{flag(), flag()};
       case 6: return sync_reply{epoch()};

@@ -1,5 +1,5 @@
-// A process with our name and a higher epoch: the running process keeps the name, and if both run,
-// the newer one does.
+// Another process with our name: the running process keeps the name. If both run, the one that has
+// been serving longer does, unless its peers have replaced it.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
@@ -42,42 +42,106 @@ std::size_t count_members_seeing(test_cluster& cluster, const std::string& name,
   return count;
 }
 
+/// The seniority of a process that a long-running cluster accepts.
+process_rank serving_for(base::duration age) {
+  return {base::to_milliseconds(age), base::to_milliseconds(24h), true, true};
+}
+
+/// A peer reports the rival in an encrypted datagram, which cannot be forged.
+void report_rival(fixture& tested, const record_fields& rival) {
+  packet content = tested.packet_with(1, std::monostate{});
+  content.updates.push_back(update_of(rival));
+  view_entry peer;
+  REQUIRE(tested.machine.find_member(content.from.name, peer));
+  tested.handle(packet_received{peer.record->address, content, true});
+}
+
 }  // namespace
 
-TEST_CASE("a member stops if a newer process with its name responds and the peers no longer ack",
+TEST_CASE("a member that its peers accept stops only for a duplicate that has been serving longer",
           "[swim][name_conflict]") {
-  running_fixture tested(GENERATE(3s, 600s));
+  running_fixture tested(60s);
   const record_fields rival = rival_of(tested);
-  tested.receive(1, update_of(rival));
-  REQUIRE(pings_for(tested, rival).size() == 1);
+  report_rival(tested, rival);
+  for (int pings = 0; pings < 20; ++pings) {
+    ack_ping(tested, rival, serving_for(30s));
+    tested.run_for(1s);
+  }
   CHECK(tested.count(event_kind::superseded) == 0);
-  tested.make_all_unresponsive();  // The peers have accepted the newer process.
-  ack_ping(tested, rival);
-  tested.run_for(1s);
-  CHECK(tested.count(event_kind::superseded) == 0);
-  tested.run_for(3s);
+  ack_ping(tested, rival, serving_for(90s));
   CHECK(tested.count(event_kind::superseded) == 1);
   CHECK(tested.machine.next_deadline() == base::never);
 }
 
-TEST_CASE("a member stops if a newer process with its name responds to an indirect probe",
+TEST_CASE("a member that its peers no longer accept stops for a newer duplicate that is serving",
+          "[swim][name_conflict]") {
+  running_fixture tested(GENERATE(3s, 600s));
+  const bool is_serving = GENERATE(true, false);
+  const record_fields rival = rival_of(tested);
+  tested.make_all_unresponsive();  // The peers have accepted the newer process.
+  report_rival(tested, rival);
+  for (int pings = 0; pings < 4; ++pings) {
+    CHECK(tested.count(event_kind::superseded) == 0);
+    for (int copies = 0; copies < 2; ++copies)
+      ack_ping(tested, rival, is_serving ? serving_for(1s) : process_rank{});
+    tested.run_for(1s);
+  }
+  CHECK(tested.count(event_kind::superseded) == (is_serving ? 1 : 0));
+}
+
+TEST_CASE("a member that is isolated just after its duplicate has responded keeps running",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
-  tested.receive(1, update_of(rival));
+  report_rival(tested, rival);
+  ack_ping(tested, rival, serving_for(1s));
   tested.make_all_unresponsive();
-  tested.run_for(4s);
-  auto requests = tested.datagrams_with<ping_request>();
-  std::erase_if(requests, [](const auto& each) {
-    return std::get<ping_request>(each.content.body).target != "m0";
-  });
-  REQUIRE(requests.size() > 1);
-  const fixture::sent request = requests.back();
-  const auto& probe_request = std::get<ping_request>(request.content.body);
-  CHECK(probe_request.target_address == rival.address);
-  CHECK(probe_request.target_epoch == rival.epoch);
-  const std::size_t indirect_prober = tested.peer_at(request.to);
-  tested.receive(indirect_prober, tested.packet_with(indirect_prober, ack{probe_request.sequence}));
+  tested.run_for(30s);
+  CHECK(tested.count(event_kind::superseded) == 0);
+}
+
+TEST_CASE("a forged report of a duplicate causes no pings in a stable cluster",
+          "[swim][name_conflict]") {
+  running_fixture tested(600s);
+  const record_fields rival = rival_of(tested);
+  packet content = tested.packet_with(1, std::monostate{});
+  if (GENERATE(false, true)) content.body = swim::rejection{rejection_reason::name_in_use, ""};
+  content.updates.push_back(update_of(rival));
+  tested.receive(1, content);
+  CHECK(pings_for(tested, rival).empty());
+  // The same datagram is credible once the peers no longer accept the member.
+  tested.make_all_unresponsive();
+  tested.run_for(3s);
+  tested.receive(1, content);
+  CHECK(pings_for(tested, rival).size() == 1);
+}
+
+TEST_CASE("an ack from an unknown address cannot decide a name conflict", "[swim][name_conflict]") {
+  running_fixture tested(3s);
+  const record_fields rival = rival_of(tested);
+  report_rival(tested, rival);
+  packet content = packet_of(tested, rival);
+  content.body = ack{pings_for(tested, rival).back().sequence, true, serving_for(60s)};
+  endpoint forger = rival.address;
+  ++forger.port;
+  tested.handle(packet_received{forger, content});
+  CHECK(tested.count(event_kind::superseded) == 0);
+  tested.handle(packet_received{rival.address, content});
+  CHECK(tested.count(event_kind::superseded) == 1);
+}
+
+TEST_CASE("a member stops if an older duplicate responds only to an indirect probe",
+          "[swim][name_conflict]") {
+  running_fixture tested(3s);
+  const record_fields rival = rival_of(tested);
+  report_rival(tested, rival);
+  const auto requests = tested.datagrams_with<ping_request>();
+  REQUIRE(requests.size() == 1);
+  const auto& request = std::get<ping_request>(requests.front().content.body);
+  CHECK(request.target_address == rival.address);
+  CHECK(request.target_epoch == rival.epoch);
+  const std::size_t relay = tested.peer_at(requests.front().to);
+  tested.receive(relay, tested.packet_with(relay, ack{request.sequence, true, serving_for(60s)}));
   CHECK(tested.count(event_kind::superseded) == 1);
 }
 
@@ -88,7 +152,7 @@ TEST_CASE(
   const record_fields rival = rival_of(tested);
   const bool known = GENERATE(true, false);
   if (known) {
-    tested.receive(1, update_of(rival));
+    report_rival(tested, rival);
     tested.run_for(3s);
   }
   update tombstone = GENERATE_REF(tested.failed(0, 1, 3), tested.left(0), tested.suspect(0, 1));
@@ -97,7 +161,7 @@ TEST_CASE(
   CHECK(tested.count(event_kind::superseded) == 0);
   CHECK(tested.machine.self()->epoch > rival.epoch);
   // A late ack comes from a process that now counts as older.
-  if (known) ack_ping(tested, rival);
+  if (known) ack_ping(tested, rival, serving_for(1h));
   CHECK(tested.count(event_kind::superseded) == 0);
 }
 
@@ -107,7 +171,7 @@ TEST_CASE("a member increases its epoch if a newer process with its name is unre
   const record_fields rival = rival_of(tested);
   const base::time_point notified_at = tested.now();
   while (tested.machine.self()->epoch < rival.epoch && tested.now() < notified_at + 10min) {
-    tested.receive(1, update_of(rival));
+    report_rival(tested, rival);
     tested.run_for(100ms);
   }
   CHECK(tested.now() - notified_at >= 10s);
@@ -122,20 +186,20 @@ TEST_CASE("a member stays in the ring while its peers still list its dead predec
   running_fixture tested(600s);
   const record_fields predecessor = rival_of(tested);
   const bool is_listed = GENERATE(true, false);
-  if (is_listed) tested.receive(1, update_of(predecessor));
+  if (is_listed) report_rival(tested, predecessor);
   tested.rejects_membership = true;
   tested.run_for(9s);
   // Without a predecessor to explain them, the same rejections take the member out of the ring.
   CHECK(tested.machine.is_rejected() == !is_listed);
 }
 
-TEST_CASE("forged records with a member's name and higher epochs do not increase its ping rate",
+TEST_CASE("many records with a member's name and higher epochs do not increase its ping rate",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   record_fields rival = rival_of(tested);
   for (std::uint64_t i = 0; i < 30; ++i) {
     rival.epoch = make_epoch(generation_of(tested.machine.self()->epoch) + 3 + i, i);
-    tested.receive(1, update_of(rival));
+    report_rival(tested, rival);
   }
   CHECK(tested.datagrams_with<ping>().size() == 2);  // One to the rival, and one to a peer.
   tested.run_for(999ms);
@@ -148,9 +212,9 @@ TEST_CASE("a name conflict with a newer process does not prevent a member from l
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
-  tested.receive(1, update_of(rival));
+  report_rival(tested, rival);
   tested.handle(leave_command{command_id{1}, 5s});
-  ack_ping(tested, rival);
+  ack_ping(tested, rival, serving_for(1h));
   tested.run_for(6s);
   CHECK(tested.count(event_kind::superseded) == 0);
   REQUIRE(tested.completions.size() == 1);

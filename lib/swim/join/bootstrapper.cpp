@@ -32,7 +32,7 @@ bootstrapper::bootstrapper(shared_state& shared, const local_member& local, stre
   if (awaits_bootstrap()) return;
   shared_.seniority.claim(shared_.now());
   deadline_ = shared_.now() + max_wait;
-  if (!expects_join_) shared_.seniority.establish();
+  if (!expects_join_) shared_.seniority.establish(shared_.now());
 }
 
 // What the seeds say.
@@ -209,7 +209,8 @@ void bootstrapper::advance_claim(bool is_joining) {
     is_contested = is_contested || seed.is_contested;
   }
   const bool is_complete = awaited.empty() && unresolved_.empty() && !expects_join_;
-  if (is_complete || (is_overdue && !is_contested)) return shared_.seniority.establish();
+  if (is_complete || (is_overdue && !is_contested))
+    return shared_.seniority.establish(shared_.now());
   const base::time_point next = shared_.now() + shared_.paced(shared_.probe_interval());
   next_request_ = is_request_due ? next : std::min(next_request_, next);
   if (!is_overdue) next_request_ = std::min(next_request_, deadline_);

@@ -146,9 +146,6 @@ struct candidate {
 /// Decides which senders are trusted, and verifies new processes before they become members.
 class admission {
  public:
-  /// Pings a candidate over TCP. Returns false if too many streams are open.
-  using stream_pinger = std::function<bool(const record& target, std::uint64_t sequence)>;
-
   admission(shared_state& shared, membership& members, local_member& local,
             failure_detector& detector, stream_pinger ping_by_stream)
       : shared_(shared),
@@ -272,6 +269,9 @@ class admission {
   /// stable. It does not apply while members are joining, since all those pings would slow the
   /// joins down.
   bool may_be_forged() const noexcept;
+  /// Whether we believe that another process has our name. A real one makes the member lists
+  /// differ, or our peers stop accepting us.
+  bool may_report_rival(const classified_sender& sent_by) const noexcept;
   /// Whether the record gives a present member another address.
   bool has_moved(const record& incoming) const noexcept;
   /// The reason why no member of this cluster can have that address, or an empty text if one can.

@@ -62,8 +62,10 @@ bool stream_handler::send_ping(const record& target, std::uint64_t sequence, pur
   // is blocked, this is its only chance to refute.
   const member_index id = shared_.find_epoch(target);
   if (id != no_member && !shared_.is_alive(id)) sent.updates.push_back(shared_.update_of(id));
-  // If we are leaving, the ping says so, since UDP may not reach this peer.
-  if (!shared_.running()) sent.updates.push_back(shared_.own_update());
+  // If we are leaving, the ping says so, since UDP may not reach this peer. A process with our
+  // name needs our record to ping us in return.
+  if (!shared_.running() || shared_.is_self(target.name()))
+    sent.updates.push_back(shared_.own_update());
   return true;
 }
 
@@ -191,7 +193,8 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     on_entries(state, from, *batch);
   } else if (const auto* response = std::get_if<ack>(&content.body);
              response && state.sequence != 0 && response->sequence == state.sequence) {
-    if (state.kind == purpose::verify) admission_.on_ack(state.sequence, from);
+    if (state.kind == purpose::verify && !local_.on_ack(*response, state.peer, true))
+      admission_.on_ack(state.sequence, from);
     close(state, {.not_a_member = response->not_a_member});
   } else if (!std::holds_alternative<std::monostate>(content.body)) {
     ++shared_.counters.dropped_unexpected_frame;
@@ -212,7 +215,9 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
   }
   admission_.note_admission_ping(peer.name, peer.epoch);
   packet& response = shared_.frame(state.stream);
-  response.body = ack{request.sequence, peer.state != sender_state::member};
+  response.body =
+      ack{request.sequence, peer.state != sender_state::member,
+          peer.state == sender_state::same_name ? local_.reported_rank() : process_rank{}};
   response.from.ring_incarnation = shared_.ring_incarnation_of(peer.index);
   // Gossip by UDP may not reach the sender, so we add two updates to the ack. If our table lists
   // the sender as failed or outdated, we add that entry. If the ping carried updates, which may

@@ -67,8 +67,8 @@ class stream_handler {
   bool deliver(const record& to, const std::string& payload, completion done);
   /// Sends one frame and waits for one in reply.
   bool request(const endpoint& to, body content, base::duration deadline, completion done);
-  /// Pings a process that wants to become a member, to verify its address. The ack goes to
-  /// admission.
+  /// Pings a process that is not a member, to verify that it runs at its address. The ack goes to
+  /// admission, or to local_member if the process has our name.
   bool verify(const record& target, std::uint64_t sequence);
 
   /// Sends the reply to a peer's request and closes the stream, unless it has ended already.

@@ -14,6 +14,10 @@
 //   confirmed    It has been in an established cluster with a peer, or has long had no seeds. No
 //                seed can reject it any more, or a stranger at a seed's address could stop it.
 //
+// Of two serving processes with one name, the older one wins as long as a peer accepts it as a
+// member. Otherwise it has been replaced, and the younger one wins. A process that is older than
+// the other one's whole cluster cannot have been replaced by it, so it needs no peer.
+//
 // Evidence: the scenarios in tests/sim/scenarios/conflict.
 #pragma once
 
@@ -31,6 +35,9 @@ enum class conflict_result : std::uint8_t {
   lost,
 };
 
+/// What a conflict with another process that has our name means for us.
+enum class name_conflict_result : std::uint8_t { keep, keep_if_accepted, yield };
+
 /// This process's stage, and for how long it and its cluster have been serving.
 class seniority {
  public:
@@ -44,7 +51,7 @@ class seniority {
 
   // The transitions between the stages.
   void claim(base::time_point now) noexcept;
-  void establish() noexcept;
+  void establish(base::time_point now) noexcept;
   void confirm(base::time_point now) noexcept;
   void withdraw() noexcept { *this = {}; }
 
@@ -55,29 +62,24 @@ class seniority {
 
   /// What we report to a process that conflicts with our cluster.
   rank cluster_rank(base::time_point now) const noexcept;
-  /// What we report to a process with our name: our own age, or 0 unless we are established.
-  std::uint64_t own_age_ms(base::time_point now) const noexcept {
-    return is_established() ? age_ms(now) : 0;
-  }
+  /// What we report to a process with our name. `is_accepted` says that a peer has just confirmed
+  /// that we are a member.
+  process_rank own_rank(base::time_point now, bool is_accepted) const noexcept;
 
   /// Decides a conflict with a seed that has responded with `peer` to a request sent at `sent_at`.
   conflict_result compare_with_seed(rank peer, base::time_point sent_at, base::time_point now,
                                     base::rng& random) noexcept;
-  /// Decides a conflict with a process that has our name and has responded with its own_age_ms().
-  conflict_result compare_with_duplicate(std::uint64_t peer_age_ms, base::time_point sent_at,
-                                         base::time_point now, base::rng& random) noexcept;
+  /// Decides a conflict with a process that has our name and has responded with its own_rank().
+  name_conflict_result compare_with_duplicate(process_rank peer, base::time_point sent_at,
+                                              base::time_point now, base::rng& random) noexcept;
 
  private:
   enum class stage : std::uint8_t { waiting, claiming, established, confirmed };
 
-  /// The age of our claim at that time, which is at least 1, or 0 if we had none.
-  std::uint64_t age_ms(base::time_point at) const noexcept;
-  conflict_result compare_ages(std::uint64_t peer_age_ms, base::time_point sent_at,
-                               base::time_point now, base::rng& random) noexcept;
-
   stage stage_ = stage::waiting;
   bool has_met_established_peer_ = false;
   base::time_point claimed_at_ = base::never;
+  base::time_point established_at_ = base::never;
   base::time_point cluster_claimed_at_ = base::never;  ///< The earliest claim in our cluster.
 };
 

@@ -211,6 +211,18 @@ TEST_CASE("a member that stops for a newcomer with its name violates Safe joins"
                  });
 }
 
+TEST_CASE("two processes that stop for each other violate Safe joins", "[guarantees]") {
+  check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 0s cut 1 | 2\nat 1s start 2 as 1\nuntil 30s",
+                 "both processes with its name have stopped", [](sim::cluster& all) {
+                   all.world.at(world_begin + 20s, [&all] {
+                     all.event(1, {event_kind::superseded, all.at(2).machine().self(), 1,
+                                   member_state::alive});
+                     all.event(2, {event_kind::superseded, all.at(1).machine().self(), 1,
+                                   member_state::alive});
+                   });
+                 });
+}
+
 TEST_CASE("guarantees.md states the same deadlines that the checkers enforce", "[guarantees]") {
   std::ostringstream file;
   file << std::ifstream(SIM_DIRECTORY "/../../examples/guide/guarantees.md").rdbuf();

@@ -83,9 +83,10 @@ inline std::vector<ping> pings_for(const fixture& tested, const record_fields& p
   return found;
 }
 
-inline void ack_ping(fixture& tested, const record_fields& process) {
+/// The process acknowledges its latest ping, and reports this seniority.
+inline void ack_ping(fixture& tested, const record_fields& process, process_rank seniority = {}) {
   packet content = packet_of(tested, process);
-  content.body = ack{pings_for(tested, process).back().sequence};
+  content.body = ack{pings_for(tested, process).back().sequence, false, seniority};
   tested.handle(packet_received{process.address, content});
 }
 
