@@ -12,8 +12,8 @@
 //      with the encryption key: a member that it names could leave without ever learning of us.
 //   3. A name belongs to the process that responds. A new process at another address replaces an
 //      alive member only after our own probe of that member has failed without even connecting,
-//      whoever vouches for it. For `tolerated_outage`, a suspect has the same protection against a
-//      process that contacts us itself.
+//      and no packet of it has arrived meanwhile. For `tolerated_outage`, a suspect has the same
+//      protection if it is still sending, or if the new process contacts us itself.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address. While the view is not changing, an address that
