@@ -110,5 +110,5 @@ heading "The short tests with the oldest versions"
 copy_sources "$scratch/oldest/lifering"
 bash tests/package/with_versions.sh oldest "$scratch/oldest" bash "$scratch/oldest/lifering/tests/run.sh"
 
-heading "All is well"
+heading "All checks passed"
 ls build/packages/*

@@ -1,6 +1,6 @@
 """Replaces all agents of a cluster, several at a time and without a pause, and times their leaves.
 
-    python3 tests/bench/rollout.py AGENT [--members N] [--at-once K] [FLAGS FOR EVERY AGENT...]
+    python3 tests/bench/rollout.py AGENT [--members N] [--concurrency K] [FLAGS FOR EVERY AGENT...]
 
 Needs root. When an agent has exited, every other agent is queried for the owner of a key that it had.
 """
@@ -69,9 +69,9 @@ def roll(given, flags, agents):
         return took, code, still_routing
 
     began = time.monotonic()
-    with concurrent.futures.ThreadPoolExecutor(given.at_once) as pool:
+    with concurrent.futures.ThreadPoolExecutor(given.concurrency) as pool:
         times, codes, still_routing = zip(*pool.map(replace, range(1, given.members + 1)))
-    print(f"{given.members} agents replaced in {time.monotonic() - began:.0f} s, {given.at_once} at a time: a leave took "
+    print(f"{given.members} agents replaced in {time.monotonic() - began:.0f} s, {given.concurrency} at a time: a leave took "
           f"{statistics.median(times):.2f} s, at most {max(times):.2f} s; {sum(map(bool, codes))} failed; "
           f"{sum(still_routing)} rings had a member that had left; {sum(each.failures for each in agents)} failures reported")
 
@@ -81,7 +81,7 @@ if __name__ == "__main__":
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("agent")
     parser.add_argument("--members", type=int, default=100)
-    parser.add_argument("--at-once", type=int, default=10)
+    parser.add_argument("--concurrency", type=int, default=10)
     started = []
     try:
         roll(*parser.parse_known_args(), started)

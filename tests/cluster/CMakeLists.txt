@@ -9,7 +9,7 @@ endif()
 lifering_test(cluster_unit
   SOURCES
     unit/dispatcher_test.cpp unit/event_queue_test.cpp unit/health_test.cpp unit/metrics_test.cpp
-    unit/log_queue_test.cpp unit/frozen_test.cpp
+    unit/log_queue_test.cpp unit/stable_formats_test.cpp
     unit/options_test.cpp unit/peers_file_test.cpp unit/publisher_test.cpp unit/present_members_test.cpp
     unit/lifecycle_test.cpp unit/status_log_test.cpp unit/warm_up_test.cpp
     ${compat}

@@ -224,7 +224,7 @@ class harness {
       case 0: return handle(port_closed{choose_.address()});
       case 1: return handle(packet_undecryptable{choose_.address()});
       case 2: return handle(query_command{id, {"topic", "x"}, 2s});
-      case 3: return handle(respond_command{choose_.recent(tickets_), "x"});
+      case 3: return handle(respond_command{choose_.recent(query_ids_), "x"});
       case 4: return handle(inspect_command{id, host(choose_.below(8))});
       case 5: return handle(join_command{id, {"seed"}, 5s});
       case 6: return handle(seed_resolved{"seed", {host(choose_.below(8))}, {}});
@@ -287,7 +287,7 @@ class harness {
     connecting_.insert(open.stream);
   }
   void execute(const close_stream& close) { std::erase(streams_, close.stream); }
-  void execute(const query_received& query) { tickets_.push_back(query.query_id); }
+  void execute(const query_received& query) { query_ids_.push_back(query.query_id); }
   void execute(const completed& done) { LIFERING_CHECK(completed_.insert(done.command).second); }
   void execute(const member_changed& change) {
     if (change.kind == event_kind::superseded) superseded_ = true;
@@ -301,7 +301,7 @@ class harness {
   packet packet_;
   effects effects_;
   std::vector<std::uint64_t> sequences_{0};
-  std::vector<std::uint64_t> tickets_{0};
+  std::vector<std::uint64_t> query_ids_{0};
   std::vector<stream_id> streams_;
   std::set<stream_id> connecting_;
   std::set<command_id> completed_;

@@ -7,12 +7,12 @@ lifering_test(ring
     classic_test.cpp
     crc32_test.cpp
     diff_test.cpp
-    frozen_test.cpp
     oracle_test.cpp
     placement_test.cpp
     reference_test.cpp
     replicas_test.cpp
     set_function_test.cpp
+    stable_placement_test.cpp
     weight_test.cpp
   LAYERS base ring)
 if(TARGET ring_test)

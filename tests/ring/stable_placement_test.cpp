@@ -62,7 +62,7 @@ std::vector<recorded_values> all_recorded_values() {
 
 }  // namespace
 
-TEST_CASE("placement ids, fingerprints and owners match the recorded values", "[ring][frozen]") {
+TEST_CASE("placement ids, fingerprints and owners match the recorded values", "[ring][stable]") {
   for (const recorded_values& f : all_recorded_values()) {
     CAPTURE(f.name);
     const hash_ring ring = ring_of(f.placement, sample_nodes());
@@ -73,7 +73,7 @@ TEST_CASE("placement ids, fingerprints and owners match the recorded values", "[
 }
 
 TEST_CASE("with pins and claims, the fingerprint and the replicas match the recorded values",
-          "[ring][frozen]") {
+          "[ring][stable]") {
   std::vector<ring_node> nodes = sample_nodes();
   for (std::uint32_t i = 0; i < 20; ++i) {
     nodes[i].claims = {

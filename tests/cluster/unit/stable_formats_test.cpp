@@ -12,13 +12,13 @@
 #include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
 
-namespace lifering_test::frozen {
+namespace lifering_test::stable_formats {
 namespace {
 
 using namespace std::string_literals;
 using namespace lifering::cluster_detail;
 
-TEST_CASE("a recorded pins file is read and written back unchanged", "[frozen]") {
+TEST_CASE("a recorded pins file is read and written back unchanged", "[stable]") {
   const std::string recording =
       "lifering pins of \"a\" in \"shop\", checksum 17872834718208026329\n"
       "\0\x80\0\3big\0\0\0\0\1\2\0"  // The cluster ring.
@@ -39,7 +39,7 @@ TEST_CASE("a recorded pins file is read and written back unchanged", "[frozen]")
   CHECK(content_of(file.path()) == recording);
 }
 
-TEST_CASE("a recorded peers file is read and written back unchanged", "[frozen]") {
+TEST_CASE("a recorded peers file is read and written back unchanged", "[stable]") {
   const std::string recording =
       "lifering peers of \"shop\"\n10.0.0.1:7946\n[2001:db8::1]:80\nend\n";
   const scratch_file file(recording);
@@ -52,7 +52,7 @@ TEST_CASE("a recorded peers file is read and written back unchanged", "[frozen]"
   CHECK(content_of(file.path()) == recording);
 }
 
-TEST_CASE("recorded pin requests are still encoded and applied in the same way", "[frozen]") {
+TEST_CASE("recorded pin requests are still encoded and applied in the same way", "[stable]") {
   lifering::ring_claims claims;
   const auto apply_request = [&claims](const std::string& recording,
                                        const std::string& written_today) {
@@ -72,4 +72,4 @@ TEST_CASE("recorded pin requests are still encoded and applied in the same way",
 }
 
 }  // namespace
-}  // namespace lifering_test::frozen
+}  // namespace lifering_test::stable_formats
