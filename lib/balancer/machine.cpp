@@ -893,7 +893,7 @@ void machine::note_offer_reply(const query_result& replies) {
       add_load(tracked.share());
     } else {
       // We keep claiming the segment in our member record until the ring shows the peer's claim. If
-      // nobody claimed it for a moment, the segment would briefly go back to its original owner.
+      // no member claimed it for a moment, the segment would briefly return to its original owner.
       if (tracked.is_claimed) handed_off_[accepted.segment] = target->name;
       tracked_.erase(accepted.segment);
     }

@@ -12,7 +12,7 @@
 
 namespace lifering::client_detail {
 
-/// A member's index in `table::members` plus one, or 0 for nobody.
+/// A member's index in `table::members` plus one, or 0 for no member.
 using member_number = std::uint16_t;
 
 /// The default value is the table of a client that has none yet: no key has an owner.

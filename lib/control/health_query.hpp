@@ -20,7 +20,7 @@ namespace lifering::control {
 enum class absence_rule {
   recently_failed,  ///< Members that have failed recently.
   /// All failed members that are remembered. A key rotation needs this stricter rule: a failed
-  /// member may be running behind a partition, whoever has joined or restarted since.
+  /// member may be running behind a partition, regardless of later joins or restarts.
   ever_failed,
 };
 

@@ -272,7 +272,7 @@ void require_complete_cluster(cluster& local, bool is_forced) {
   const health_report health =
       evaluate_health(local, results, results.members, absence_rule::ever_failed);
   // Some faults are harmless for a key rotation: those of the keys' owners and of the application,
-  // and that somebody is locked out already, as the holder of a leaked key should be. Any other
+  // and that a process is locked out already, as the holder of a leaked key should be. Any other
   // fault may hide a member that would miss the new key. For example, a degraded component may know
   // of a member that gossip doesn't reach.
   constexpr std::string_view harmless[] = {"no_owners", "rebalancing", "unhealthy", "stalled",

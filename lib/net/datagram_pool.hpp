@@ -3,7 +3,7 @@
 // Each connection carries datagrams in one direction, from the member that opened it. It begins
 // with a greeting (wire::codec::encode_greeting()), which states the sender's address. The receiver
 // cannot verify that address, just as it cannot verify the source of a UDP datagram. So it replies
-// on a connection of its own, and nobody can divert a member's traffic by claiming its address.
+// on a separate connection, and no attacker can divert a member's traffic by claiming its address.
 //
 // The receiving end is an ordinary accepted stream; see stream_set::keep().
 #pragma once

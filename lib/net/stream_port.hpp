@@ -99,7 +99,7 @@ class stream_port {
   const io::executor strand_;
   /// Counts the asynchronous operations of the connections that have yet to complete.
   pending_operations pending_{strand_};
-  counters unused_counters_;  ///< A carrier requires these, but nobody reads them.
+  counters unused_counters_;  ///< A carrier requires these, but they are never read.
   std::unique_ptr<carrier> carrier_;
 };
 

@@ -43,7 +43,7 @@ class group_state {
   /// The record as last read, plus the crashes seen since. Empty if it is absent or unreadable.
   const std::optional<group_record>& record() const { return record_; }
   bool is_unreadable() const { return !record_ && !version_.empty(); }
-  /// Whether `sessions` is up to date, judging by the hash of all lease records in the group
+  /// Whether `sessions` is up to date, according to the hash of all lease records in the group
   /// record.
   bool matches(const session_table& sessions) const {
     return record_ && record_->digest == sessions.digest();

@@ -1,4 +1,4 @@
-// Looks up the names of a store's servers, on threads that nobody waits for.
+// Looks up the names of a store's servers, on threads that are never joined.
 //
 // The system's resolver can block for minutes, and can't be canceled. libpq calls it on the
 // caller's thread, and libcurl waits for it when a transfer ends. So both get only addresses.
@@ -56,7 +56,7 @@ class host_lookups {
   }
 
  private:
-  /// For how long a DNS result that nobody has collected stays usable.
+  /// For how long an uncollected DNS result stays usable.
   static constexpr std::chrono::seconds result_lifetime{30};
 
   // Calls getaddrinfo() directly. base::resolve_host() would omit 127.0.0.1 for "localhost" on an

@@ -152,7 +152,7 @@ class protocol {
   bool is_established() const noexcept { return shared_.seniority.is_established(); }
   /// Whether a seed may still tell us of a running cluster.
   bool awaits_seed() const noexcept { return bootstrapper_.awaits_seed(); }
-  /// Whether this member is about to found a cluster, and waits for its seeds' objections.
+  /// Whether this member is about to found a cluster, and is checking whether a seed rejects it.
   bool is_claiming() const noexcept { return shared_.seniority.is_claiming(); }
 
   /// Whether a member that we don't know yet, such as a seed, may have admitted us.
@@ -200,7 +200,7 @@ class protocol {
   void handle(const agree_command& command) { agreement_.wait(command); }
   void handle(const cancel_command& command);
   void handle(const update_command& command);
-  /// Marks a failed member as left, so that nobody tries to reconnect to it.
+  /// Marks a failed or suspected member as left, so that no peer tries to reconnect to it.
   void handle(const force_leave_command& command);
   void handle(const resume_command& command);
   void handle(const probe_command& command);
@@ -213,7 +213,7 @@ class protocol {
   void on_record(member_index id, bool unknown);
   /// Handles a packet whose sender seems outdated: our member table has a newer process (a higher
   /// epoch) with the sender's name. We reply with the newer process's record, unless the packet is
-  /// needed to settle which of the two keeps the name.
+  /// the ack with which a restarted process verifies its address.
   void respond_to_replaced_process(const packet_received& input, const classified_sender& peer);
   /// Handles the messages that only senders in our member table may send.
   void handle_member_request(const packet_received& input, const classified_sender& peer);

@@ -92,7 +92,8 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
   CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
 }
 
-TEST_CASE("a caller's mistake is returned in the result, like a network error", "[async]") {
+TEST_CASE("async_join() returns usage errors and network errors in its result instead of throwing",
+          "[async]") {
   cluster member(member_options("a"));
   CHECK(lifering::async_join(member, {}, asio::use_future).get().error == errc::not_started);
   member.start();

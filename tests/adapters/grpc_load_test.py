@@ -168,7 +168,7 @@ class Routing(unittest.TestCase):
         self.assertLessEqual(max(collections.Counter(call.caller for call in after_crash).values(), default=0), 2)
         self.assertEqual(after_rejoin, [])
 
-    def test_control_manual_forwarding_fails_calls_after_a_crash(self):
+    def test_without_the_router_a_crash_fails_reads(self):
         after_crash, _ = self.crash_and_rejoin("manual")
         self.assertIn("Read", {call.method for call in after_crash})
 
@@ -192,7 +192,7 @@ class Routing(unittest.TestCase):
         self.assertEqual(stuck, 0)
         self.assertEqual({(call.method, call.error.code()) for call in failed}, {("Write", grpc.StatusCode.UNAVAILABLE)})
 
-    def test_control_manual_forwarding_leaves_calls_stuck_after_a_hang(self):
+    def test_without_the_router_a_hung_member_leaves_calls_stuck(self):
         _, stuck = self.hang("manual").end("hang, manual", patience=3)
         self.assertGreater(stuck, 0)
 

@@ -527,7 +527,7 @@ TEST_CASE("a read is not sent to a third member after two have failed") {
   CHECK(all.a.app.executed == 0);
 }
 
-TEST_CASE("a write whose owner has no connection waits until the key has a new owner") {
+TEST_CASE("a write whose owner refuses connections waits until the key has a new owner") {
   three_members all({.router = {.routing_timeout = std::chrono::milliseconds::max()}});
   all.b.close_port();
   auto write = all.a.begin_call("Write", all.key_of({"b", "c"}));

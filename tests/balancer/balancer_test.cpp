@@ -1,4 +1,4 @@
-// lifering::balancer on real members, with its thread, on a network in memory.
+// lifering::balancer on real members, with its thread, on an in-memory network.
 #include <algorithm>
 #include <atomic>
 #include <lifering/balancer.hpp>
@@ -60,10 +60,10 @@ struct two_members {
   cluster a{options_of("a")}, b{options_of("b")};
 };
 
-TEST_CASE_METHOD(
-    two_members,
-    "a hot tenant appears in the metrics, is shared after resume(), and is released on destruction",
-    "[balancer]") {
+TEST_CASE_METHOD(two_members,
+                 "a hot tenant is spread over two members after resume(), and destroying the "
+                 "balancers removes the claims",
+                 "[balancer]") {
   const balancer_options settings{.max_width = 2, .interval = 50ms};
   std::optional<balancer> balancer_a(std::in_place, a, settings),
       balancer_b(std::in_place, b, settings);
@@ -100,8 +100,10 @@ TEST_CASE_METHOD(
   CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
 }
 
-TEST_CASE("a balancer's reply reports its load per second, its warm-up and its pause",
-          "[balancer]") {
+TEST_CASE(
+    "a balancer responds to a query with its load per second, and whether it is warming up or "
+    "paused",
+    "[balancer]") {
   testing::network network;
   options given = with_few_segments(network.options("a"));
   const bool warms_up = GENERATE(false, true);
@@ -125,10 +127,10 @@ TEST_CASE("a balancer's reply reports its load per second, its warm-up and its p
   CHECK(replies_with([](const auto& reply) { return !reply.accepts_offers; }));
 }
 
-TEST_CASE_METHOD(
-    two_members,
-    "the operator's pause is independent of pause(), and reaches balancers that start later",
-    "[balancer]") {
+TEST_CASE_METHOD(two_members,
+                 "an operator's pause survives the application's resume(), and applies to "
+                 "balancers that start later",
+                 "[balancer]") {
   balancer balancer_a(a, {.interval = 10ms});
   balancer_a.pause();
   CHECK(send_command("status", "a") == "is paused by the application");
@@ -149,9 +151,10 @@ TEST_CASE_METHOD(
   CHECK(send_command("nonsense", "a") == "no response");
 }
 
-TEST_CASE_METHOD(two_members,
-                 "a member backs off and reports it if the load that it accepted doesn't arrive",
-                 "[balancer][long]") {
+TEST_CASE_METHOD(
+    two_members,
+    "if a balancer takes over a segment whose load never arrives, it backs off and logs the reason",
+    "[balancer][long]") {
   const balancer balancer_a(a, {.interval = 100ms}), balancer_b(b, {.interval = 100ms});
   std::uint32_t segment = 0;
   while (a.ring().owner_at(segment << 22)->name != "b")
@@ -172,7 +175,8 @@ TEST_CASE_METHOD(two_members,
   CHECK(value_of(a, "balancer_shedding") == 0.0);
 }
 
-TEST_CASE("a new member learns of the operator's pause before its first round", "[balancer]") {
+TEST_CASE("a new member's balancer learns of an operator's pause before its first round",
+          "[balancer]") {
   testing::network network;
   cluster old(with_few_segments(network.options("old")));
   const balancer old_balancer(old.start(), {.interval = 10min});

@@ -57,7 +57,7 @@ struct measured_member {
 };
 
 // Members of different versions read each other's messages, so these recordings are never changed.
-TEST_CASE("recorded messages still decode, even with extra fields from a later version",
+TEST_CASE("recorded balancer messages still decode, even with extra fields from a later version",
           "[balancer]") {
   const std::string later = GENERATE("", "\x7a\4more");
   const std::string offer = lifering_test::bytes_from_hex("08f0a204 1002 18dc0b 20a846");
@@ -80,7 +80,8 @@ TEST_CASE("recorded messages still decode, even with extra fields from a later v
 }
 
 TEST_CASE(
-    "an offer is accepted only if it is valid, within the load limit, and from the segment's owner",
+    "a balancer accepts a segment only if the offer is valid, within its load limit, and from the "
+    "owner",
     "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
@@ -101,7 +102,9 @@ TEST_CASE(
   CHECK(a.balancer.claims().segments == std::vector{segment});
 }
 
-TEST_CASE("a member claims its segment before it offers a share of it", "[balancer]") {
+TEST_CASE(
+    "a balancer claims its own hot segment before it asks a peer to share that segment's load",
+    "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("a");
   a.balancer.begin_round(a.ring.view(), std::vector{segment_load{segment, 1000}});
@@ -113,7 +116,8 @@ TEST_CASE("a member claims its segment before it offers a share of it", "[balanc
 }
 
 TEST_CASE(
-    "an accepted segment is kept if its load is one round late, and released if it never arrives",
+    "a balancer keeps an accepted segment if its load is one round late, but not if the load never "
+    "arrives",
     "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
@@ -128,7 +132,7 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "the backoff doubles each time that accepted load doesn't arrive, and ends once offers stop",
+    "a balancer's backoff doubles each time that it accepts segments whose load never arrives",
     "[balancer]") {
   measured_member a;
   std::uint32_t segment = 0;
@@ -147,7 +151,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a segment whose load spikes after a move stays, and its new owner rejects further offers",
+    "if a segment's load spikes after a move, the new owner assumes a cold cache and accepts no "
+    "more segments",
     "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
@@ -162,8 +167,10 @@ TEST_CASE(
   CHECK(a.balancer.load() == 2000);  // The high load has lasted too long to be a cold cache.
 }
 
-TEST_CASE("the backoff also doubles for a single hot tenant, and is reset once its load arrives",
-          "[balancer]") {
+TEST_CASE(
+    "a balancer's backoff doubles while one hot tenant's load fails to arrive, and is reset when "
+    "it arrives",
+    "[balancer]") {
   offer_backoff blocked;
   for (const unsigned expected : {6U, 12U, 24U}) {
     blocked.end_round(0, 1.5);
@@ -179,7 +186,8 @@ TEST_CASE("the backoff also doubles for a single hot tenant, and is reset once i
 }
 
 TEST_CASE(
-    "the wait for a cold cache doubles if it was too short, and is halved after a quiet period",
+    "if a moved segment's load stayed high, the balancer temporarily allows more time for cache "
+    "warm-up",
     "[balancer]") {
   measured_member a;
   const int calm_rounds = GENERATE(10, 800);
@@ -193,8 +201,10 @@ TEST_CASE(
   CHECK(std::round(a.balancer.load()) == (calm_rounds == 800 ? 1600 : 1400));
 }
 
-TEST_CASE("a move cost estimate that prevents every move decays until a move is possible",
-          "[balancer]") {
+TEST_CASE(
+    "an overloaded balancer eventually offers a segment to a peer, even if moves seem too costly "
+    "at first",
+    "[balancer]") {
   measured_member a;
   // One segment is enough to be overloaded, but too large to be shared at this cost.
   const std::vector<segment_load> loads{{a.own_segment, 3000}};
@@ -221,10 +231,8 @@ TEST_CASE("the number of claims is limited, and claims that never appear in the 
   CHECK(a.balancer.claims().segments.empty());
 }
 
-TEST_CASE(
-    "change_ring() drops the claims, but keeps both kinds of pause and the count of accepted "
-    "offers",
-    "[balancer]") {
+TEST_CASE("a balancer that switches rings drops its claims, but stays paused if it was paused",
+          "[balancer]") {
   measured_member a;
   REQUIRE(a.accepts_load(a.segment_of("b"), 100));
   const bool is_cluster_wide = GENERATE(false, true);
@@ -236,8 +244,10 @@ TEST_CASE(
   CHECK(a.balancer.accepted_offers() == 1);
 }
 
-TEST_CASE("a new member queries eight random peers for the pause command, and adopts the newest",
-          "[balancer]") {
+TEST_CASE(
+    "a new balancer asks eight random peers whether balancing is paused, and adopts the newest "
+    "command",
+    "[balancer]") {
   machine balancer("a", {}, base::rng(1));
   std::vector<std::string> peers;
   for (char name = 'b'; name <= 'z'; ++name)
@@ -256,8 +266,10 @@ TEST_CASE("a new member queries eight random peers for the pause command, and ad
   CHECK(balancer.is_cluster_paused());
 }
 
-TEST_CASE("if two members evacuate concurrently, the one whose name sorts later stops",
-          "[balancer]") {
+TEST_CASE(
+    "if two members shed their small tenants concurrently, the one whose name sorts later stops "
+    "shedding",
+    "[balancer]") {
   const std::string other = GENERATE("a", "c");
   hash_ring ring(placement_options::slots(10));
   ring.assign({{"a"}, {"b"}, {"c"}});
@@ -286,9 +298,8 @@ TEST_CASE("if two members evacuate concurrently, the one whose name sorts later 
   CHECK(balancer.claims().claims_only == (other == "c"));
 }
 
-TEST_CASE(
-    "the state machine's memory stays bounded under random replies and constantly changing keys",
-    "[balancer]") {
+TEST_CASE("a balancer's memory use stays bounded under random replies and constantly changing keys",
+          "[balancer]") {
   measured_member a;
   base::rng random(2);
   const auto junk = [&] {
@@ -345,8 +356,10 @@ double load_of(const counter::round_totals& counted, std::string_view key) {
 
 }  // namespace
 
-TEST_CASE("the counter is exact for a round's first requests, and records a sample key as a label",
-          "[balancer]") {
+TEST_CASE(
+    "the load counter is exact for a round's first requests, and labels a segment with one of its "
+    "keys",
+    "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   const std::string first(500, 'x'), second = colliding_with(first);
   for (const std::uint32_t cost : {UINT32_MAX, 1U, 3U}) {
@@ -365,7 +378,8 @@ TEST_CASE("the counter is exact for a round's first requests, and records a samp
 }
 
 TEST_CASE(
-    "in a busy round, the counter samples few requests but stays accurate for any mix of costs",
+    "in a busy round, the load counter samples few requests but stays accurate for any mix of "
+    "costs",
     "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   // The three tenants cost the same. They come in a fixed order, which the sample must not follow.
@@ -387,8 +401,9 @@ TEST_CASE(
   CHECK(counted.loads.size() < 50);  // Most of the late keys were skipped.
 }
 
-TEST_CASE("the counter loses no cost and corrupts no key when threads add concurrently",
-          "[balancer]") {
+TEST_CASE(
+    "the load counter loses no cost and corrupts no key when several threads count concurrently",
+    "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   const std::string keys[] = {"aaaaaaaa", colliding_with("aaaaaaaa")};
   double total = 0;

@@ -30,7 +30,8 @@ struct counted {
 
 }  // namespace
 
-TEST_CASE("a returned scratch object is reused unchanged", "[base]") {
+TEST_CASE("an object that is returned to the scratch pool is reused with its content unchanged",
+          "[base]") {
   const one_kind* first = nullptr;
   {
     const scratch<one_kind> taken;
@@ -42,7 +43,8 @@ TEST_CASE("a returned scratch object is reused unchanged", "[base]") {
   CHECK(again->text == "left behind");
 }
 
-TEST_CASE("a scratch object with clear() is reused empty, with its capacity", "[base]") {
+TEST_CASE("a container that is returned to the scratch pool is cleared, but keeps its capacity",
+          "[base]") {
   { scratch<std::vector<int>>()->assign(100, 7); }
   const scratch<std::vector<int>> again;
   CHECK(again->empty());
@@ -58,7 +60,7 @@ TEST_CASE("scratch objects that are borrowed at the same time are distinct", "[b
   CHECK(distinct.size() == 100);
   CHECK(counted::made == many);
   taken.clear();
-  CHECK(counted::made < many);  // Few are kept.
+  CHECK(counted::made < many);  // The pool keeps only a few objects.
   CHECK(counted::made > 0);
 }
 

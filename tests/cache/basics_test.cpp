@@ -8,8 +8,7 @@ namespace lifering {
 namespace {
 
 TEST_CASE(
-    "a cache node requires a started member, and after the member stops, gets work but writes "
-    "fail") {
+    "a cache node requires a started member, and on a stopped member gets work but removals fail") {
   testing::network network;
   cluster member(network.options("a"));
   CHECK(lifering_test::thrown_by([&] { return cache_node(member); }) == errc::not_started);
@@ -63,8 +62,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "the constructors throw the matching error code for an invalid or used name, address or "
-    "option") {
+    "the cache and node constructors throw the matching error for an invalid option or a name or "
+    "address in use") {
   std::atomic<int> loads = 0;
   const std::string bind = lifering_test::own_host() + ":65000";
   caching_member a({.name = "a", .cluster = "test", .bind = bind, .level = log_level::off}, loads);

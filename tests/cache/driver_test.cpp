@@ -263,7 +263,8 @@ TEST_CASE("a hit shortly before the expiry reloads the value in the background, 
 }
 
 TEST_CASE(
-    "the destructors of a cache and a node fail pending calls, and wait for their callbacks") {
+    "destroying a cache fails its pending calls, and destroying a cache or a node waits for its "
+    "callbacks") {
   group all;
   std::atomic<int> returned = 0;
   const auto slow = [&](const auto&) {

@@ -86,7 +86,7 @@ def sidecar_survivor_of_two():
     began = time.monotonic()
     older.process.kill()
     wait_until(lambda: younger.stores(["probe"]), "the survivor serves")
-    assert time.monotonic() < began + 30, "it has waited for partition_timeout"
+    assert time.monotonic() < began + 30, "the survivor waited for partition_timeout"
     assert younger.hits() == len(KEYS)
 
 
@@ -96,7 +96,7 @@ def sidecar_exits_first():
     leaving.sidecar.stop()
     leaving.process.terminate()
     assert leaving.process.wait(PATIENCE) == 0, leaving.log.read_text()
-    wait_until(lambda: first.hits() == len(KEYS) and first.stores(KEYS), "the others serve all keys")
+    wait_until(lambda: first.hits() == len(KEYS) and first.stores(KEYS), "the remaining instances serve all keys")
 
 
 def sidecar_and_allow_list():

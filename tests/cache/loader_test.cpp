@@ -191,7 +191,9 @@ TEST_CASE("a load that hangs is abandoned, and its thread is replaced") {
   released.count_down();
 }
 
-TEST_CASE("a member stops waiting for another's load once its callers reach half of max_requests") {
+TEST_CASE(
+    "a member loads a key itself once the gets that wait for a peer's load reach half of "
+    "max_requests") {
   held_loads held;
   auto settings = long_timeouts();
   settings.max_requests = 4;
@@ -281,7 +283,8 @@ TEST_CASE("set() replaces near cache entries, and is not overwritten by a load i
 }
 
 TEST_CASE(
-    "a load lock that is granted after a remove() is released without storing the old value") {
+    "a load that began before a remove() doesn't cache its value, even if a partition delays its "
+    "lock request") {
   held_loads held;
   auto settings = long_timeouts();
   settings.peer_timeout = std::chrono::seconds{1};
@@ -360,7 +363,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "another member takes over a destroyed cache's load, and finishing that load late is safe") {
+    "if a cache is destroyed during a load, a peer loads the key, and the first loader can still "
+    "finish safely") {
   held_loads held;
   {
     cache_world world(2, held.loader());
@@ -403,7 +407,7 @@ TEST_CASE("lock-free hits never return a replaced value while their shard moves"
       2, [](const std::string&) { return "0"; }, {.near_time = {}, .load_timeout = long_wait},
       long_timeouts(replicas));
   const std::string key = world.key_of(0);
-  std::atomic<int> newest = 0;  // That anybody has stored or seen.
+  std::atomic<int> newest = 0;  // The newest value that any thread has stored or seen.
   std::atomic<int> old_values = 0;
   const auto note = [&](int seen) {
     for (int known = newest; known < seen && !newest.compare_exchange_weak(known, seen);) {

@@ -184,8 +184,9 @@ struct connected_pair {
   peer_end& accepted = node.dial_as(identity_of(2));
 };
 
-TEST_CASE_METHOD(connected_pair,
-                 "messages use the dialed connection, and pings use the accepted one") {
+TEST_CASE_METHOD(
+    connected_pair,
+    "a node sends messages on its outbound connection to a peer, and pings on the inbound one") {
   node.connections.send(2, numbered(7));
   node.connections.send(2, {0, ping{}});
   node.connections.send_back(2, numbered(8));
@@ -240,7 +241,8 @@ TEST_CASE_METHOD(connected_pair,
   node.deliver(accepted, numbered(3));
 }
 
-TEST_CASE("a partially received message gets a receipt, so that a slow connection stays open") {
+TEST_CASE(
+    "a node acknowledges a partially received message, so that a slow connection stays open") {
   node_under_test node;
   peer_end& dialed = node.accept_as(peer_address(2), identity_of(2));
   node.expect({"connected 2"});
@@ -256,7 +258,8 @@ TEST_CASE("a partially received message gets a receipt, so that a slow connectio
 }
 
 TEST_CASE(
-    "an accepted connection is read only after the view or a dialed connection authenticates it") {
+    "an inbound connection is read only after the member list or an outbound connection "
+    "authenticates the peer") {
   node_under_test node;
   peer_end& second = node.dial_as(identity_of(2));
   second.frames.send(numbered(1));
@@ -300,7 +303,8 @@ TEST_CASE("each kind of handshake failure is reported by the matching event") {
 }
 
 TEST_CASE(
-    "a connection is closed after three seconds without a receipt, and stays open otherwise") {
+    "a node closes a connection if the peer acknowledges nothing for three seconds, and keeps "
+    "healthy ones open") {
   node_under_test node(100ms);
   const auto began = clock_now();
   std::vector<peer_end*> dialed, accepted;
@@ -341,7 +345,9 @@ TEST_CASE(
   CHECK(!(dialed[0]->is_closed || accepted[0]->is_closed));
 }
 
-TEST_CASE_METHOD(connected_pair, "after a leave, only the dialed connections stay open") {
+TEST_CASE_METHOD(
+    connected_pair,
+    "a node that has left closes its inbound connections, and keeps its outbound ones open") {
   node.deliver(dialed, numbered(2));
   node.connections.keep_only_dialed();
   node.expect_closed(accepted);

@@ -170,7 +170,8 @@ TEST_CASE("try_read() succeeds only on the key's owner, and only within the size
 }
 
 TEST_CASE(
-    "while a peer is frozen, requests and waits fail at their timeouts or when the node stops") {
+    "while a peer is frozen, writes and waits for rebalancing fail at their timeouts or when the "
+    "node stops") {
   nodes_in_memory nodes;
   member_with_node &a = nodes.add("a"), &b = nodes.add("b");
   const std::string key = key_owned_by(b);
@@ -194,7 +195,9 @@ TEST_CASE(
   CHECK(!write.get());
 }
 
-TEST_CASE("after its member's leave, only the node of an embedded cache forwards requests") {
+TEST_CASE(
+    "after its member has left, a node forwards writes in an embedded cache, but not in the "
+    "standalone server") {
   const entry_source source = GENERATE(entry_source::clients, entry_source::loader);
   nodes_in_memory nodes;
   member_with_node& a = nodes.add("a", long_timeouts(), source);
@@ -219,7 +222,9 @@ TEST_CASE("after its member's leave, only the node of an embedded cache forwards
   CHECK(write_key(a.node, "key", "").error == errc::stopped);
 }
 
-TEST_CASE("a node applies its member's claims, unless one of them is beyond its number of shards") {
+TEST_CASE(
+    "a node owns the shards that its member claims, but ignores all claims if one is out of "
+    "range") {
   nodes_in_memory nodes;
   member_with_node& a = nodes.add("a");
   member_with_node& b = nodes.add("b");
@@ -235,7 +240,7 @@ TEST_CASE("a node applies its member's claims, unless one of them is beyond its 
   CHECK(eventually([&] { return owned_after_claim({0, 1, 32}) == 0; }));
 }
 
-TEST_CASE("a source that the allow list rejects appears in the node's status and in the log") {
+TEST_CASE("an address that the allow list rejects appears in the node's status and in the log") {
   lifering_test::log_recorder log;
   const std::string host = lifering_test::own_host();
   options given{.name = "a", .cluster = "test", .bind = host + ":64535", .allow = {host}};

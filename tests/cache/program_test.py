@@ -464,7 +464,7 @@ def statistics():
 
 
 def delayed_flush():
-    """A later flush_all replaces a delayed one. A member that leaves flushes immediately, since nobody else knows of the delay."""
+    """A later flush_all replaces a delayed one. A member that leaves flushes immediately, since no peer knows of the delay."""
     with Members(count=2) as members:
         expect(exchange(0, "flush_all 1\r\nflush_all 0\r\nset a 0 0 1\r\nx\r\n"), "OK\r\nOK\r\nSTORED\r\n")
         expect(exchange(1, "flush_all 1\r\nflush_all 1000\r\n"), "OK\r\nOK\r\n")
@@ -553,7 +553,7 @@ def unreachable_owner():
     with Members("--peer-timeout", "100", "--tolerated-outage", "600000", count=2) as members, ThreadPoolExecutor(3) as pool:
         expect(exchange(1, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
         freeze(members[0], True)
-        # After a stall, the lease may end before member 0 counts as unresponsive. The miss shows that it does.
+        # After a stall, the lease may expire before member 0 counts as unresponsive. The miss shows that it does.
         eventually(lambda: not stat(1, "serving") and exchange(1, "get a\r\n") == "END\r\n")
         replies = [pool.submit(exchange, 1, "get a\r\ndelete a\r\n"), pool.submit(exchange, 1, "flush_all\r\n"),
                    pool.submit(exchange_binary, 1, binary(0x04, b"a"))]

@@ -156,7 +156,7 @@ void run_group(std::uint64_t seed) {
   shard_simulator::max_small_group = shard_simulator::host_count;
 }
 
-TEST_CASE("groups keep the simulator's invariants under random options and faults") {
+TEST_CASE("simulated cache nodes violate no invariant under random options and faults") {
   for (std::uint64_t seed = 0; seed < runs(140); ++seed)
     run_group(seed);
 }
@@ -180,7 +180,9 @@ struct forwarder_outputs final : detail::effects {
   std::vector<std::pair<detail::node_id, detail::call_id>> outstanding;
 };
 
-TEST_CASE("a forwarder completes each request exactly once, however the members respond") {
+TEST_CASE(
+    "a node that has left completes each forwarded request exactly once, however the members "
+    "respond") {
   using detail::outcome;
   const lifering::cache_node_options settings{.peer_timeout = 30ms, .max_requests = 4};
   forwarder_outputs out;

@@ -21,7 +21,7 @@ using lifering::cache_detail::record;
 const record plain{.content = record::kind::value, .version = 7, .value = "v"};
 const load_lock lock{.id = 8, .holder = 9, .deadline = instant(4000)};
 
-TEST_CASE("cache records encode to their recorded bytes, and survive a round trip") {
+TEST_CASE("cache records keep their wire format, and survive a round trip") {
   const auto check = [](const record& meant, const std::string& digits) {
     const std::string recording = bytes_from_hex(digits);
     CHECK(meant.encode({}) == recording);
@@ -50,7 +50,7 @@ TEST_CASE("cache records encode to their recorded bytes, and survive a round tri
 static_assert(static_cast<int>(lifering::errc::not_found) == 19);
 static_assert(static_cast<int>(lifering::errc::keys_lost) == 42);
 
-TEST_CASE("cache requests encode to their recorded bytes") {
+TEST_CASE("cache requests keep their wire format") {
   CHECK(cache_store::lookup(0).empty());
   CHECK(cache_store::lookup(7) == bytes_from_hex("0700000000000000"));
   CHECK(cache_store::acquire(7, 6, lock) ==

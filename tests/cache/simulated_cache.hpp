@@ -1,5 +1,5 @@
 // The real single_flight and stores of a cache on each host of the shards' simulator, in front of a
-// database whose rows are numbers that rise with each change.
+// database whose rows are numbers that increase with each write.
 #pragma once
 
 #include <array>

@@ -98,7 +98,8 @@ void changes_and_faults(std::uint64_t seed) {
   for (std::size_t i = 0; i < 4; ++i) {
     const auto last = cache.get(i, "k" + std::to_string(i));
     world.run_for(200ms);
-    if (!last->got || !*last->got) throw std::logic_error("a key can't be loaded in the end");
+    if (!last->got || !*last->got)
+      throw std::logic_error("failed to load a key at the end of the run");
   }
 }
 
@@ -202,7 +203,8 @@ void unhealthy_members(std::uint64_t seed) {
   world.run_for(3s);
   cache.verify();
   for (const auto& each : healthy) {
-    if (!each->got.value()) throw std::logic_error("a healthy member: " + each->got->message);
+    if (!each->got.value())
+      throw std::logic_error("a get failed on a healthy member: " + each->got->message);
     if (is_evident && each->began >= known_since && each->took > 500ms)
       throw std::logic_error("gets still wait for a member that is known to be unhealthy");
   }
@@ -292,7 +294,9 @@ TEST_CASE("a get waits for another member's load for half of its timeout, and th
   CHECK(cache.loads == 3);  // One for each member.
 }
 
-TEST_CASE("after a member's load has failed, a waiting member gets the next load lock") {
+TEST_CASE(
+    "if a member's load fails or hangs, a waiting member loads the key before the first member can "
+    "retry") {
   simulated_cache cache(GENERATE(1U, 2U, 3U), with_replicas(1), 3, {.load_timeout = 2s});
   const std::string key = key_of(cache.world, 0);  // So host 0 would be the quickest.
   cache.loader_faults[0] = GENERATE(loader_fault::fails, loader_fault::hangs);
@@ -310,7 +314,8 @@ TEST_CASE("after a member's load has failed, a waiting member gets the next load
 }
 
 TEST_CASE(
-    "a member whose loader hangs or times out takes no more load locks, until a load succeeds") {
+    "peers stop waiting for a member whose loader hangs or times out, until one of its loads "
+    "succeeds") {
   simulated_cache cache(1, with_replicas(1), 2, {.load_timeout = 1s});
   cache.loader_faults[0] = GENERATE(loader_fault::hangs, loader_fault::times_out);
   cache.get_many(0, {"a", "b", "c"}, 100ms);
@@ -417,7 +422,9 @@ TEST_CASE("a congested link to an owner delays gets only briefly, and the owner 
   CHECK(is_named);
 }
 
-TEST_CASE("a new node that waits for an unhealthy member's report doesn't empty its peers' cache") {
+TEST_CASE(
+    "cached entries survive a crash while an unhealthy member keeps a new node from completing its "
+    "join") {
   auto node = with_replicas(2);
   node.shard_bits = 8;  // So that a report is a large packet.
   node.partition_timeout = 2s;
@@ -440,7 +447,8 @@ TEST_CASE("a new node that waits for an unhealthy member's report doesn't empty 
   CHECK(cache.loads == 1);
 }
 
-TEST_CASE("a copy to a new node that responds only to pings doesn't block writes to the shard") {
+TEST_CASE(
+    "copying a shard to a new node that responds only to pings doesn't block writes to the shard") {
   simulated_cache cache(1, with_replicas(1), 1, {.near_time = 0ms});
   shard_simulator& world = cache.world;
   const auto keys = numbered_keys(16);
@@ -486,7 +494,7 @@ TEST_CASE("lookups of many keys are batched, both for hits and while another mem
   cache.world.run_for(3200ms);
   CHECK(all_have_values(cache));
   CHECK(cache.loader_calls == 1);
-  CHECK(forwarded <= 2 * 60);  // A look at each of two owners in every 64 ms.
+  CHECK(forwarded <= 2 * 60);  // One poll of each of two owners every 64 ms.
 
   const std::uint64_t before = forwarded;
   cache.get_many(1, keys);
@@ -495,7 +503,9 @@ TEST_CASE("lookups of many keys are batched, both for hits and while another mem
   CHECK(forwarded - before == 2);
 }
 
-TEST_CASE("a batch needs only one loader call when it is refreshed, or loaded without load locks") {
+TEST_CASE(
+    "get_many() calls the batch loader only once to refresh its keys, or to bypass a peer's hung "
+    "load") {
   simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = 1s});
   const bool first_hangs = GENERATE(false, true);
   if (first_hangs) cache.loader_faults[0] = loader_fault::hangs;
@@ -697,7 +707,9 @@ TEST_CASE("if the owner freezes, a remove is retried at the next owner, but a se
   CHECK(ended == (is_removal ? detail::outcome::done : detail::outcome::unknown));
 }
 
-TEST_CASE("a load that ends while the owner pauses doesn't leave its key blocked") {
+TEST_CASE(
+    "a value whose load finishes while the owner is paused is served to all members after the "
+    "pause") {
   simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
   shard_simulator& world = cache.world;
   world.run_for(1s);
@@ -755,7 +767,9 @@ TEST_CASE("stale_if_error serves the expired value until its limit, unless the k
   CHECK(get_on_three_hosts(cache, 700ms) == "fails fails fails ");
 }
 
-TEST_CASE("a caller that joins a hung load gets the stale value, unless the key is removed") {
+TEST_CASE(
+    "with stale_if_error, a get that waits for a hung load returns the expired value, unless the "
+    "key was removed") {
   simulated_cache cache(1, with_replicas(1), 1, {.expiry = 1s, .stale_if_error = 1min});
   cache.get(0, "key");
   cache.world.run_for(1200ms);
@@ -801,7 +815,7 @@ TEST_CASE("an unchanged large value is sent to each member once") {
   CHECK(cache.response_bytes / cache.value_size == 2);
 }
 
-TEST_CASE("while the loader hangs, its calls and its queue stay bounded") {
+TEST_CASE("while the loader hangs, the numbers of loader calls and of queued loads stay bounded") {
   const lifering::cache_options settings{.load_timeout = 100ms, .loaders = 8};
   lifering::cache_detail::load_queue queue(settings);
   std::size_t calls = 0;

@@ -26,7 +26,7 @@ from clients import Clients
 from world import World, in_background
 
 RECOVERY = 30  # Seconds after the last fault.
-LONG_RECOVERY = 100  # runbook.md: flap damping lasts a minute after a second failure, and a failed member is a fault as long.
+LONG_RECOVERY = 100  # runbook.md: flap damping lasts a minute after a second failure, and a failed member counts as a fault for a minute too.
 
 
 class Run:
@@ -65,12 +65,12 @@ class Run:
         try:
             steps.STEPS[name](self.operator, *arguments)
         except LookupError:
-            self.world.note("operator", f"{name} has found no pod")
+            self.world.note("operator", f"{name} found no pod")
         except Exception as error:
-            self.violations.append((now(), f"the operator has failed in {name}: {error!r}"))
+            self.violations.append((now(), f"the operator failed in step {name}: {error!r}"))
 
     def what_is_missing(self, since):
-        """Returns an empty text if the service is healthy: its pods are ready and hold all jobs, all kinds of requests
+        """Returns an empty string if the service is healthy: its pods are ready and hold all jobs, all kinds of requests
         succeed, the proxy knows the holders, and `lifering status` is healthy. runbook.md: in a healthy cluster, "At
         least two members are present". guarantees.md: a lone survivor "keeps its existing ring"."""
         pods = self.world.live()
@@ -84,7 +84,7 @@ class Run:
                 return f"'{line}' is still waiting for its response"
         holders = self.world.holders()
         if sum(holders.get(pod.process_name(), 0) for pod in pods) != self.operator.settings.get("jobs", 0):
-            return f"not all jobs have a living holder: {holders}"
+            return f"not all jobs have a live holder: {holders}"
         code, output = self.world.random.choice(pods).command("status")
         is_alone = len(pods) == 1 and re.search(r"present: this member is (alone\.|isolated;)", output)
         return "" if code == 0 or is_alone else output
@@ -100,8 +100,8 @@ class Run:
             if not missing or since > began + limit:
                 break
         if missing:
-            self.violations.append((now(), f"it is not whole {limit} s after the last step: {missing}"))
-        self.world.note("operator", f"whole after {since - began:.0f} s")
+            self.violations.append((now(), f"the service has not recovered {limit} s after the last step: {missing}"))
+        self.world.note("operator", f"recovered after {since - began:.0f} s")
         self.operator.may_need_a_minute = False
         self.excuses[-1].ended, self.recovered_at = now(), since
 
@@ -125,7 +125,7 @@ class Run:
     def report(self, title):
         relative = lambda at: f"{at - self.world.began:7.2f}" if at < math.inf else "    end"
         if self.violations or arguments.verbose:
-            # Of the failed requests, one stands for all that are like it within five seconds.
+            # Similar failed requests are printed only once every five seconds.
             failures = {(each.ended // 5, each.verb, each.pod, each.response[:30]): (each.ended, "client", str(each))
                         for each in reversed(self.clients.history) if not each.is_ok}
             for at, source, text in sorted([*self.world.timeline, *failures.values()]):

@@ -1,6 +1,6 @@
 """The guarantees that a run must meet. Each check returns its violations as (time, text), and quotes what it tests.
 
-Those here read only the history. steps.py checks what `lifering status` says during a fault, and chaos.py that the
+These checks read only the history. steps.py checks what `lifering status` reports during a fault, and chaos.py that the
 service has recovered after it.
 """
 import collections
@@ -25,7 +25,7 @@ def is_excused(excuses, guarantees, began, ended):
 
 
 def busy_machine(timeline):
-    """Excuses for a machine on which anything may be slow. State may be lost there only near the traces of a long stall."""
+    """Excuses for a machine on which anything may be slow. State may be lost there only around the time of a logged long stall."""
     traces = re.compile(r"has stalled for \d{4}|This member's lease expired|: failed\.|continued serving without this node")
     return [Excuse({"speed"}, 0), *(Excuse(FAULT, time - 30, time + 60) for time, _, text in timeline if traces.search(text))]
 
@@ -52,7 +52,7 @@ def two_holders(history, proofs):
             while by_end[0][1] < earliest:
                 greatest = max(greatest, by_end.popleft()[2:])
             if token < greatest[0] or token == greatest[0] and holder != greatest[1]:
-                yield earliest, f"{holder} held {tenant} with the token {token} after {greatest[1]} had with {greatest[0]}"
+                yield earliest, f"{holder} held {tenant} with fencing token {token} after {greatest[1]} had held it with {greatest[0]}"
 
 
 def failed_requests(history, excuses):
@@ -62,7 +62,7 @@ def failed_requests(history, excuses):
     for request in history:
         guarantees = {"requests"} if "the guard has become invalid" in request.response else {"requests", "speed"}
         if not request.is_ok and not is_excused(excuses, guarantees, request.began, request.ended):
-            yield request.ended, f"a request has failed during planned steps: {request}"
+            yield request.ended, f"a request failed during planned steps: {request}"
 
 
 def lost_updates(history, timeline, excuses):
@@ -74,7 +74,7 @@ def lost_updates(history, timeline, excuses):
                 yield after.ended, f"the count of {tenant} went from {before.number} to {after.number}"
     for time, pod, text in timeline:
         if text.startswith("state is lost") and not is_excused(excuses, {"updates"}, time - 5, time):
-            yield time, f"{pod} says that {text}"
+            yield time, f"{pod} reported that {text}"
 
 
 def wrong_ledgers(history):
@@ -101,7 +101,7 @@ def lost_entries(history, excuses):
                 if value != "-":
                     stored[entry] = value, request.began
                 if value != former and not is_excused(excuses, guarantees, seen_at, request.ended):
-                    yield request.ended, f"the entry {page}-{entry} was loaded again, as {request.pod} has seen"
+                    yield request.ended, f"the entry {page}-{entry} was loaded again, as observed by {request.pod}"
 
 
 def removed_values(history, excuses):
@@ -141,6 +141,6 @@ def leaks(pod, level, current, members, log_lines):
                "descriptors": level["descriptors"] + 2 * members + 16}
     for resource, most in allowed.items():
         if current[resource] > most:
-            yield math.inf, f"{pod} has {current[resource]} {resource} at rest, and a new pod had {level[resource]}"
+            yield math.inf, f"{pod} has {current[resource]} {resource} while idle, but a new pod had {level[resource]}"
     if log_lines > 2:
-        yield math.inf, f"{pod} has logged {log_lines} lines in ten seconds at rest"
+        yield math.inf, f"{pod} logged {log_lines} lines in ten idle seconds"

@@ -32,7 +32,7 @@ class Checks(unittest.TestCase):
         self.expect(1, checks.failed_requests(history, excuse("updates")))
         self.expect(0, checks.failed_requests(history, checks.busy_machine([])))
 
-    def test_an_invalid_guard_is_excused_only_by_a_long_stall(self):
+    def test_a_key_lost_during_a_request_is_reported_unless_a_pod_stalled_for_seconds(self):
         history = [request("stream", 2, "error the guard has become invalid")]
         self.expect(0, checks.failed_requests(history, checks.busy_machine([(3, "a", "has stalled for 4000 ms")])))
         self.expect(1, checks.failed_requests(history, checks.busy_machine([(3, "a", "has stalled for 400 ms")])))
@@ -43,7 +43,7 @@ class Checks(unittest.TestCase):
         self.expect(0, checks.lost_updates(history, timeline, excuse("updates")))
         self.expect(2, checks.lost_updates(history, timeline, excuse("requests")))
 
-    def test_a_lost_or_duplicated_deposit_is_reported(self):
+    def test_a_lost_or_duplicated_tenant_write_is_reported(self):
         deposits = lambda *responses: [request("deposit", time, response) for time, response in enumerate(responses)]
         self.expect(0, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 2", "ok 4")))
         self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 1")))

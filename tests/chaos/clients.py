@@ -19,7 +19,7 @@ class Request:
     began: float
     ended: float
     response: str
-    hops: int = 0  # How often it was sent elsewhere.
+    hops: int = 0  # The number of redirects.
 
     @property
     def is_ok(self):

@@ -55,7 +55,7 @@ void set_if_given(Value& option, const char* name) {
   if (!setting(name).empty()) option = Value(static_cast<unsigned>(std::stoul(setting(name))));
 }
 
-/// Multiplies the timeouts at which a busy machine would make us give state up.
+/// Multiplies the timeouts at which a busy machine would make this member discard state.
 const int patience = std::stoi(setting("PATIENCE", "1"));
 
 /// The monotonic clock, which all processes of the host share, in seconds.
@@ -63,7 +63,7 @@ double now() {
   return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
 }
 
-/// Prints an event for checks.py. Many keys have it together, so it is shown only once a second.
+/// Prints an event for checks.py. It affects many keys, so it is printed at most once a second.
 void note(std::atomic<double>& noted_at, const std::string& text) {
   if (now() < noted_at + 1) return;
   noted_at = now();
@@ -158,7 +158,7 @@ lifering::cache_node_options cache_options() {
 
 database db(setting("DATABASE"));
 
-/// A tenant's row names the process that has acquired it, until that has released it.
+/// A tenant's row identifies the process that holds the tenant, until the tenant is released.
 const std::string process = setting("NAME") + '/' + std::to_string(::getpid());
 std::atomic<double> loss_noted_at, pause_noted_at;
 

@@ -20,7 +20,7 @@ from world import ADDRESSES, NODE, Pod, send_request
 # What a rollout may change, by the guide and the headers. The first value of each is the default.
 SETTINGS = {"lease_ms": [4000, 6000, 3000], "replicas": [1, 2], "cache_lease_ms": [1000, 2500], "weight": [1, 2],
             "warm_up_ms": [0, 5000], "serve_alone": [1, 0], "release_ms": [0, 50, 500]}
-# What stays as it is for a whole run. A job is a key that is held without requests. Sidecars take the TCP of gossip and the cache.
+# Settings that are fixed for a whole run. A job is a key that is held without requests. Sidecars proxy gossip and cache TCP traffic.
 CIRCUMSTANCES = {"jobs": [100, 100, 300, 2000], "proxy": [0, 0, 1], "sidecars": [0, 0, 1]}
 
 PORTS = {"cache": 8946, "database": 5432}
@@ -96,7 +96,7 @@ class Operator:
         if self.is_alone and queried:
             code, output = queried[0].command("status")
             if code == 0 or cause not in output:
-                self.violations.append((now(), f"lifering status should fail and name '{cause}', but says: {output}"))
+                self.violations.append((now(), f"lifering status should fail and report '{cause}', but printed: {output}"))
 
     def watch_neighbours(self, bad, seconds, patience=15):
         """Requests to the other pods must succeed after `patience` seconds, and their gets immediately."""
@@ -107,11 +107,11 @@ class Operator:
                                                            math.inf if bad and self.size < 3 else patience)
 
     def watch_outsiders(self, outsiders, seconds, cause):
-        """New pods with a wrong setting must take nothing, so that their rollout stops there and the old pods keep serving."""
+        """New pods with a wrong setting must acquire no keys, so that their rollout stops there and the old pods keep serving."""
         time.sleep(seconds)
         self.expect_status_to_report(cause, [pod for pod in self.world.ready() if pod not in outsiders])
         holders = self.world.holders() if self.is_alone else {}
-        self.violations += [(now(), f"{pod.name} has taken keys") for pod in outsiders if pod.process_name() in holders]
+        self.violations += [(now(), f"{pod.name} acquired keys despite its wrong setting") for pod in outsiders if pod.process_name() in holders]
 
     @contextlib.contextmanager
     def degrading(self, table, how, pod=None):
@@ -141,7 +141,7 @@ class Operator:
         code, output = pod.command(words)
         self.world.note("operator", f"lifering {words} at {pod.name}: {output}")
         if code != 0 and self.is_alone:
-            self.violations.append((now(), f"lifering {words} has failed in a healthy cluster: {output}"))
+            self.violations.append((now(), f"lifering {words} failed in a healthy cluster: {output}"))
         return code == 0
 
     # Rollouts and size.
@@ -209,7 +209,7 @@ class Operator:
 
     @step([1, 4])
     def start_apart(self, count):
-        """By a wrong label, new pods reach the store and each other, but not the old ones."""
+        """Because of a wrong label, new pods reach the store and each other, but not the old ones."""
         old = {pod.ip for pod in self.world.pods}
         pairs = [(a, b) for a, b in itertools.permutations(ADDRESSES, 2) if (a in old) != (b in old)]
         with self.cutting(pairs):
@@ -253,7 +253,7 @@ class Operator:
 
     @step([1, 10], excuses=FAULT)
     def crash_all_twice(self, seconds):
-        """One bad request crashes them all, and is repeated when they have run that long. Nobody may be damped for it."""
+        """One bad request crashes all pods, and is retried after they have run for `seconds`. This must not trigger flap damping."""
         for lived in 0, float(seconds):
             time.sleep(lived)
             for pod in self.world.live():
@@ -265,7 +265,7 @@ class Operator:
     def exhaust_descriptors(self, position):
         victim = self.pod(position)
         pid = victim.process.pid
-        with contextlib.suppress(ProcessLookupError):  # Another step may end it.
+        with contextlib.suppress(ProcessLookupError):  # Another step may kill the process.
             limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
             resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
             time.sleep(15)
@@ -393,7 +393,7 @@ class Operator:
             self.fill()
             self.wait(lambda: bad not in self.world.pods)
         if self.is_alone and bad.process.returncode == -signal.SIGKILL:
-            self.violations.append((now(), f"{bad.name} has not ended within its grace period"))
+            self.violations.append((now(), f"{bad.name} did not exit within its grace period"))
         self.may_need_a_minute = True
 
     @step(["late", "stale"])
@@ -406,7 +406,7 @@ class Operator:
         self.replace_by_surge(self.world.live()[:1])
         self.world.stale_addresses, self.world.dns_delay = None, 0
 
-    # What the service needs.
+    # The service's dependencies.
 
     @step([1, 12], excuses={"requests"})
     def stop_database(self, seconds):
@@ -468,7 +468,7 @@ class Operator:
 
     @step(["head", "member"], excuses=FAULT)
     def lock_lease(self, record):
-        """Somebody's open transaction locks the head of the lease store, or the record of one member."""
+        """Another client's open transaction locks the head of the lease store, or the record of one member."""
         comparison = "=" if record == "head" else "<>"
         self.world.database.query(f"SELECT key FROM leases WHERE key {comparison} 'head' LIMIT 1 FOR UPDATE; "
                                   "SELECT pg_sleep(15)")
@@ -511,7 +511,7 @@ class Operator:
     @step(POD)
     def rotate_key(self, position):
         """It blocks the controllers, since a pod that starts meanwhile would have the old key. A failed member blocks
-        a rotation, so it is forced if no pod stands for any failed member, as the runbook says."""
+        a rotation, so it is forced if no failed member still has a pod, as the runbook says."""
         with self.world.lock:
             listed = self.pod(position).command("members --all")[1]
             failed = set(re.findall(r"^(app-\d+) +failed", listed, re.M))
@@ -533,7 +533,7 @@ class Operator:
 
 STEPS = {name.replace("_", "-"): method for name, method in vars(Operator).items() if hasattr(method, "arguments")}
 
-# One controller changes the set of pods, and one database is there to be harmed, so these don't overlap their kind.
+# One controller changes the set of pods, and there is only one database, so steps of the same kind never overlap.
 KINDS = [{"roll-deployment", "roll-stateful-set", "roll-half-and-back", "scale", "scale-to-zero-and-back", "degrade-dns",
           "hang-at-exit", "lose-zone", "lose-host-and-force-leave", "crash-at-start", "rotate-key", "drain", "kill-all",
           "scale-out-and-back", "start-with-wrong-role", "start-with-stale-key", "force-delete",

@@ -16,7 +16,7 @@ using lifering::errc;
 namespace {
 
 /// An address where TCP connections are neither accepted nor refused, and datagrams are dropped: a
-/// listener whose queue is full, and a UDP socket that nobody reads.
+/// listener whose queue is full, and a UDP socket that is never read.
 class black_hole {
  public:
   black_hole() {
@@ -50,7 +50,7 @@ class black_hole {
     at.sin_addr.s_addr = ::inet_addr(own_host().c_str());  // So the UDP port is free as well.
     at.sin_port = htons(port);
     if (::bind(made, reinterpret_cast<const sockaddr*>(&at), sizeof at) != 0) {
-      throw std::runtime_error("no port for a black hole");
+      throw std::runtime_error("failed to reserve a port for an unreachable seed");
     }
     return made;
   }

@@ -73,7 +73,10 @@ void plain_function(bool) {
 
 }  // namespace
 
-TEST_CASE("an immediate result is delivered inline, to any kind of callable", "[callback]") {
+TEST_CASE(
+    "if a result is available immediately, the callback runs inline, and may be any kind of "
+    "callable",
+    "[callback]") {
   cluster member(member_options("a"));
   const monitor watch(member.start());
   plain_calls = 0;
@@ -95,8 +98,9 @@ TEST_CASE("a long chain of calls that complete inline doesn't overflow the stack
   member.reset();
 }
 
-TEST_CASE("the destructor waits for a whole chain of calls that a final callback starts",
-          "[callback]") {
+TEST_CASE(
+    "the cluster's destructor waits for a whole chain of calls that a pending callback starts",
+    "[callback]") {
   std::optional<cluster> member(member_options("a"));
   chain calls{member->start(), 1000};
   auto ended = calls.ended.get_future();
@@ -151,8 +155,7 @@ TEST_CASE(
   CHECK(is_elsewhere);
 }
 
-TEST_CASE("canceling a join also cancels it in the protocol, so that another join can begin",
-          "[callback]") {
+TEST_CASE("after a join is canceled, the member can join through another seed", "[callback]") {
   cluster unresponsive(member_options("unresponsive")), seed(member_options("seed"));
   const freezer frozen(unresponsive.start());
   cluster member(member_options("a"));
@@ -284,8 +287,9 @@ TEST_CASE("a cluster object may be stopped or destroyed inside every listener an
   }
 }
 
-TEST_CASE("stop() in a callback doesn't wait for a listener, which may be waiting for it",
-          "[callback]") {
+TEST_CASE(
+    "stop() inside a callback doesn't deadlock with a listener that is waiting for that callback",
+    "[callback]") {
   std::promise<void> entered, stopped, returned;
   std::future_status waited = std::future_status::timeout;
   cluster member(member_options("a"));

@@ -181,7 +181,7 @@ TEST_CASE(
   CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
-TEST_CASE("a process that was replaced while frozen learns that from probes, and stops",
+TEST_CASE("a paused process that was replaced by one with the same name stops after it resumes",
           "[cluster]") {
   const auto without_push_pull = [](const std::string& name) {
     auto options = member_options(name);

@@ -10,7 +10,7 @@ using lifering::connectivity;
 using lifering::errc;
 using lifering::event_kind;
 
-TEST_CASE("connectivity is reported by events, the monitor and a metric, beginning with alone",
+TEST_CASE("events, the monitor and a metric all report whether a member is alone or has joined",
           "[connectivity]") {
   cluster first(member_options("a"));
   first.start();
@@ -88,8 +88,9 @@ TEST_CASE("with bootstrap_expect, no key has an owner until that many members ha
   CHECK(eventually([&] { return a.ring().size() == 3 && b.ring().size() == 3; }));
 }
 
-TEST_CASE("a member that its peers reject reports that, owns no keys, and uses their ring",
-          "[connectivity][long]") {
+TEST_CASE(
+    "a member that its peer rejects reports the rejection, owns no keys, and uses the peer's ring",
+    "[connectivity][long]") {
   cluster first(member_options("a"));
   first.start();
   auto options = reserved_port_options("b");

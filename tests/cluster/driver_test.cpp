@@ -22,7 +22,8 @@ lifering::options logging_to(log_recorder& log, lifering::options options) {
   return options;
 }
 
-TEST_CASE("rejected senders are listed, and an inspection finds the member at an address") {
+TEST_CASE(
+    "a seed lists a member that it rejected, and inspect() can still reach that member's address") {
   auto options = member_options("seed");
   options.placement.segments = 9;
   cluster seed(options), other_placement(member_options("a"));
@@ -72,7 +73,7 @@ TEST_CASE("the metrics are refreshed even without events, and are final after st
 }
 
 TEST_CASE(
-    "agreement() is up to date after await_agreement(), and is reset when the own ring changes") {
+    "agreement() is up to date after await_agreement(), and is reset when the local ring changes") {
   auto options = never_failing_options("b");
   options.services = {{"db", "b:1"}};
   pair_of_members both(options, never_failing_options("a"));
@@ -124,9 +125,7 @@ TEST_CASE("after a leave, operations fail with a message that the member has lef
               "\"b\" is not listed as failed or suspect; use tombstones() to list failed members"));
 }
 
-TEST_CASE(
-    "an isolated member that must not serve alone logs its isolation, and is ready only with a "
-    "lease") {
+TEST_CASE("with serve_alone = false, an isolated member is ready only if it holds a lease") {
   log_recorder log;
   lifering::component component;
   lifering::testing::network network;
@@ -147,7 +146,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a member that must not serve alone is unready while its unresponsive peer counts as missing") {
+    "with serve_alone = false, a member is unready after its only peer hangs, but not after it "
+    "crashes") {
   auto options = member_options("b");
   options.serve_alone = false;
   const bool is_missing = GENERATE(true, false);
@@ -205,7 +205,8 @@ TEST_CASE("each change of the member's own record causes exactly one event") {
   CHECK(seen == "( 1)(a:1 1)(a:1 2)");
 }
 
-TEST_CASE("await_agreement() waits for the components only during a drain") {
+TEST_CASE(
+    "during a drain, await_agreement() also waits for the components to complete their handoff") {
   lifering::component component;
   cluster member(member_options("a"));
   const extension host(member.start());
@@ -236,7 +237,7 @@ TEST_CASE("claimed segments are sorted and deduplicated, and an invalid claim th
 }
 
 TEST_CASE(
-    "a service ring is the default ring only while half of the key-taking members vote for it") {
+    "a service ring stops being the default ring when the only member that selected it drains") {
   auto options = never_failing_options("b");
   options.services = {{std::string(lifering::default_ring_service), "db"}};
   pair_of_members both(options, never_failing_options("a"));

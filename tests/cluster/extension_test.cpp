@@ -25,7 +25,9 @@ struct scripted_component : lifering::component {
   std::function<void()> when_measured = [] {};
 };
 
-TEST_CASE("a component is notified of a leave, and may detach itself then", "[extension]") {
+TEST_CASE(
+    "a component is notified when its member leaves, and may detach itself inside the notification",
+    "[extension]") {
   int calls = 0;
   scripted_component component;
   cluster member(member_options("a"));
@@ -51,7 +53,8 @@ TEST_CASE("a component that has thrown can still be detached", "[extension]") {
   CHECK(host.component_metrics().empty());
 }
 
-TEST_CASE("a slow component blocks only its caller and its own detach()", "[extension]") {
+TEST_CASE("a component that hangs while reporting metrics blocks its own detach(), but not a leave",
+          "[extension]") {
   std::promise<void> entered, released;
   scripted_component slow, other;
   cluster member(member_options("a"));
@@ -96,8 +99,9 @@ routing_pin{key="small",member="a",ring="not offered"} 0
   CHECK(host.claim("", {}).error == lifering::errc::stopped);
 }
 
-TEST_CASE("a query for which a component's changes_member() is true is sent over a stream",
-          "[extension]") {
+TEST_CASE(
+    "a query is sent over a stream if a component declares that the query modifies the receiver",
+    "[extension]") {
   struct : lifering::component {
     bool changes_member(std::string_view topic, std::string_view) const override {
       return topic == "change";

@@ -43,7 +43,7 @@ inline lifering::options member_options(std::string name) {
   options.bind = "127.0.0.1:0";
   options.level = lifering::log_level::off;
   // On a busy machine a thread may wait long for a core. That should cause no failure, and seldom
-  // a suspicion: a leave, for one, doesn't wait for the acknowledgement of a suspect.
+  // a suspicion: for example, a leave doesn't wait for a suspected member's ack.
   options.protocol.probe_interval = 500ms;
   options.protocol.probe_timeout = 200ms;
   options.protocol.suspicion_multiplier = 2;
@@ -160,7 +160,8 @@ struct pair_of_members {
                            lifering::options of_first = member_options("a"))
       : first(std::move(of_first)), second(std::move(of_second)) {
     second.start().join(seeds_of(first.start())).or_throw();
-    if (!monitor(first).wait_for(2, patience)) throw std::runtime_error("the seed misses a join");
+    if (!monitor(first).wait_for(2, patience))
+      throw std::runtime_error("the seed did not see the join");
   }
   lifering::cluster first;
   lifering::cluster second;

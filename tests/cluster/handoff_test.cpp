@@ -63,7 +63,7 @@ TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handof
   CHECK(slow.ring().find("late") == nullptr);
 }
 
-TEST_CASE("a leaving member with a service address and a peer lingers for external clients",
+TEST_CASE("a member with a service address and a peer delays its leave so that clients can reroute",
           "[handoff]") {
   const std::string address = GENERATE("service", "named service", "none");
   const bool has_peer = GENERATE(true, false);
@@ -91,8 +91,9 @@ TEST_CASE("a leaving member with a service address and a peer lingers for extern
   CHECK(left.get());
 }
 
-TEST_CASE("a leaving member lingers longer for external clients if a peer was slow to confirm",
-          "[handoff]") {
+TEST_CASE(
+    "a leaving member gives clients more time to reroute if a peer was slow to confirm the drain",
+    "[handoff]") {
   auto options = never_failing_options("leaver");
   options.service = "10.0.0.1:80";
   cluster leaver(options);
@@ -282,7 +283,8 @@ TEST_CASE(
   CHECK(monitor(first).times_declared_failed() == 0);
 }
 
-TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handoff]") {
+TEST_CASE("a peer's restart is reported by an event and by the ring diff, although no key moves",
+          "[handoff]") {
   event_recorder seen;
   auto options = never_failing_options("a");
   options.protocol.tolerated_outage = 1s;  // A paused process keeps its name for this long.

@@ -1,4 +1,4 @@
-// How an application starts and ends: serve_when_joined(), begin_leave() and
+// How an application starts and terminates: serve_when_joined(), begin_leave() and
 // wait_for_termination().
 #include <csignal>
 #include <future>
@@ -207,7 +207,9 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("only a leave with a shorter timeout changes the components' timeout", "[lifecycle]") {
+TEST_CASE(
+    "a second leave changes the components' handoff timeout only if its own timeout is shorter",
+    "[lifecycle]") {
   slow_component queue;
   std::string last_line;
   auto options = member_options("a");
@@ -229,8 +231,9 @@ TEST_CASE("only a leave with a shorter timeout changes the components' timeout",
         R"(Left the cluster, but timed out waiting for "queue" to complete the handoff.)");
 }
 
-TEST_CASE("a leave reports the error of a component that gives up exactly at its timeout",
-          "[lifecycle]") {
+TEST_CASE(
+    "a leave reports a component's handoff error even if it arrives just after the handoff timeout",
+    "[lifecycle]") {
   const bool has_unresponsive_peer = GENERATE(true, false);
   CHECK(best_time_is_below(1s, [&] {
     slow_component queue;
@@ -271,8 +274,9 @@ TEST_CASE("a flap-damped member drains, reports the reason, and can still broadc
   CHECK(check_end(i, end_cause::left));
 }
 
-TEST_CASE("an isolated member still reports its flap damping after that time has elapsed",
-          "[lifecycle][long]") {
+TEST_CASE(
+    "if flap damping expires while a member is isolated, the member reports damping with 0 s left",
+    "[lifecycle][long]") {
   flapping_cluster all(4s);
   std::optional<std::chrono::seconds> time_left;
   // On a busy machine a failure may not count, or the damping may end before the next partition.

@@ -1,4 +1,4 @@
-// A member in a network in memory, which remembers its events and its messages.
+// A member on an in-memory network, which records its events and its messages.
 #pragma once
 
 #include <algorithm>

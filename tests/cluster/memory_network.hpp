@@ -1,4 +1,4 @@
-// The network in memory of <lifering/testing.hpp>, with an attacker on it: it records all traffic,
+// The in-memory network of <lifering/testing.hpp>, with an attacker on it: it records all traffic,
 // and can replay, divert and forge it.
 #pragma once
 
@@ -49,7 +49,7 @@ class memory_network : public std::enable_shared_from_this<memory_network> {
   void inject(const lifering::endpoint& from, const lifering::endpoint& to,
               std::span<const std::uint8_t> bytes);
 
-  /// Opens a stream as if `from` had done so; null when nobody listens.
+  /// Opens a stream as if `from` had done so; returns null if no member is listening.
   std::shared_ptr<lifering::transport_stream> open_stream(const lifering::endpoint& from,
                                                           const lifering::endpoint& to);
 

@@ -29,7 +29,10 @@ struct query_pair {
 
 }  // namespace
 
-TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "[query]") {
+TEST_CASE_METHOD(
+    query_pair,
+    "a query's result lists a member as declined unless a listener on that member responds",
+    "[query]") {
   const auto listener = messenger(peer).on_query(
       "greet", [](const auto& query) { query.respond(query.payload + ' ' + query.from); });
   messenger(peer).on_query(

@@ -54,9 +54,8 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   CHECK(seen.all_of<end_event>().size() == 1);
 }
 
-TEST_CASE(
-    "a component's report or its removal changes readiness immediately, even on an idle member",
-    "[readiness]") {
+TEST_CASE("readiness changes immediately when a component becomes unavailable or is detached",
+          "[readiness]") {
   std::atomic<bool> is_ready = false;
   lifering::component queue;
   auto options = member_options("a");

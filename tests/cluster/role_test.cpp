@@ -84,7 +84,7 @@ TEST_CASE("tombstones() lists failed and left members, and force_leave() turns f
   CHECK(monitor(first).force_leave("nobody").error == errc::unknown_member);
 }
 
-TEST_CASE("a crashed member counts as unreplaced, but as missing only if it owned keys",
+TEST_CASE("the members_unreplaced metric counts a crashed member only if it owned keys",
           "[role][long]") {
   const std::string role = GENERATE("serving", "drained", "observer");
   CAPTURE(role);
@@ -100,9 +100,8 @@ TEST_CASE("a crashed member counts as unreplaced, but as missing only if it owne
   CHECK(monitor(both.second).protocol_lag() == 0ms);
 }
 
-TEST_CASE(
-    "agreement() counts a peer as agreeing again after a ring change, and not after it has failed",
-    "[role][long]") {
+TEST_CASE("agreement() shows that a peer agrees again after a ring change, and omits a failed peer",
+          "[role][long]") {
   pair_of_members both;
   const auto all_agree = [&] {
     const auto seen = monitor(both.first).agreement();

@@ -1,4 +1,4 @@
-// Pins, dedicated members, service rings and slow start, on a network in memory.
+// Pins, dedicated members, service rings and slow start, on an in-memory network.
 
 #include <algorithm>
 #include <filesystem>
@@ -135,8 +135,9 @@ TEST_CASE("if a key is pinned to two members concurrently, exactly one pin remai
   }
 }
 
-TEST_CASE("the pin with the later generation wins, regardless of the order of arrival",
-          "[cluster][routing]") {
+TEST_CASE(
+    "if a key is pinned to two members, the newer pin wins, regardless of the order of arrival",
+    "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
@@ -159,7 +160,7 @@ TEST_CASE("the pin with the later generation wins, regardless of the order of ar
 }
 
 TEST_CASE(
-    "a new pin wins over one from a clock that is ahead, and a pin() that loses returns an error",
+    "pin() replaces a pin dated in the future, but fails if that pin has the maximum generation",
     "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
@@ -175,8 +176,10 @@ TEST_CASE(
   CHECK(pinned_members(a, "big") == member_names{"a"});
 }
 
-TEST_CASE("an older pin remains until the member with the newer pin is serving",
-          "[cluster][routing]") {
+TEST_CASE(
+    "if a pin is moved to a member that is still joining, the old pin remains until that member "
+    "serves",
+    "[cluster][routing]") {
   test_cluster all;
   auto config = all.options_of("a");
   config.pins = {{"big"}};
@@ -212,7 +215,7 @@ TEST_CASE(
   for (cluster* each : {&a, &b, &c})
     each->start();
   REQUIRE(eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
-  // These members fail quickly, so on a stalled machine a request may have to be repeated.
+  // These members fail quickly, so on a stalled machine a request may have to be retried.
   REQUIRE(eventually([&] { return !!routing(a).pin("kept", "c"); }));
   REQUIRE(eventually([&] { return !!routing(a).pin("moved", "c"); }));
   network.partition({"c"});

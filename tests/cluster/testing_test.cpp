@@ -1,4 +1,4 @@
-// The network in memory of <lifering/testing.hpp>, as a user's test would use it.
+// The in-memory network of <lifering/testing.hpp>, as a user's test would use it.
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
@@ -69,7 +69,7 @@ TEST_CASE("an address that one member has chosen is not given to another", "[tes
 
 namespace {
 
-/// A host on a network in memory, which keeps the last stream that a peer has opened.
+/// A host on an in-memory network, which keeps the last stream that a peer has opened.
 struct stream_host : lifering::transport::listener {
   void datagram_received(const lifering::endpoint&, std::span<const std::uint8_t>) override {}
   void peer_refused(const lifering::endpoint&) override {}

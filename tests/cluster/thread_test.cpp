@@ -66,7 +66,7 @@ std::error_code join_and_leave(cluster& member, const std::vector<std::string>& 
   auto error = member.join(seeds, 5s).error;
   if (!is_expected(error)) return error;
   if (!error) ++joins;
-  // A leave is final, so let the joins have their time first.
+  // A leave is final, so give the joins time to run first.
   if (joins < min_joins || round < 60) {
     std::this_thread::sleep_for(5ms);
     return {};

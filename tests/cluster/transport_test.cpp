@@ -1,4 +1,4 @@
-// A cluster over a transport of the application: no socket, the same promises.
+// A cluster over a custom transport, which has no socket but gives the same guarantees.
 #include <atomic>
 #include <filesystem>
 #include <lifering/cluster/keyring.hpp>
@@ -81,7 +81,9 @@ TEST_CASE("members join, exchange messages and detect failures over a transport 
   CHECK(one.member->members().size() == 1);
 }
 
-TEST_CASE("a reliable message whose confirmation is lost may have taken effect", "[transport]") {
+TEST_CASE(
+    "if a reliable message's ack is lost, the sender's error says that it may have been delivered",
+    "[transport]") {
   const auto network = std::make_shared<memory_network>();
   memory_member one(network, 1);
   memory_member two(network, 2);

@@ -1,4 +1,4 @@
-// Members of this version and of a later one in one cluster. A later member is a member of today
+// Members of this version and of a later one in one cluster. A later member is a current member
 // whose transport rewrites its packets as far as lib/protocols.md lets the next version go.
 #include <array>
 #include <atomic>
@@ -102,7 +102,7 @@ std::string as_later_version(const std::string& sender, const std::string& packe
     return record;
   });
   for (unsigned number = 1; number <= 24; ++number) {
-    if (number >= 17 && number <= 20) continue;  // These are no messages.
+    if (number >= 17 && number <= 20) continue;  // These are not messages.
     body = edit_at(body, std::array{number}, [](std::string each) { return each + later_field; });
   }
   body += later_field;
@@ -247,7 +247,7 @@ struct mixed_cluster {
     return expected;
   }
 
-  // The records of later members that members of today have sent, and those that had changed.
+  // The records of later members that current members have sent, and those that had changed.
   std::atomic<int> relayed = 0;
   std::atomic<int> damaged = 0;
   version_map versions;

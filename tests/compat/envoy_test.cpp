@@ -231,7 +231,7 @@ TEST_CASE("Maglev's shares are proportional to weights, to within a few slots", 
 }
 
 // With -Wextra, this compiles without a warning only if every field has a default initializer.
-TEST_CASE("the options of each system can be initialized with a single designated initializer",
+TEST_CASE("the options of a compat placement can be constructed with only one field specified",
           "[compat]") {
   CHECK(compat::envoy_ring{.maximum = 4096}.order.empty());
   CHECK(compat::maglev{.size = 257}.ids.empty());

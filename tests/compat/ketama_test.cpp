@@ -175,7 +175,8 @@ TEST_CASE("ketama warns about a weight that rounds to zero points", "[compat]") 
 }
 
 TEST_CASE(
-    "equal ketama servers get 156 points instead of 160 where the clients' float math rounds down",
+    "at some cluster sizes, ketama gives each server 156 points instead of 160, as the real "
+    "clients do",
     "[compat]") {
   for (const std::size_t count : {24U, 25U, 26U, 47U, 50U, 55U}) {
     const bool rounds_down = count != 24 && count != 26;

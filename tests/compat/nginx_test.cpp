@@ -42,7 +42,8 @@ TEST_CASE("owners match those recorded from nginx, apart from the failover recor
   CHECK(compare_with_oracle("nginx-hash-consistent.tsv", make) == agreement{1632, 55});
 }
 
-TEST_CASE("the preference list matches the order in which nginx tries servers", "[compat]") {
+TEST_CASE("the order of a key's replicas matches the order in which nginx tries servers",
+          "[compat]") {
   std::size_t rows = 0;
   for (const oracle_config& config : read_oracle("nginx-hash-consistent.tsv")) {
     if (config.id != "failover") {

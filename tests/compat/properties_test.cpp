@@ -47,8 +47,9 @@ std::vector<ring_node> some_nodes(std::size_t count) {
 
 }  // namespace
 
-TEST_CASE("a foreign ring depends only on its set of nodes, not on the order of changes",
-          "[compat]") {
+TEST_CASE(
+    "a ring with a compat placement depends only on its set of nodes, not on the order of changes",
+    "[compat]") {
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
     const auto placement = compat::parse(each.text);
@@ -70,7 +71,8 @@ TEST_CASE("a foreign ring depends only on its set of nodes, not on the order of 
 }
 
 TEST_CASE(
-    "on a foreign ring, all lookup functions agree, and preference lists begin with the owner",
+    "with a compat placement, all lookup functions agree, and a key's replica list begins with its "
+    "owner",
     "[compat]") {
   const auto keys = some_keys(2000);
   for (const candidate& each : candidates) {
@@ -101,8 +103,10 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("on a foreign ring, a change's moved count matches diff(), and shares add up to 2^32",
-          "[compat]") {
+TEST_CASE(
+    "with a compat placement, a change reports as many moved hashes as diff(), and shares add up "
+    "to 2^32",
+    "[compat]") {
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
     hash_ring ring{compat::parse(each.text)};
@@ -149,7 +153,8 @@ TEST_CASE("removing a node moves only its own keys if, and only if, the imitated
 }
 
 TEST_CASE(
-    "without zones, a consistent foreign placement replaces a removed owner with the next replica",
+    "with a compat placement that moves only a removed node's keys, each key moves to its next "
+    "replica",
     "[compat]") {
   const auto keys = some_keys(500);
   for (const candidate& each : candidates) {
@@ -167,7 +172,7 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "listed servers come first in the given order, and unlisted servers follow sorted by name",
+    "with_servers() puts the listed servers first, in the given order, and sorts the rest by name",
     "[compat]") {
   const auto nodes = address_nodes(6);
   std::vector<std::string> names;
@@ -193,7 +198,8 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("a server's id is hashed instead of its name", "[compat]") {
+TEST_CASE("if a server has an id, the placement hashes the id instead of the server's name",
+          "[compat]") {
   for (const char* text : {"nginx", "haproxy:key=addr-port", "haproxy:key=guid",
                            "ketama:weighted=off", "envoy_ring", "maglev"}) {
     CAPTURE(text);
@@ -207,7 +213,7 @@ TEST_CASE("a server's id is hashed instead of its name", "[compat]") {
   }
 }
 
-TEST_CASE("the hashes, shares and sizes of all foreign placements match the recorded digest",
+TEST_CASE("the hashes, shares and sizes of all compat placements match the recorded digest",
           "[compat]") {
   // The recorded owners of other systems are samples. This digest also covers single points.
   lifering::ring_detail::hash64 digest{0};

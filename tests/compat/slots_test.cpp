@@ -82,7 +82,8 @@ TEST_CASE("slots are spread as redis-cli spreads them over new masters", "[compa
 }
 
 TEST_CASE(
-    "a slot belongs to the node that its range specifies, and has no owner without such a node",
+    "a Redis slot belongs to the node configured for its range, and has no owner if that node is "
+    "absent",
     "[compat]") {
   using ends = std::vector<std::pair<std::string, std::uint64_t>>;
   compat::redis_slots options;

@@ -109,7 +109,7 @@ TEST_CASE("the error for an invalid placement text states the problem and what w
   CHECK(parse_error("kafka") == "kafka: invalid partitions 0: expected 1 to 1000000");
   try {
     compat::parse("nginx:unit=0");
-    FAIL("taken");
+    FAIL("the invalid placement was accepted");
   } catch (const std::system_error& error) {
     CHECK(error.code() == lifering::errc::invalid_placement);
     CHECK(std::string_view{error.what()}.starts_with("nginx: invalid unit 0: expected 1 to 1000"));
@@ -129,7 +129,7 @@ TEST_CASE("every value type of compat is printed as parse() reads it", "[compat]
   CHECK(printed(compat::redis_slots::range{0, 8191, "a"}) == "0-8191@a");
 }
 
-TEST_CASE("inconsistent options for a foreign placement are rejected", "[compat]") {
+TEST_CASE("inconsistent options for a compat placement are rejected", "[compat]") {
   placement_options options;
   options.kind = placement_kind::foreign;
   CHECK(options.validate()->text ==
@@ -152,8 +152,9 @@ TEST_CASE("inconsistent options for a foreign placement are rejected", "[compat]
   CHECK(proxy.placement().validate());
 }
 
-TEST_CASE("with_servers() replaces the order and the ids, where the placement has them",
-          "[compat]") {
+TEST_CASE(
+    "with_servers() replaces the server order and the server ids, if the placement supports them",
+    "[compat]") {
   const auto first = compat::parse("haproxy:order=a;b,ids=a@1");
   CHECK(compat::with_servers(first, {"b", "a"}, {}).text() == "haproxy:order=b;a,ids=a@1");
   CHECK(compat::with_servers(first, {}, {{"b", "2"}}).text() == "haproxy:order=a;b,ids=b@2");
@@ -163,7 +164,7 @@ TEST_CASE("with_servers() replaces the order and the ids, where the placement ha
         "kafka:partitions=3");
 }
 
-TEST_CASE("every foreign placement stays valid after with_servers() sets an order", "[compat]") {
+TEST_CASE("every compat placement stays valid after with_servers() sets an order", "[compat]") {
   for (const char* text :
        {"nginx", "nginx:method=modulo", "haproxy", "haproxy:number=name", "haproxy:key=addr-port",
         "ketama", "ketama:client=twemproxy", "ketama:client=twemproxy,distribution=modula",
@@ -246,7 +247,7 @@ TEST_CASE("errors and warnings escape the unprintable bytes of a node's name", "
   check(prefixed, {{'1' + hostile_name.substr(0, 200)}, {hostile_name.substr(0, 200)}});
 }
 
-TEST_CASE("each foreign placement has exactly the limits of the system that it imitates",
+TEST_CASE("each compat placement has exactly the limits of the system that it imitates",
           "[compat]") {
   enum class outcome { accepted, warned, rejected };
   struct row {

@@ -31,7 +31,7 @@ int status_under(const lifering::options& settings, const lifering::control::req
 
 }  // namespace
 
-TEST_CASE("without a bearer token, remote clients can access only the probes") {
+TEST_CASE("without a bearer token, remote clients can access only /ready and /metrics") {
   CHECK(status_under({}, {"GET", "/ready"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, {"GET", "/metrics"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, read_members, client_at("192.0.2.1")) == 403);
@@ -39,7 +39,8 @@ TEST_CASE("without a bearer token, remote clients can access only the probes") {
   CHECK(status_under({}, make_leave, client_at("127.0.0.1")) == 200);
 }
 
-TEST_CASE("web pages can't use a Unix socket through a tunnel") {
+TEST_CASE(
+    "a request on the Unix socket is rejected if its Host or Origin header indicates a web page") {
   CHECK(status_under({}, make_leave, {.host = "x"}) == 200);
   CHECK(status_under({}, make_leave, {.host = "example.com"}) == 403);
   CHECK(status_under({}, make_leave, {.origin = "null"}) == 403);
@@ -65,7 +66,9 @@ TEST_CASE(
              Catch::Matchers::ContainsSubstring("remote clients can access only"));
 }
 
-TEST_CASE("with either bearer token set, loopback needs it but the Unix socket does not") {
+TEST_CASE(
+    "if a bearer token is configured, loopback clients must send it, but Unix socket clients need "
+    "not") {
   lifering::options settings;
   (GENERATE(true, false) ? settings.control_token : settings.control_read_token) = "secret";
   for (const char* ip : {"127.0.0.1", "127.0.0.6", "[::1]"}) {
@@ -79,7 +82,8 @@ TEST_CASE("with either bearer token set, loopback needs it but the Unix socket d
   CHECK(status_under(settings, make_leave, {.forwarded = "192.0.2.1"}) == 401);
 }
 
-TEST_CASE("the allow list covers every route but GET /ready, with any bearer token") {
+TEST_CASE(
+    "a client outside the allow list can access only GET /ready, even with a valid bearer token") {
   const lifering::options settings{.allow = {"10.0.0.0/8"}, .control_token = "secret"};
   for (const char* ip : {"192.0.2.1", "127.0.0.6"}) {
     CHECK(status_under(settings, {"GET", "/ready"}, client_at(ip)) == 200);

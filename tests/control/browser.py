@@ -1,4 +1,4 @@
-"""Headless Chromium, driven through its DevTools pipe, and agents for it to look at."""
+"""Headless Chromium, driven through its DevTools pipe, and agents that serve the status page."""
 import base64
 import contextlib
 import json
@@ -36,7 +36,7 @@ class Browser(contextlib.ExitStack):
         while True:
             while b"\0" not in self.unread:
                 more = self.process.stdout.read1()
-                assert more, "Chromium has ended"
+                assert more, "Chromium exited unexpectedly"
                 self.unread += more
             text, self.unread = self.unread.split(b"\0", 1)
             message = json.loads(text)

@@ -26,7 +26,7 @@ void freeze_agent(agent& frozen) {
 
 }  // namespace
 
-TEST_CASE("lifering controls an agent from its join to its leave") {
+TEST_CASE("the CLI can make an agent join a cluster, drain, force-leave a failed peer and leave") {
   const scratch_directory directory;
   const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});
@@ -136,7 +136,7 @@ TEST_CASE("the agent and its control address print a member in the same form") {
   const std::string start = R"({"members":[)";
   const auto line = only.child().wait_for_line(
       [&](const std::string& each) { return each.starts_with(start); }, agent_patience);
-  // The control address adds fields of its own, so the member's closing brace is left off.
+  // The control address appends more fields, so the member's closing brace is omitted.
   const auto fields = line.value().substr(start.size(), line->rfind("}]}") - start.size());
   CHECK_THAT(fields, ContainsSubstring(R"("weight":1,)") &&
                          ContainsSubstring(R"("services":{"http":"h:80"})"));
@@ -149,7 +149,8 @@ TEST_CASE("the agent and its control address print a member in the same form") {
              ContainsSubstring("  VERSION\n") && ContainsSubstring("  " + version));
 }
 
-TEST_CASE("lifering ring diff needs no member") {
+TEST_CASE(
+    "`lifering ring diff` prints the share of keys that would move, without a running cluster") {
   CHECK(run_to_end({LIFERING_CLI, "ring", "diff", "--from", "a,b", "--to", "a,b,c"}).out ==
         "0.166512\ta\tc\n0.166969\tb\tc\n0.333481\ttotal\n");
 }
@@ -183,7 +184,9 @@ TEST_CASE("a suggested command quotes the member's name safely for a shell") {
         (name.starts_with('-') ? "<why><--><" : "<why><") + name + ">\n");
 }
 
-TEST_CASE("a rolling restart doesn't begin if a name is unsafe in a command, or no peer serves") {
+TEST_CASE(
+    "a rolling restart is rejected if a member name is unsafe in a shell, or no peer can take over "
+    "the keys") {
   const scratch_directory directory;
   const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at});
@@ -227,7 +230,7 @@ TEST_CASE("every JSON parser rejects deeply nested input") {
 }
 
 TEST_CASE("status reports a member that is out of file descriptors, and not a blocked path") {
-  // UndefinedBehaviorSanitizer opens a pipe to check a type, and ends the process if it can't.
+  // UndefinedBehaviorSanitizer opens a pipe to check a type, and aborts the process if it can't.
   if (is_sanitized) return;
   const scratch_directory directory;
   const auto at = directory / "a.sock";
@@ -289,8 +292,9 @@ TEST_CASE("every member reports a failed member as a fault until it is replaced"
   CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 0; }));
 }
 
-TEST_CASE("a member whose only peer stops responding is unready only while that failure is recent",
-          "[long]") {
+TEST_CASE(
+    "with --no-serve-alone, a member whose only peer hangs becomes unready, but only temporarily",
+    "[long]") {
   const scratch_directory directory;
   const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--no-serve-alone", "--missing-time", "5000"});
@@ -364,7 +368,7 @@ TEST_CASE("drains, pins and a rolling restart make progress while the ring keeps
       {{"rolling", "b", "--", "false"}, "stopped at b: false exited with status 1"}};
   for (const auto& step : steps) {
     // A member waits only two seconds for a peer's response, whatever --timeout says. On a busy
-    // machine a command may therefore end with "try again".
+    // machine a command may therefore fail with "try again".
     std::string output;
     eventually([&] {
       output = output_among_changes(step.first);
@@ -374,8 +378,9 @@ TEST_CASE("drains, pins and a rolling restart make progress while the ring keeps
   }
 }
 
-TEST_CASE("a drain doesn't succeed if the member serves again before all have confirmed it",
-          "[long]") {
+TEST_CASE(
+    "`drain --wait` fails if the member is uncordoned before all peers have confirmed the drain",
+    "[long]") {
   const scratch_directory directory;
   const auto at = directory / "a.sock";
   agents all;

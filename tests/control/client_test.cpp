@@ -75,7 +75,7 @@ lifering::ring_client_options following(std::string_view names) {
   return given;
 }
 
-/// The whole table and the changes that the specification has as test vectors.
+/// The specification's test vectors: a full table and an incremental update.
 std::vector<std::string> specified_tables() {
   std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
   std::vector<std::string> tables;
@@ -281,7 +281,8 @@ TEST_CASE("a client doesn't long-poll an address that has not responded yet", "[
 }
 
 TEST_CASE(
-    "a request carries the last table's tag, and is a long poll only if that table is in use") {
+    "a client sends the tag of the last table that it received, and long-polls only if it uses "
+    "that table") {
   const scratch_directory directory;
   const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
@@ -311,7 +312,7 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "after 16 minority tables a client uses the largest, breaking ties by the first member name") {
+    "after receiving 16 minority tables in a row, a client uses the table with the most members") {
   const scratch_directory directory;
   const lifering::control::listening_socket listener(directory / "s");
   scripted_server server(listener.socket());
@@ -640,7 +641,8 @@ TEST_CASE("the C++ and Python clients switch from the smaller side of a partitio
 }
 
 TEST_CASE(
-    "the smaller side of a partition is the minority, and in a tie the side without the first name",
+    "a partition's smaller side sets the minority flag, and in a tie the side without the first "
+    "member by name",
     "[long]") {
   const std::string names = GENERATE("abcd", "abcde");
   const bool are_equal = names.size() == 4;
@@ -659,7 +661,9 @@ TEST_CASE(
   }));
 }
 
-TEST_CASE("a client prefers a ring with owners to the empty ring of partitioned newcomers") {
+TEST_CASE(
+    "if some members serve an empty ring table, a client switches to a member whose table has "
+    "owners") {
   served_cluster running, newcomers;
   for (const char name : {'a', 'b'})
     running.start(running.options(name));
@@ -700,8 +704,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a table is rejected if it has over 262144 services and claimants, or a duplicate shared "
-    "segment") {
+    "a ring table is rejected if it has over 262144 list entries, or lists a shared segment "
+    "twice") {
   const auto error_for = [](int last_services, int shared_segments) {
     std::string bytes = specified_tables()[0].substr(0, 21) + std::string{1, 8, 0};
     for (int member = 1000; member < 3048; ++member) {

@@ -152,7 +152,7 @@ class Views(Case):
             "c      failed  -        0.0%   h:1      -      -      -      -     1",
             "d      left    -        0.0%   h:1      -      -      -      -     1"])
 
-    def test_the_age_of_a_held_key_is_shown_in_the_largest_unit_that_gives_at_least_2(self):
+    def test_held_shows_a_key_age_in_the_next_larger_unit_from_2_minutes_2_hours_and_2_days(self):
         ages = {-1: "0s", 119: "119s", 120: "2m", 7199: "120m", 7200: "2h", 172799: "48h", 172800: "2d"}
         keys = [{"key": "k", "stage": "active", "age": age, "guards": 2, "stuck": False} for age in ages]
         self.check_output("held --all", [{"groups": [{"name": "g", "total": 7, "keys": keys}]}], ["GET /held?limit=1000000"],
@@ -242,7 +242,7 @@ class Errors(Case):
                     self.assertNotIn("json.exception", message)
                     self.assertIn(f"The client version is {ours}, but the member's version is {theirs}; use the lifering command", message)
 
-    def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
+    def test_help_lists_the_commands_and_each_spelling_of_help_prints_the_same_text(self):
         code, text, _ = self.run_lifering("--help")
         for substring in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the cluster members.\n", "\n  ring owner|report|diff ..."]:
             self.assertIn(substring, text)
@@ -339,7 +339,7 @@ class Rolling(Case):
                  for name in "ba"]
         self.assertEqual(self.server.requests, ["GET /status", *steps[0], *steps[1], "GET /status"])
 
-    def test_nothing_is_restarted_unless_the_whole_plan_can_work(self):
+    def test_a_rolling_restart_restarts_no_member_if_a_precondition_fails(self):
         nothing = "no members were restarted because "
         unsafe = '" cannot be safely substituted into a command; use a script that reads $LIFERING_MEMBER instead'
         for names, first, code, message in [
@@ -385,7 +385,7 @@ class Rolling(Case):
         self.assertEqual(self.run_lifering("rolling b --json -- false", *was_drained)[1],
                          '{"name":"b","step":"drained"}\n{"remaining":["b"],"error":"rolling restart stopped at b: false exited with status 1. Remaining members: b"}\n')
 
-    def test_a_restart_is_complete_when_the_new_epoch_serves_in_a_healthy_cluster(self):
+    def test_a_rolling_restart_waits_until_the_restarted_member_is_serving_and_the_cluster_is_healthy(self):
         changing = status(A, NEW_B, problems=["views differ"], changing=True, differing=["a"])
         responses = [*UNTIL_DRAINED, status(A, B), status(A), status(A, {**NEW_B, "phase": "joining"}), status(A, NEW_B, problems=["x"]),
                    changing, {"phase": "joining"}, changing, {"phase": "serving"}]

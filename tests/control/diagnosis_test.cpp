@@ -1,4 +1,4 @@
-// The conclusions of `lifering why`, from evidence that is made up. tests/hosts has real faults.
+// The conclusions of `lifering why`, from synthetic evidence. tests/hosts has real faults.
 #include "control/diagnosis.hpp"
 
 #include "support/catch.hpp"
@@ -45,7 +45,7 @@ process_evidence& without_tcp(process_evidence& c) {
   return c;
 }
 
-TEST_CASE("the findings of a member with another transport never mention UDP") {
+TEST_CASE("if the transport is TLS, a diagnosis never mentions UDP") {
   // clang-format off
   const std::pair<const char*, void (*)(process_evidence&)> rows[] = {
       {"none", [](process_evidence&) {}},
@@ -67,7 +67,9 @@ TEST_CASE("the findings of a member with another transport never mention UDP") {
   }
 }
 
-TEST_CASE("an accepted connection without a response is diagnosed as possibly a sidecar's") {
+TEST_CASE(
+    "if the target accepts a connection but doesn't respond, the diagnosis mentions a sidecar "
+    "proxy") {
   auto evidence = evidence_after([](process_evidence& c) { unresponsive(c); });
   evidence.transport = GENERATE("", "TCP");
   evidence.inspected.tcp_connected = true;
@@ -78,7 +80,9 @@ TEST_CASE("an accepted connection without a response is diagnosed as possibly a 
   CHECK(diagnose(evidence).at(0).cause == "left");
 }
 
-TEST_CASE("a refused connection may mean that this member's own sidecar is down") {
+TEST_CASE(
+    "with the TCP transport, the diagnosis of a refused connection mentions this member's own "
+    "sidecar") {
   auto evidence = evidence_after(
       [](process_evidence& c) { unresponsive(c).inspected.udp = errc::unreachable; });
   evidence.transport = "TCP";
@@ -94,7 +98,9 @@ TEST_CASE("a transport mismatch is blamed on the target only if it is not alread
   CHECK(diagnose(evidence).at(0).side == "there");
 }
 
-TEST_CASE("each kind of evidence produces the expected cause and side to repair") {
+TEST_CASE(
+    "for each network or configuration fault, the diagnosis reports the cause and which side is at "
+    "fault") {
   // clang-format off
   const std::pair<const char*, void (*)(process_evidence&)> rows[] = {
       {"", [](process_evidence&) {}},

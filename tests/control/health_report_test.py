@@ -1,6 +1,6 @@
 """All views of the cluster's health agree, and every route responds, on real agents: health_report_test.py AGENT [LIFERING] [CASE...]
 
-The class Commands needs the program LIFERING. Agents end by a leave where they can, so that they write their coverage.
+The class Commands needs the program LIFERING. Agents leave gracefully where possible, so that they write their coverage.
 """
 import contextlib
 import http.client
@@ -144,7 +144,7 @@ class Health(Case):
         a.post("/force-leave?name=c")
         eventually(lambda: a.get("/status")["well"])
 
-    def test_a_hung_observer_is_reported_as_unresponsive_and_its_neighbor_is_not_blamed(self):
+    def test_status_reports_a_hung_observer_as_unresponsive_and_reports_no_other_problem(self):
         a, b, c = self.trio(own=lambda name: ("--weight", "0") if name == "c" else ())
         freeze(c.process, True)
         self.addCleanup(freeze, c.process, False)
@@ -156,7 +156,7 @@ class Health(Case):
             agents[0].post(f"/phase?name={each.name}&phase=draining")
         self.check_health(agents[0], "no member owns keys")
 
-    def test_status_uses_the_default_ring_and_why_explains_why_a_member_owns_no_keys(self):
+    def test_status_uses_the_default_ring_and_a_diagnosis_explains_why_a_member_owns_no_keys(self):
         own = {"a": ("--named-service", "db=a:1"), "b": ("--weight", "0"), "c": ()}
         a, b, c = self.trio("--named-service", "lifering.default-ring=db", own=own.get)
         self.check_health(a)
@@ -194,7 +194,7 @@ class Why(Case):
         """An agent with another placement, on another host."""
         return Agent(self, name, "--segments", "11", "--bind", self.on_other_host(queried.address), seed=seed)
 
-    def test_a_rejected_process_is_found_by_its_name_and_by_its_address(self):
+    def test_a_process_whose_join_was_rejected_can_be_diagnosed_by_name_or_by_address(self):
         a, b, c = self.trio()
         placed = self.misplaced("placed", a, seed=b)
         for target in ("placed", placed.address):
@@ -249,7 +249,7 @@ class Why(Case):
         Agent(self, "hidden", "--bind", f"{HOST}:17950", "--advertise", f"{HOST}:1")
         self.assertIn(f"({HOST}:1)", self.check_causes(a, f"{HOST}:17950", "wrong_address"))
 
-    def test_a_sender_of_undecodable_packets_is_listed_as_a_candidate_for_any_absent_name(self):
+    def test_the_diagnosis_of_an_absent_member_lists_a_sender_of_undecodable_packets_as_a_possible_match(self):
         a, b, c = self.trio()
         Agent(self, "foreign", "--cluster", "other", "--bind", self.on_other_host(a.address), seed=b)
         self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('could not be decoded. The process is listed because it may be "foreign".'))
@@ -258,7 +258,7 @@ class Why(Case):
         self.check_causes(a, "c", "left", "wrong_cluster")
         self.check_causes(a, "b", "none")
 
-    def test_a_target_that_is_a_host_name_is_resolved(self):
+    def test_the_why_endpoint_resolves_a_target_that_is_a_host_name(self):
         a = Agent(self, "a")
         self.assertIn("at 127.0.0.1:1 ", a.why("localhost:1")["findings"][0]["explanation"])
         self.check_causes(a, "nowhere.onion", "unknown")  # Resolvers reject that name without querying a server.
@@ -326,7 +326,7 @@ class Routes(Case):
                                      ("POST", "/force-leave?name=b", 404), ("POST", "/balancer/pause", 409)]:
             eventually(lambda: a.fetch(method, path)[0] == status, lambda: (path, a.fetch(method, path)))
 
-    def test_a_forged_confirmation_query_is_dropped_over_udp_but_accepted_over_tcp(self):
+    def test_a_ring_confirmation_query_is_dropped_over_spoofable_udp_but_accepted_over_tcp(self):
         a, b, c = self.trio()
         target = (HOST, int(c.address.split(":")[1]))
         with socket.create_connection((HOST, int(a.address.split(":")[1]))) as stream:

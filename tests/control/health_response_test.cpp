@@ -36,7 +36,8 @@ TEST_CASE("recorded health responses still decode, even with fields from a later
          reachability{.tcp = true}));
 }
 
-TEST_CASE("an encoded condition distinguishes flap damping with 0 s left from no flap damping") {
+TEST_CASE(
+    "a member's flap damping status survives encoding and decoding, even with 0 s remaining") {
   lifering::member_condition damped{.flap_damping_left = std::chrono::seconds(0)};
   CHECK(damped.encode() == lifering_test::bytes_from_hex("4000"));
   CHECK((lifering::member_condition::decode(damped.encode()) == damped));

@@ -86,7 +86,7 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling report a key that can't
   CHECK(fails_with_output(named, rolling));  // This time it doesn't begin.
   CHECK_FALSE(std::filesystem::exists(restarted));
 
-  // That holds up no member that has no part in the move.
+  // The stuck key doesn't block members that are not involved in the handoff.
   lifering::cluster c(options_of("c"));
   c.start();
   REQUIRE(lifering::testing::eventually([&] { return b.members().size() == 3; }, patience));
@@ -111,8 +111,9 @@ TEST_CASE_METHOD(two_members,
   CHECK(fails_with_output("is unhealthy*wrong password", {"why", "a"}));
 }
 
-TEST_CASE_METHOD(two_members,
-                 "an empty default ring is unhealthy, though the cluster ring has owners") {
+TEST_CASE_METHOD(
+    two_members,
+    "the cluster is unhealthy if its default ring is empty, even if the cluster ring has owners") {
   for (lifering::cluster* each : {&a, &b})
     each->start().update({.services = {{std::string(lifering::default_ring_service), "tenants"}}});
   REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));

@@ -1,4 +1,4 @@
-"""The status and the page of a member among 10,000 played ones: large_cluster_test.py BENCH_MEMBER"""
+"""The status and the page of a member among 10,000 simulated members: large_cluster_test.py BENCH_MEMBER"""
 import re
 import shutil
 import subprocess

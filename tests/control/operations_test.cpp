@@ -159,9 +159,10 @@ TEST_CASE_METHOD(managed_trio, "status is healthy immediately after a drain", "[
              ContainsSubstring(R"("well":true)") && ContainsSubstring(R"("phase":"draining")"));
 }
 
-TEST_CASE_METHOD(managed_trio,
-                 "status reports members that are unresponsive or have a different view",
-                 "[operations][long]") {
+TEST_CASE_METHOD(
+    managed_trio,
+    "GET /status reports a peer that is unresponsive, or whose view of the cluster differs",
+    "[operations][long]") {
   b.routes.reset();
   SECTION("a different view") {
     lifering::messenger(b.member).on_query(
@@ -244,7 +245,8 @@ TEST_CASE_METHOD(managed_trio, "GET /keys reports why a member's keys are unknow
   CHECK(lists("no response"));
 }
 
-TEST_CASE("each member's mode and keys are listed, and a full keyring stops a rotation") {
+TEST_CASE(
+    "GET /keys lists a peer's encryption mode and keys, and a full keyring blocks a key rotation") {
   managed_member a(managed_options("a")), b(managed_options("b"));
   b.member.join(seeds_of(a.member)).or_throw();
   const auto lists = [&](const std::string& substring) {
@@ -332,7 +334,7 @@ TEST_CASE_METHOD(managed_trio,
 
 TEST_CASE_METHOD(
     partitioned_five,
-    "partitioned members still block a key rotation after joins or restarts on this side",
+    "members behind a partition still block a key rotation after other members join or restart",
     "[operations][long]") {
   std::string reason = R"(absent: \"a\" (failed), \"b\" (failed).)";
   SECTION("newcomers") {
@@ -367,9 +369,10 @@ TEST_CASE_METHOD(
   }
 }
 
-TEST_CASE_METHOD(partitioned_five,
-                 "a split by encryption key is a fault only while the other side is running",
-                 "[operations][long]") {
+TEST_CASE_METHOD(
+    partitioned_five,
+    "a cluster that is split by an encryption key mismatch is unhealthy until the other side stops",
+    "[operations][long]") {
   for (const char name : std::string("cde")) {  // The seeds don't reveal this split.
     start(name, {name == 'c' ? "10.0.0.4" : "10.0.0.3"});
     REQUIRE(eventually_contains(name, "all 3 members"));
@@ -379,7 +382,7 @@ TEST_CASE_METHOD(partitioned_five,
   CHECK(eventually_contains('c', R"(at 10.0.0.1:7946 for \"a\")"));
   CHECK(eventually_contains('c', "\nlifering_cluster_healthy 0", {"GET", "/metrics"}));
   CHECK(eventually_contains('a', "split by an encryption key mismatch"));
-  force_leave_and_rotate();  // The holder of a leaked key can't hold up the next rotation.
+  force_leave_and_rotate();  // A process with a leaked key can't block the next rotation.
   all.erase('a');
   all.erase('b');
   CHECK(eventually_contains('c', R"("well":true)"));
@@ -439,9 +442,10 @@ TEST_CASE_METHOD(managed_trio, "two concurrent key rotations don't split the clu
   }
 }
 
-TEST_CASE_METHOD(managed_trio,
-                 "why reports the setting that differs, without joining the inspected process",
-                 "[operations]") {
+TEST_CASE_METHOD(
+    managed_trio,
+    "GET /why reports which setting of a non-member process differs, without joining that process",
+    "[operations]") {
   const auto check = [this](const lifering::options& options, char key_digit, const char* cause) {
     managed_member other(options, key_digit);
     CHECK_THAT(a.why(seeds_of(other.member)[0]),
@@ -461,12 +465,13 @@ TEST_CASE_METHOD(managed_trio,
              ContainsSubstring("in both directions") && ContainsSubstring(R"("well":true)"));
 }
 
-TEST_CASE("a rejected key rotation lists all absent members, and forcing it overrides them all",
-          "[operations][long]") {
+TEST_CASE(
+    "a key rotation that is blocked by absent members lists all of them, and succeeds if forced",
+    "[operations][long]") {
   managed_trio trio(failing_options);
   managed_member& a = trio.a;
   std::vector<std::string> names;
-  for (int i = 0; i < 11; ++i) {  // Lists of names are usually cut after ten.
+  for (int i = 0; i < 11; ++i) {  // Lists of names are usually truncated after ten.
     managed_member replaced(failing_options(names.emplace_back("gone" + std::to_string(i))));
     replaced.member.join(seeds_of(a.member)).or_throw();
     REQUIRE(eventually([&] { return find_member(trio.b.member, names.back()).has_value(); }));
@@ -486,8 +491,10 @@ TEST_CASE("a rejected key rotation lists all absent members, and forcing it over
   trio.check_keys({a.keys->ids().front()});
 }
 
-TEST_CASE("an isolated member advises a force-leave, and can't be forced to rotate",
-          "[operations][long]") {
+TEST_CASE(
+    "an isolated member recommends force-leave for its peers, and rejects even a forced key "
+    "rotation",
+    "[operations][long]") {
   lifering::testing::network network;
   std::map<char, managed_member> all;
   for (const char name : std::string("abc")) {

@@ -29,7 +29,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.await_text("#ring", "__proto__: 33")
     assert browser.evaluate("!window.hacked && !document.querySelector('img')")
 
-    # The keyboard alone finds a key's owner.
+    # A key's owner can be looked up with only the keyboard.
     browser.call("Input.dispatchKeyEvent", type="keyDown", key="Tab", windowsVirtualKeyCode=9)
     browser.call("Input.insertText", text="a&b c")
     fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
@@ -60,7 +60,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.await_text("h1", "first is not responding")
     assert not browser.exceptions, browser.exceptions
 
-# A failed member is no alarm once it is no longer missing.
+# A failed member raises no alarm once it is no longer missing.
 with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     cluster.start("first", "--missing-time", "1000")
     cluster.start("second")

@@ -26,7 +26,7 @@ def table(names=(b"a", b"b"), tag=1, flags=0, owners=b"\1\2"):
 
 
 def serve(response, trickles):
-    """Returns the address of a server that sends `response`, and then perhaps single bytes without end."""
+    """Returns the address of a server that sends `response`, and then optionally an endless stream of single bytes."""
     listener = socket.create_server(("127.0.0.1", 0))
 
     def run():
@@ -82,7 +82,7 @@ class Client(unittest.TestCase):
                 RingClient(**wrong)
             self.assertNotIn(TOKEN[:8], str(raised.exception))
 
-    def test_a_minority_table_is_used_only_if_no_larger_side_responds(self):
+    def test_the_client_uses_the_largest_minority_table_only_if_no_majority_table_is_available(self):
         large, medium, small = (table_server.Table(dict.fromkeys(names, ""), ["a", "a"], minority=len(names) < 4)
                                 for names in ("abcd", "abc", "ab"))
         server, sides = table_server.TableServer(), itertools.cycle([small] * 5 + [large])

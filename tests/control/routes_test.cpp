@@ -286,7 +286,9 @@ TEST_CASE("the join, drain and leave routes report their results") {
   CHECK(stream.more(0ms).empty());
 }
 
-TEST_CASE("status and why explain a damped member until the operator uncordons it", "[long]") {
+TEST_CASE(
+    "GET /status and /why report a member that is drained by flap damping, until it is uncordoned",
+    "[long]") {
   flapping_cluster all(1h);
   all.start_damping();
   const lifering::control::handler handle(all.observer());
@@ -308,8 +310,10 @@ TEST_CASE("status and why explain a damped member until the operator uncordons i
   CHECK(eventually([&] { return handle({"GET", "/status"}).body.find(reason) == reason.npos; }));
 }
 
-TEST_CASE("scrapes detect a fault on any member, and query at most 32 members per second",
-          "[long]") {
+TEST_CASE(
+    "scraping one member's /metrics detects a peer's fault, with at most 32 health queries per "
+    "second",
+    "[long]") {
   struct watched {
     explicit watched(const lifering::options& given) : member(given) {}
     cluster member;
@@ -382,7 +386,9 @@ TEST_CASE("pins and dedications are created, listed and removed on the specified
   CHECK_THAT(timed_out.body, ContainsSubstring("timed out waiting for a response from member"));
 }
 
-TEST_CASE("POST /phase changes a peer's phase, and the peer rejects a command for an older epoch") {
+TEST_CASE(
+    "POST /phase drains or uncordons a peer, which rejects commands issued before its last "
+    "restart") {
   trio all;
   monitor(all.b).set_log_level(lifering::log_level::warning);
   for (const member_phase phase : {member_phase::draining, member_phase::serving}) {
@@ -471,8 +477,7 @@ lifering::listener always_respond(cluster& member, const char* topic, const std:
 }
 
 TEST_CASE(
-    "a health response has the member's condition, and a path test only if the query requests "
-    "one") {
+    "a health response always has the component status, but a connectivity test only on request") {
   lifering::component jobs, store;
   trio all;
   const lifering::extension host(all.b);
@@ -556,8 +561,8 @@ TEST_CASE("a blocked path of a member with the TCP transport is always reported 
 }
 
 TEST_CASE(
-    "a health query is repeated while views differ, and keeps the first path and balancer "
-    "results") {
+    "GET /status queries again while members disagree, and keeps the first connectivity and "
+    "balancer results") {
   trio all;
   const std::string view = encode(health_of_b(all, ""), 100);
   static const std::string outdated = encode(
@@ -627,7 +632,7 @@ TEST_CASE("the operator's commands work on members whose listeners and callbacks
     const freezer frozen(*each);  // So the result comes later, on the thread of the callbacks.
     each->update({.metadata = "x"}, hang);
   }
-  // These are more than a member lets wait for its application.
+  // This exceeds the number that a member queues for its application.
   for (cluster* requester : {&all.b, &all.c}) {
     for (int i = 0; i < 100 && is_listener; ++i)
       lifering::extension(*requester).notify({"work", "", {"a", "b"}}, 1s);
@@ -648,7 +653,8 @@ TEST_CASE("the operator's commands work on members whose listeners and callbacks
   CHECK(all.eventually_contains({"GET", "/status"}, R"("well":true)"));
 }
 
-TEST_CASE("a member declines a query that it can't carry out") {
+TEST_CASE(
+    "a member declines a peer's query that has an invalid timeout or an unknown target member") {
   trio all;
   const std::tuple<const char*, const char*, bool> rows[] = {
       {"lifering.confirmed", "600000", true},
@@ -698,8 +704,8 @@ TEST_CASE("a member logs the steps of a rotation that change its keys, and no ot
 }
 
 TEST_CASE(
-    "why queries the target and two peers, and status then reports the blocked path that it "
-    "found") {
+    "GET /why finds a blocked TCP path by querying the target and two peers, and /status then "
+    "reports it") {
   trio all;
   cluster d(all.options("d")), e(all.options("e"));
   for (cluster* each : {&d, &e})
@@ -739,7 +745,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a member lists its rejections of the target first, then the newest, up to the size limit") {
+    "a member lists rejected joins up to a size limit: those of the diagnosed process first, then "
+    "the newest") {
   trio all;
   const auto name_of = [](char digit) { return std::string(200, digit); };
   std::string digits;
@@ -761,7 +768,9 @@ TEST_CASE(
   CHECK(digits.size() < 9);
 }
 
-TEST_CASE("why includes an earlier rejection of an address that no longer responds") {
+TEST_CASE(
+    "GET /why reports that a process was rejected earlier, even if its address no longer "
+    "responds") {
   trio all;
   using enum lifering::errc;
   const auto row = [](lifering::errc reason, const char* address, const char* name) {
@@ -810,8 +819,8 @@ TEST_CASE("members that failed long ago stay listed, and block a key rotation", 
 }
 
 TEST_CASE(
-    "why reports rejections from all members, ordered by whether the port is known and then by "
-    "age") {
+    "GET /why lists the processes that a peer rejected: those with a known port first, then the "
+    "newest") {
   trio all;
   // Multicast addresses are not inspected, so the findings come from the rejections alone.
   const auto rejection = [](lifering::errc reason, const char* address, const char* name, int age) {
@@ -918,7 +927,7 @@ TEST_CASE("every route that changes state or queries other members rejects unkno
   }
 }
 
-TEST_CASE("the history has the latest 1024 events, in their order") {
+TEST_CASE("the event history keeps only the latest 1024 events, oldest first") {
   lifering::testing::network network;
   auto options = network.options("a");
   options.placement.segments = 10;
@@ -1043,7 +1052,9 @@ TEST_CASE(
   CHECK(eventually([&] { return all.of_a({"GET", "/ring"}, count), served > 64; }));
 }
 
-TEST_CASE("a handler that is being destroyed waits for its callbacks, and rejects their requests") {
+TEST_CASE(
+    "a control handler's destructor waits for running callbacks, and rejects new requests from "
+    "them") {
   std::atomic<bool> is_rejected = false;
   const auto note = [&](const auto& got) {
     if (got.body.find("this member is stopping") != got.body.npos) is_rejected = true;

@@ -189,8 +189,8 @@ TEST_CASE(
   // iteration of its loop.
   CHECK(status_for(http("GET /members")) == 200);
   CHECK(http_client(http(route)).receives("watching the ring table (limit 128)"));
-  // The place of a follower that has hung up is free long before its 30 seconds have passed, when
-  // all others would be told "no change" too.
+  // The slot of a disconnected client is freed long before its 30-second timeout, at which point
+  // all other long polls would expire too.
   followers.pop_front();
   CHECK(eventually([] { return status_for(http("HEAD /ring/table")) == 200; }));
   std::list<http_client> stalled;
@@ -223,7 +223,8 @@ TEST_CASE("clients that don't read their ring tables are disconnected", "[long]"
   CHECK(eventually([] { return status_for(http("HEAD /ring/table")) == 200; }));
 }
 
-TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
+TEST_CASE(
+    "a loopback control address rejects cross-site and proxied requests to protected endpoints") {
   lifering::cluster member(controlled());
   member.start();
   const std::string local = "Host: localhost:80\r\n";
@@ -253,7 +254,8 @@ TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
 }
 
 TEST_CASE(
-    "with a bearer token, loopback needs it too, and every change is logged with its caller") {
+    "if bearer tokens are configured, loopback clients must send one, and an accepted POST is "
+    "logged") {
   log_recorder log;
   auto options = controlled();
   options.control_token = "token-for-changes";
@@ -325,7 +327,8 @@ TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
   CHECK(eventually(is_ready));
 }
 
-TEST_CASE("a handler's readiness follows the member's phase and its components") {
+TEST_CASE(
+    "GET /ready returns 200 only while the member is serving and its components are available") {
   auto options = controlled("");
   options.serve_alone = false;
   lifering::component store;
@@ -370,7 +373,9 @@ TEST_CASE("a handler's readiness follows the member's phase and its components")
   CHECK(readiness().status == 503);
 }
 
-TEST_CASE("why explains that a member waits for bootstrap_expect") {
+TEST_CASE(
+    "GET /why reports that a member is waiting for the number of members that bootstrap_expect "
+    "requires") {
   auto options = controlled("");
   options.bootstrap_expect = 3;
   lifering::cluster member(options);
@@ -436,7 +441,8 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
   lifering::extension(member).detach(slow);
 }
 
-TEST_CASE("a handler's callback overload never blocks, and can be canceled") {
+TEST_CASE(
+    "an asynchronous control request doesn't block even if the member hangs, and can be canceled") {
   std::promise<int> drained, canceled;
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
@@ -497,8 +503,7 @@ TEST_CASE("a member fails to start if its control address is in use, invalid or 
   CHECK(error_for(directory / "file/a.sock") == lifering::errc::invalid_address);
 }
 
-TEST_CASE(
-    "a Unix socket path may have 107 bytes, and closing the socket keeps a file that replaced it") {
+TEST_CASE("closing a Unix control socket doesn't delete a newer socket at the same 107-byte path") {
   const scratch_directory directory;
   const std::string path = (directory / "new/").append(107, 's').substr(0, 107);
   std::optional<control::listening_socket> first(path);

@@ -75,7 +75,7 @@ TEST_CASE("SIGHUP reloads the encryption keys from the key file, unless the file
   CHECK(eventually([&] { return primary_key() != before; }));
   CHECK(member.run_command("keys")["keys"].size() == 1);
 
-  // A key that was removed doesn't come back from a file that nobody has updated.
+  // Reloading an unchanged key file doesn't restore a key that was removed.
   const auto revoked = primary_key();
   member.run_command("key add " + key_file().path());
   member.run_command("key use " + member.run_command("keys")["keys"][1].text());
@@ -93,7 +93,7 @@ TEST_CASE("the agent exits with 75 for a missing key file, and with 2 for an inv
   CHECK(run_to_end(words).code == 2);
 }
 
-TEST_CASE("a response carries the id of its command") {
+TEST_CASE("if an agent command starts with @ID, the response contains that id") {
   agent member("a");
   CHECK(member.run_command("@7 owner key")["id"].text() == "7");
   CHECK(member.run_command("@\" nonsense")["id"].text() == "\"");

@@ -17,14 +17,14 @@ class PageChecks(unittest.TestCase):
     def show(self, comment, text, language="cpp"):
         (self.root / "README.md").write_text(f"{comment}\n\n```{language}\n{text}```\n")
 
-    def test_blocks_that_match_their_source_pass(self):
+    def test_the_page_check_accepts_code_blocks_that_match_their_source_file(self):
         for comment, text in [("<!-- file: x.cpp -->", "int a;\n  int b;\nint c;\n"),
                               ("<!-- excerpt: x.cpp -->", "int b;\nint c;\n"),
                               ("<!-- excerpt: x.cpp -->", "int a;\n// ...\nint c;\n")]:
             self.show(comment, text)
             self.assertEqual(pages.check(self.root), [])
 
-    def test_stale_blocks_fail(self):
+    def test_the_page_check_rejects_code_blocks_that_are_outdated_or_have_no_source_file(self):
         for comment, text in [("<!-- file: x.cpp -->", "int a;\n"),
                               ("<!-- file: gone.cpp -->", "int a;\n"),
                               ("<!-- excerpt: x.cpp -->", "int a;\nint c;\n"),
@@ -43,7 +43,7 @@ class PageChecks(unittest.TestCase):
             (guide / "README.md").write_text(f"# Guide\n\n{entry}\n")
             self.assertEqual(len(pages.check(self.root)), problems, entry)
 
-    def test_update_changes_only_the_code(self):
+    def test_update_refreshes_an_outdated_code_block_and_keeps_the_rest_of_the_page(self):
         self.show("<!-- file: x.cpp -->", "int a;\n")
         self.assertEqual(pages.update(self.root, []), [])
         self.assertEqual((self.root / "README.md").read_text(),

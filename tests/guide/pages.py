@@ -80,11 +80,11 @@ def problem_of(block):
     """Returns a description of what is wrong with a block, or None."""
     if block["kind"] is None:
         needs_source = block["language"] in LANGUAGES_THAT_NEED_A_SOURCE
-        return "this code doesn't say which file it comes from" if needs_source else None
+        return "this code block has no comment that identifies its source file" if needs_source else None
     if block["kind"] == "output":
         return None
     if block["kind"] not in ("file", "excerpt"):
-        return f"'{block['kind']}' is none of file, excerpt and output"
+        return f"invalid block kind '{block['kind']}': expected file, excerpt or output"
     if not block.source_file().is_file():
         return f"there is no file {block['source']}"
     real = block.source_file().read_text()
@@ -100,7 +100,7 @@ def output_of(program, block):
     with tempfile.TemporaryDirectory() as directory:
         done = subprocess.run([program.resolve(), *block.command()[1:]], cwd=directory, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
-        sys.exit(f"{block}: {program.name} ended with status {done.returncode}, after printing:\n{done.stdout}")
+        sys.exit(f"{block}: {program.name} exited with status {done.returncode}, after printing:\n{done.stdout}")
     return done.stdout
 
 

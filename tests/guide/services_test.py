@@ -68,7 +68,7 @@ def request_via_proxy(method, path, tenant):
 
 @contextlib.contextmanager
 def carts_are_filled():
-    """Stands for the page's wrk, at a gentle rate. No request may fail, and no item may be missing afterwards."""
+    """Replaces the page's wrk command, at a low request rate. No request may fail, and no item may be missing afterwards."""
     must_stop = threading.Event()
 
     def fill(client):

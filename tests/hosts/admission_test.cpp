@@ -8,9 +8,8 @@
 
 using namespace lifering_test;
 
-TEST_CASE(
-    "a member restarted with a wrong advertised port is not readmitted, and has no divergent ring",
-    "[hosts][refused]") {
+TEST_CASE("a member that restarts with a wrong advertised port is not readmitted to the cluster",
+          "[hosts][rejected]") {
   if (!can_make_hosts()) return;
   network net(4);
   auto all = populate_unbound(net);

@@ -125,7 +125,8 @@ void open_connections(const flood_plan& plan, pace& pace,
 
 void send_syns(const flood_plan& plan, pace& pace) {
   const int socket = ::socket(AF_INET, SOCK_RAW | SOCK_CLOEXEC, IPPROTO_RAW);
-  if (socket < 0) throw std::system_error(errno, std::generic_category(), "no raw socket");
+  if (socket < 0)
+    throw std::system_error(errno, std::generic_category(), "failed to open a raw socket");
   lifering::base::rng random(std::random_device{}());
   send_at(socket, pace, [&](std::size_t number, std::vector<std::uint8_t>& packet) {
     sockaddr_in to = plan.targets[number % plan.targets.size()];

@@ -24,8 +24,10 @@ void check_cluster_without_tcp(const std::string& rejection, const agent::words&
 
 }  // namespace
 
-TEST_CASE("with TCP reset, a cluster forms and no member fails at 10 % loss",
-          "[hosts][tcp-reset]") {
+TEST_CASE(
+    "if a firewall resets TCP connections, a cluster still forms and no member fails at 10 % UDP "
+    "loss",
+    "[hosts][tcp-reset]") {
   if (can_make_hosts()) check_cluster_without_tcp("reject with tcp reset", {});
 }
 
@@ -34,7 +36,8 @@ TEST_CASE("with TCP rejected by ICMP, an encrypted cluster forms and no member f
   if (can_make_hosts()) check_cluster_without_tcp("reject", key_file().required());
 }
 
-TEST_CASE("a member whose host rejects some of its peers does not fail", "[hosts][rejects-some]") {
+TEST_CASE("a member is not declared failed if its firewall rejects traffic from some of its peers",
+          "[hosts][rejects-some]") {
   if (!can_make_hosts()) return;
   network net(5);
   const auto all = populate_unbound(net);
@@ -44,7 +47,10 @@ TEST_CASE("a member whose host rejects some of its peers does not fail", "[hosts
   check_only_joins_and_updates(all);
 }
 
-TEST_CASE("a new member that only one of eight can reach does not flap", "[hosts][partly]") {
+TEST_CASE(
+    "a new member that only one of eight peers can reach changes state at most once per 10 s on "
+    "average",
+    "[hosts][partly]") {
   if (!can_make_hosts()) return;
   network net(8);
   const auto all = populate_unbound(net);

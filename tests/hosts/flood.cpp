@@ -73,7 +73,9 @@ void packet_maker::append(std::size_t invented, std::vector<std::uint8_t>& packe
 std::vector<std::vector<std::uint8_t>> record_datagrams(const std::vector<std::uint16_t>& ports,
                                                         std::chrono::milliseconds time) {
   const int socket = ::socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC, htons(ETH_P_IP));
-  if (socket < 0) throw std::system_error(errno, std::generic_category(), "packets can't be seen");
+  if (socket < 0)
+    throw std::system_error(errno, std::generic_category(),
+                            "failed to open a packet capture socket");
   sockaddr_ll on{};
   on.sll_family = AF_PACKET;
   on.sll_protocol = htons(ETH_P_IP);
@@ -93,7 +95,7 @@ std::vector<std::vector<std::uint8_t>> record_datagrams(const std::vector<std::u
     constexpr std::ptrdiff_t udp_header = 8;
     constexpr std::uint8_t udp = 17;
     if (length < ip_header + udp_header || buffer[0] != 0x45 || buffer[9] != udp) continue;
-    if (from.sll_pkttype == PACKET_OUTGOING) continue;  // It comes in as well.
+    if (from.sll_pkttype == PACKET_OUTGOING) continue;  // Also captured as incoming.
     const auto port = static_cast<std::uint16_t>(buffer[22] << 8 | buffer[23]);
     if (std::find(ports.begin(), ports.end(), port) == ports.end()) continue;
     found.emplace_back(buffer.begin(), buffer.begin() + length);

@@ -51,7 +51,10 @@ bool is_test_address(const lifering::endpoint& address) {
 std::optional<sockaddr_in> read_target(const char* text) {
   const auto parsed = lifering::endpoint::parse(text);
   if (!parsed || !is_test_address(*parsed) || !parsed->is_v4() || parsed->port == 0) {
-    std::fprintf(stderr, "flooder: %s is no IPv4 address and port of a test\n", text);
+    std::fprintf(
+        stderr,
+        "flooder: invalid target %s: expected a loopback or test network IPv4 address and a port\n",
+        text);
     return std::nullopt;
   }
   sockaddr_in to{};
@@ -68,7 +71,7 @@ sockaddr_in own_address(int socket) {
   socklen_t size = sizeof at;
   if (::bind(socket, reinterpret_cast<sockaddr*>(&at), size) != 0 ||
       ::getsockname(socket, reinterpret_cast<sockaddr*>(&at), &size) != 0) {
-    throw std::system_error(errno, std::generic_category(), "no port on loopback");
+    throw std::system_error(errno, std::generic_category(), "failed to bind a loopback port");
   }
   return at;
 }
@@ -132,9 +135,11 @@ void flood_replays(const flood_plan& plan, std::optional<pace>& begun) {
   for (const auto& target : plan.targets)
     ports.push_back(ntohs(target.sin_port));
   const auto recorded = record_datagrams(ports, std::chrono::seconds(2));
-  if (recorded.empty()) throw std::runtime_error("nothing to replay: nobody spoke for two seconds");
+  if (recorded.empty())
+    throw std::runtime_error("nothing to replay: no packets were captured in two seconds");
   const int socket = ::socket(AF_INET, SOCK_RAW | SOCK_CLOEXEC, IPPROTO_RAW);
-  if (socket < 0) throw std::system_error(errno, std::generic_category(), "no raw socket");
+  if (socket < 0)
+    throw std::system_error(errno, std::generic_category(), "failed to open a raw socket");
   lifering::base::rng random(std::random_device{}());
   auto& pace = begun.emplace(plan);
   send_at(socket, pace, [&](std::size_t number, std::vector<std::uint8_t>& packet) {
@@ -182,7 +187,7 @@ std::optional<pace> flood(const flood_plan& plan) {
 
 int main(int argc, char** argv) {
   if (argc < 5) {
-    std::fprintf(stderr, "flooder: KIND PACKETS_PER_SECOND SECONDS IP:PORT...\n");
+    std::fprintf(stderr, "usage: flooder KIND PACKETS_PER_SECOND SECONDS IP:PORT...\n");
     return 2;
   }
   flood_plan plan{argv[1], std::strtod(argv[2], nullptr), std::strtod(argv[3], nullptr), {}};
@@ -194,7 +199,7 @@ int main(int argc, char** argv) {
   try {
     const auto ended = flood(plan);
     if (!ended) {
-      std::fprintf(stderr, "flooder: no kind is called %s\n", argv[1]);
+      std::fprintf(stderr, "flooder: unknown flood kind %s\n", argv[1]);
       return 2;
     }
     ended->report();

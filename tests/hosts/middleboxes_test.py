@@ -52,7 +52,7 @@ def stopped_sidecar_causes_no_false_failures():
     wait_until_healthy(members)
     sidecars[2].stop()
     wait_until(lambda: members[2].events("isolated") or members[2].events("failed"), "the member has noticed the outage")
-    assert not members[2].events("failed"), "it has declared its healthy peers failed"
+    assert not members[2].events("failed"), "the isolated member declared its healthy peers failed"
     sidecars[2].start()
     wait_until_healthy(members)
 

@@ -69,13 +69,13 @@ std::optional<std::string> why_no_hosts() {
       return std::string(tool) + " is not installed (apt-get install iproute2 nftables util-linux)";
     }
   }
-  if (!isolate()) return "no network namespaces can be made here (run as root)";
+  if (!isolate()) return "cannot create network namespaces (run as root)";
   try {
     network probe(1);
     probe.filter("numgen random mod 100 < 20 counter drop");
     probe.filter_input(0, "numgen random mod 100 < 20 counter drop");
   } catch (const std::exception& error) {
-    return std::string("networks can't be made here: ") + error.what();
+    return std::string("cannot create a test network: ") + error.what();
   }
   return std::nullopt;
 }
@@ -273,8 +273,8 @@ std::string address_of(agent& by, const std::string& name) {
 void await_address(const agents& all, const std::string& name, const std::string& address) {
   for (const auto& each : all) {
     if (!eventually([&] { return address_of(*each, name) == address; })) {
-      throw std::runtime_error(each->name() + " holds " + name + " to be at " +
-                               address_of(*each, name) + ", not " + address);
+      throw std::runtime_error(each->name() + " lists " + name + " at " + address_of(*each, name) +
+                               ", expected " + address);
     }
   }
 }

@@ -155,7 +155,7 @@ TEST_CASE("the why command identifies a blocked protocol, and the host that bloc
   at.net.filter_input(1, "udp dport 7946 drop");  // A witness.
   at.check_why("n3", "none", "");
 
-  // A health query tries only the paths between neighbours, and that which `why` has found blocked.
+  // A health query tests only the paths between neighbours, and the path that `why` found blocked.
   at.net.filter_input(1, "");
   at.net.filter_input(2, "ip saddr " + at.net.ip(0) + " tcp dport 7946 drop");
   at.check_why("n2", "tcp_blocked", "between");
@@ -286,7 +286,8 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
   check_alert(at, 2, "LiferingMembersMissing");
 }
 
-TEST_CASE("an agent that is rejected from the ring keeps running", "[hosts][stays]") {
+TEST_CASE("an agent keeps running after the cluster rejects it for having a loopback address",
+          "[hosts][stays]") {
   if (!can_make_hosts()) return;
   network net(2);
   const auto seed = start_unbound(net, 0, "seed", {});

@@ -123,7 +123,7 @@ TEST_CASE("a member that starts before its host has a network joins once the net
   take_address(0);
   take_address(2);
   agents all;
-  // The first has no seed, and is found by the others at the address that it gets.
+  // The first member has no seed. Its peers find it once its host has an address.
   for (std::size_t host = 0; host < net.size(); ++host) {
     const auto seeds = host == 0 ? words{} : words{net.address(0)};
     all.push_back(start_unbound(net, host, 'n' + std::to_string(host), seeds));

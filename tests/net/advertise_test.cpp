@@ -104,8 +104,9 @@ TEST_CASE("the advertise option parses as an address or a host name, with an opt
   CHECK(parsed("1.2.3") == "none");
 }
 
-TEST_CASE("a host name is advertised by its first unicast address of the socket's family",
-          "[dns]") {
+TEST_CASE(
+    "an advertised host name resolves to its first unicast address in the socket's address family",
+    "[dns]") {
   lifering_test::name_server server;
   server.add_v4("node.test", "0.0.0.0");
   server.add_v4("node.test", "224.0.0.1");

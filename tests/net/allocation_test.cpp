@@ -73,8 +73,8 @@ TEST_CASE("the allocations of an event loop iteration do not grow with the numbe
   REQUIRE(one->completion(one->join({other->address()})));
   pinger pings(context, *one, *other);
 
-  constexpr std::size_t many = 48;  // Fewer than are taken in one turn.
-  constexpr int tries = 50;         // Timers may come between; some try has none.
+  constexpr std::size_t many = 48;  // Fits in one event loop iteration.
+  constexpr int tries = 50;         // Enough that some attempt runs without a timer firing.
   std::size_t cost_of_one = pings.cost_of(1);
   std::size_t cost_of_many = pings.cost_of(many);
   for (int i = 0; i < tries; ++i) {

@@ -197,7 +197,9 @@ TEST_CASE("events from a transport are counted, and handled in batches of 64") {
   CHECK(test.count.bytes_received == 64'001);
 }
 
-TEST_CASE("at most 128 streams and 4 MiB of datagrams of a transport wait for the event loop") {
+TEST_CASE(
+    "at most 128 incoming streams and 4 MiB of datagrams are queued for the event loop, and the "
+    "rest is dropped") {
   recorded_carrier test;
   for (std::uint64_t round = 1; round <= 2; ++round) {
     for (int i = 0; i < 129; ++i)

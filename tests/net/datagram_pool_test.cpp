@@ -71,7 +71,9 @@ struct scripted_pool final : datagram_handler {
   std::vector<endpoint> failed;
 };
 
-TEST_CASE("datagrams to one peer share a connection, which begins with the greeting") {
+TEST_CASE(
+    "datagrams to one peer share a pooled connection, which announces the sender's address only "
+    "once") {
   scripted_pool test;
   const auto stream = test.establish(1);
   CHECK(stream->last_write_size == scripted_pool::greeting_size + 10);
@@ -128,7 +130,8 @@ TEST_CASE("a connection whose pings are acknowledged stays open until it is idle
   CHECK(is_closed(stream));
 }
 
-TEST_CASE("only a refused connection counts as a closed port") {
+TEST_CASE(
+    "the connection pool reports a peer's port as closed only after a connection refused error") {
   scripted_pool test;
   using enum std::errc;
   std::size_t to = 0;
@@ -282,7 +285,8 @@ struct receiving_member : faked_member {
   wire::codec codec{"test", nullptr, /*streams_only=*/true};
 };
 
-TEST_CASE("the bytes of a greeting are stable") {
+TEST_CASE(
+    "the greeting packet that opens a TCP transport connection matches its recorded encoding") {
   const bytes recorded{'l', 'r', 1, 1, 2, 1, 0, 0,   0,   19, 'c', 1, 0, 0,    0,
                        0,   0,   0, 0, 0, 0, 0, 255, 255, 10, 1,   0, 7, 0x1f, 0x0a};
   const wire::codec codec("c", nullptr, /*streams_only=*/true);
@@ -331,7 +335,8 @@ TEST_CASE("a pause of the local process does not make a connection count as stal
 }
 
 TEST_CASE(
-    "a reply goes to the claimed address on a new connection, never on the incoming connection") {
+    "the TCP transport replies on a new connection to the sender's announced address, not on the "
+    "incoming one") {
   receiving_member test;
   add_members(test.driver(), {host(1).to_string()});
   const auto claimant = test.ping_as(host(1), host(2));
@@ -340,7 +345,9 @@ TEST_CASE(
   CHECK(test.network->sent_to.empty());
 }
 
-TEST_CASE("the allow list applies before the first read, and to the claimed address") {
+TEST_CASE(
+    "an incoming connection is closed if its source or its announced address is not in the allow "
+    "list") {
   auto options = slow_options();
   options.allow = base::allow_list({"10.0.0.0/16", "10.1.0.0/24"});
   receiving_member test(options);
@@ -349,7 +356,7 @@ TEST_CASE("the allow list applies before the first read, and to the claimed addr
   CHECK(test.greet(host(1), host(1))->calls == " read read");
 }
 
-TEST_CASE("a greeting with an invalid peer address closes the connection") {
+TEST_CASE("an incoming connection is closed if its sender announces an invalid address") {
   receiving_member test;
   for (const char* claimed : {"10.0.0.2:0", "0.0.0.0:1", "224.0.0.1:1", "127.0.0.1:22"}) {
     CAPTURE(claimed);
@@ -359,7 +366,8 @@ TEST_CASE("a greeting with an invalid peer address closes the connection") {
 }
 
 TEST_CASE(
-    "the limits for streams apply to the connections of unknown senders, but not of members") {
+    "the per-source stream limit applies to connections from untrusted senders, but not from "
+    "trusted members") {
   auto options = slow_options();
   options.protocol.limits.streams_per_source = 2;
   const bool requires_key = GENERATE(false, true);
@@ -380,7 +388,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a member's encrypted packet does not make a connection trusted if it claims another address") {
+    "a connection that carries a member's encrypted packets is trusted only if it announces that "
+    "member's address") {
   auto options = slow_options();
   options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
   receiving_member test(options);
@@ -444,7 +453,9 @@ TEST_CASE("garbage closes only the connection on which it arrives") {
   CHECK_FALSE(is_closed(bystander));
 }
 
-TEST_CASE("an undecryptable datagram is attributed to a member only if it comes from that host") {
+TEST_CASE(
+    "an undecryptable datagram is attributed to the connection's source host, not to the announced "
+    "address") {
   auto options = slow_options();
   options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
   receiving_member test(options);

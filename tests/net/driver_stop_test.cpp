@@ -79,13 +79,15 @@ TEST_CASE("stopping during joins, lookups and open streams leaves no operation p
   CHECK(run_until(context, [&] { return is_done; }));
   CHECK(batches == before);
 
-  // Nothing but the test holds it any more.
+  // Only the test still holds a reference.
   const std::weak_ptr<driver> watched = one;
   one.reset();
   CHECK(watched.expired());
 }
 
-TEST_CASE("the batch handler may stop the driver, or issue commands that run after it returns") {
+TEST_CASE(
+    "the driver's event handler can stop the driver or issue commands without being called "
+    "recursively") {
   asio::io_context context;
   peer other(context, "other");
   std::shared_ptr<driver> one;

@@ -224,7 +224,7 @@ class outsider {
                     to_asio<asio::ip::udp>(target.driver().local_address(), false));
     return bytes.size();
   }
-  /// Bytes that have come since the last call.
+  /// The bytes received since the last call.
   std::size_t received() {
     std::size_t sum = 0;
     std::array<std::uint8_t, 2000> buffer{};

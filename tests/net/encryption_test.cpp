@@ -30,8 +30,10 @@ TEST_CASE("members that require encryption join, verify each other, and detect a
     CHECK(each->wait_for_event(event_kind::failed, "member-3"));
 }
 
-TEST_CASE("a rolling change from off through accept to require and back causes no suspicion",
-          "[encryption]") {
+TEST_CASE(
+    "no member is suspected during a rolling change of the encryption mode from off to require and "
+    "back",
+    "[encryption]") {
   encrypted_group all;
   all.placement = 7;
   for (int i = 0; i < 4; ++i)
@@ -53,8 +55,9 @@ TEST_CASE("a rolling change from off through accept to require and back causes n
     CHECK(each->driver().protocol().stats().dropped_wrong_placement == 0);
 }
 
-TEST_CASE("a member can join through a seed that is in an adjacent encryption mode",
-          "[encryption]") {
+TEST_CASE(
+    "a join succeeds if one side's encryption mode is accept and the other's is off or require",
+    "[encryption]") {
   using pair = std::pair<encryption_mode, encryption_mode>;
   const auto modes = GENERATE(values<pair>({{encryption_mode::off, encryption_mode::accept},
                                             {encryption_mode::accept, encryption_mode::off},
@@ -112,7 +115,7 @@ TEST_CASE("repeated key rotations in a running cluster drop no packets", "[encry
       REQUIRE(all.run_for_probes(1));
       CHECK(all.can_exchange_large_messages());
     }
-    // What the old key encrypted must have arrived.
+    // Wait for packets encrypted with the old key.
     REQUIRE(all.run_for_probes(1));
     for (const auto& keys : all.keyrings)
       keys->remove(old_id);
@@ -129,7 +132,7 @@ TEST_CASE("a join with mismatched encryption modes or keys reports the local enc
   encrypted_group all;
   const auto [ours, theirs] = GENERATE(std::pair{encryption_mode::require, encryption_mode::off},
                                        std::pair{encryption_mode::off, encryption_mode::accept});
-  // The second pair differs in its keys besides.
+  // The second pair also has different keys.
   peer& seed = all.add(ours, {1});
   peer& joiner = all.add(theirs, {static_cast<std::uint8_t>(ours == encryption_mode::off ? 2 : 1)});
   const auto id = joiner.join({seed.address()});
@@ -167,8 +170,9 @@ TEST_CASE("a member whose packets can no longer be decrypted is not immediately 
   CHECK(b.present() == 2);
 }
 
-TEST_CASE("a direct message may use the space that datagrams otherwise reserve for vouchers",
-          "[encryption]") {
+TEST_CASE(
+    "an encrypted direct message of the maximum size is delivered, and one byte more is rejected",
+    "[encryption]") {
   encrypted_group all;
   peer& from = all.add(encryption_mode::require);
   peer& to = all.add_joined(encryption_mode::require);
@@ -186,8 +190,10 @@ TEST_CASE("a direct message may use the space that datagrams otherwise reserve f
   CHECK(to.messages.front().second.size() == largest);
 }
 
-TEST_CASE("the datagram budget reserves space for the header, encryption, handshake and vouchers",
-          "[encryption]") {
+TEST_CASE(
+    "the space for gossip in a datagram is the size limit minus the header and all encryption "
+    "overhead",
+    "[encryption]") {
   encrypted_group all;
   for (int i = 0; i < 2; ++i)
     all.add(encryption_mode::require);

@@ -13,8 +13,10 @@ using test::keyring_of;
 using test::peer;
 using test::run_until;
 
-TEST_CASE("an echo verifies its sender even if the encryption mode changed after the challenge",
-          "[encryption]") {
+TEST_CASE(
+    "a challenge response verifies its sender even if the encryption mode changed after the "
+    "challenge",
+    "[encryption]") {
   const auto before = GENERATE(encryption_mode::accept, encryption_mode::require);
   const auto after =
       GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require);
@@ -55,8 +57,10 @@ TEST_CASE("a sender that was accepted while encryption was off is challenged onc
   CHECK(got->receipt.handshake.challenge != 0);
 }
 
-TEST_CASE("a join succeeds even if either side switches to an adjacent encryption mode during it",
-          "[encryption]") {
+TEST_CASE(
+    "a join succeeds even if either side changes its encryption mode to or from accept during the "
+    "join",
+    "[encryption]") {
   struct rollout {
     encryption_mode seed, joiner;
     std::size_t index;
@@ -92,8 +96,10 @@ TEST_CASE("a join succeeds even if either side switches to an adjacent encryptio
   }
 }
 
-TEST_CASE("a flood of distinct challenges is echoed without amplification, and causes no suspicion",
-          "[encryption]") {
+TEST_CASE(
+    "a member that is flooded with handshake challenges replies without amplification, and is not "
+    "suspected",
+    "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
   all.add_joined(encryption_mode::require);

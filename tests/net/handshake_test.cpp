@@ -95,9 +95,11 @@ TEST_CASE("packets from an unverified sender have no effect until it echoes a fr
   }
 }
 
-TEST_CASE("a wrong echo triggers a new challenge only if it accompanies a request",
-          "[encryption]") {
-  // The sender may be echoing a challenge of an earlier sender of ours, or a replay of one.
+TEST_CASE(
+    "a wrong response to a handshake challenge triggers a new challenge only if it accompanies a "
+    "request",
+    "[encryption]") {
+  // The sender may be echoing a challenge from before this member restarted, or a replayed one.
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
   forger outsider(all.context, all.keyrings[0]);
@@ -124,7 +126,8 @@ TEST_CASE("a wrong echo triggers a new challenge only if it accompanies a reques
 }
 
 TEST_CASE(
-    "a member echoes a challenge immediately, unless the echo would be larger than the challenge",
+    "a member responds to a handshake challenge unless the response would be larger than the "
+    "challenge",
     "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require, {1}, std::string(200, 'n'));
@@ -192,8 +195,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a sender that a verified peer vouches for needs no handshake, but its older packets are "
-    "dropped",
+    "a sender that a verified peer vouches for skips the handshake, but its older packets are "
+    "dropped as replays",
     "[encryption]") {
   encrypted_group group;
   peer& ours = group.add(encryption_mode::require);
@@ -219,7 +222,7 @@ TEST_CASE(
   CHECK(ours.driver().count().dropped_unverified == unverified);
 }
 
-TEST_CASE("a replayed packet from an earlier epoch of a member is dropped as unverified",
+TEST_CASE("a replayed packet from before a member's restart is dropped as unverified",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
@@ -257,7 +260,7 @@ TEST_CASE("the key mismatch notice on a stream does not decode as a frame or as 
   caller.async_read_some(asio::buffer(notice), [&](std::error_code, std::size_t n) { size = n; });
   REQUIRE(run_until(all.context, [&] { return size > 0; }));
   notice.resize(size);
-  // The frame is no packet, even for a member with the key, so replaying it changes nothing.
+  // The frame is not a valid packet, even for a member with the key, so replaying it has no effect.
   wire::codec holder("test", all.keyrings[0]);
   swim::packet decoded;
   CHECK(holder.decode_frame(notice, decoded) == wire::decode_error::cannot_decrypt);

@@ -164,7 +164,7 @@ TEST_CASE("forged ICMP errors do not count as a closed port, and cause no send t
           "[encryption]") {
   const icmp_forger forger;
   if (forger.socket < 0) {
-    lifering_test::note_skipped("this needs the privilege to open a raw socket");
+    lifering_test::note_skipped("requires the privilege to open a raw socket");
     return;
   }
   asio::io_context context;

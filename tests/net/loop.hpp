@@ -1,5 +1,5 @@
-// Runs an io_context until a condition holds. Tests wait for what they are about and never for a
-// span of time; the limit is only there to fail instead of hanging.
+// Runs an io_context until a condition holds. Tests wait for a condition, never for a fixed time.
+// The timeout only makes a test fail instead of hanging.
 #pragma once
 
 #include <asio/io_context.hpp>

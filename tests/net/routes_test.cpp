@@ -81,8 +81,10 @@ TEST_CASE(
   CHECK(shown(bound_to("[::]", "127.0.1.1")) == "10.1.0.1:7946, detected from the default route");
 }
 
-TEST_CASE("of the seeds resolved within one second, the first with a route determines the address",
-          "[.routes]") {
+TEST_CASE(
+    "if several seeds resolve within one second, the first routable one determines the advertised "
+    "address",
+    "[.routes]") {
   enter_host_with_two_networks();
   auto own = bound_to("[::]");
   remember(own, "[fd02::7]", 0s, /*is_from_last_run=*/true);
@@ -114,7 +116,10 @@ TEST_CASE("an advertised address that the host has lost is replaced within one s
   CHECK(refreshed(own, 3s) == "unchanged");
 }
 
-TEST_CASE("the route to the members takes precedence over the route to a seed", "[.routes]") {
+TEST_CASE(
+    "the advertised address is detected from the route to peers in preference to the route to a "
+    "seed",
+    "[.routes]") {
   enter_host_with_two_networks();
   auto own = bound_to("0.0.0.0");
   remember(own, "10.1.0.7", 0s);
@@ -172,9 +177,12 @@ TEST_CASE("the driver advertises the address of the route to its seed, and logs 
   CHECK(slow.driver().protocol().self()->address == address_of("10.2.0.1:1"));
 }
 
-TEST_CASE("while the send buffer fills up, only hosts with a connection get replies", "[.routes]") {
+TEST_CASE(
+    "when the UDP send buffer is filling up, a non-member's ping is acked only if its host has a "
+    "TCP connection",
+    "[.routes]") {
   enter_host_with_two_networks();
-  // A datagram for an address that nobody has stays in the send buffer until ARP gives up.
+  // A datagram for an unassigned address stays in the send buffer until ARP times out.
   ip("ntable change name arp_cache dev one retrans 600000");
   asio::io_context context;
   peer member(context, slow_options("0.0.0.0:7946"));
@@ -212,7 +220,7 @@ TEST_CASE("while the send buffer fills up, only hosts with a connection get repl
   REQUIRE(run_until(context, [&] { return count.streams_accepted == 1; }));
   CHECK_FALSE(is_ack_withheld());
 
-  // What the full buffer can't take waits until there is room.
+  // Datagrams that don't fit in the send buffer are queued until there is room.
   while (queued() == 0)
     send_some();
   ip("neighbour flush dev one nud all");

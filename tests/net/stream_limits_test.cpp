@@ -63,7 +63,9 @@ TEST_CASE("the last sixth of incoming streams is reserved for members' hosts") {
   CHECK(server.accepted.size() == 12);
 }
 
-TEST_CASE("a quarter of the stream limit is reserved for outgoing streams, and the limit holds") {
+TEST_CASE(
+    "incoming streams may use three quarters of the stream limit, and outgoing streams may use the "
+    "rest") {
   asio::io_context context;
   stream_host server(context, 4);
   std::vector<asio::ip::tcp::socket> crowd;

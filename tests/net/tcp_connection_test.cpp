@@ -182,7 +182,7 @@ TEST_CASE("a refused connection ends all connect attempts immediately") {
     on.connect(peer.port());
     REQUIRE(run_until(on.context, [&] { return open_attempts() == 2; }));
   }
-  // Nobody listens any more: the next SYN is refused.
+  // The port is now closed, so the next SYN is refused.
   REQUIRE(run_until(on.context, [&] { return !on.user->results.empty(); }));
   CHECK(on.user->results == std::vector<std::error_code>{asio::error::connection_refused});
   CHECK(open_attempts() == 0);

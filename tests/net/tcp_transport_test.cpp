@@ -107,7 +107,8 @@ TEST_CASE("members with different transports reject each other, and both log the
 }
 
 TEST_CASE(
-    "a serving member does not count itself as rejected by a newer seed with another transport") {
+    "a member that fails to join a more recently started seed with another transport is not marked "
+    "as rejected") {
   const bool older_uses_tcp = GENERATE(false, true);
   const auto options = [](const char* name, bool uses_tcp) {
     return uses_tcp ? over_tcp(name) : quick_options(name, "127.0.0.1:0");

@@ -102,7 +102,8 @@ TEST_CASE("only a transport that authenticates peers silences the warning about 
   CHECK(test.log.contains("without an encryption key") != authenticates);
 }
 
-TEST_CASE("a component never bypasses an authenticating transport with plain sockets") {
+TEST_CASE(
+    "a component cannot open a plain TCP port if the member's transport authenticates peers") {
   asio::io_context context;
   const auto network = std::make_shared<fake_transport>();
   const lifering::options member{.transport = network};
@@ -112,7 +113,9 @@ TEST_CASE("a component never bypasses an authenticating transport with plain soc
   CHECK_THROWS_AS(open(), std::system_error);
 }
 
-TEST_CASE("a transport's rejection of a stream is logged, and fails the join if it is outgoing") {
+TEST_CASE(
+    "a stream that the transport rejects is logged with the reason, and a join that opened the "
+    "stream fails") {
   const bool is_outgoing = GENERATE(false, true);
   auto options = slow_options();
   options.protocol.expects_join = true;
@@ -141,7 +144,9 @@ TEST_CASE("a transport's rejection of a stream is logged, and fails the join if 
   CHECK(test.driver().protocol().seed_reports().back().why.ends_with("certificate has expired"));
 }
 
-TEST_CASE("an ack is sent and flushed in the batch of its ping, unless the sender isn't allowed") {
+TEST_CASE(
+    "a ping from an address in the allow list is acked immediately, and a ping from any other is "
+    "dropped") {
   auto options = slow_options();
   options.allow = base::allow_list({"10.0.0.0/24"});
   faked_member test(options);
@@ -253,7 +258,7 @@ TEST_CASE("the last incoming stream slots are reserved for the hosts of members"
   CHECK(of_member->calls == " read");
 }
 
-TEST_CASE("a join also tries the peers of the last run") {
+TEST_CASE("a join without seeds connects to the peers that were saved by the previous run") {
   auto options = slow_options();
   options.peers = {address_of("10.0.0.2")};
   faked_member test(options);

@@ -91,7 +91,7 @@ TEST_CASE("datagrams are sent only when the batch is flushed, and in order") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0");
-  constexpr std::size_t many = 100;  // More than one system call takes.
+  constexpr std::size_t many = 100;  // Too many for one system call.
   for (std::size_t i = 0; i < many; ++i)
     one.send(other.address, std::to_string(i));
   CHECK(one.count.datagrams_sent == 0);
@@ -222,7 +222,7 @@ TEST_CASE("a batch has at most 256 datagrams, and the handler is notified when i
   CHECK(one.batches >= 1);
 }
 
-/// An address where nobody listens, for as long as nobody else takes the port.
+/// The address of a closed port, unless another process binds it.
 endpoint closed_port(asio::io_context& context, const std::string& host) {
   const listener gone(context, host);
   return gone.address;

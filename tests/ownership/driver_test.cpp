@@ -1,6 +1,6 @@
-// The I/O driver of lifering::ownership gives its state machines each input and option, and
-// performs each of their effects. The simulator has a separate I/O driver, so it can't show
-// that.
+// Tests that the I/O driver of lifering::ownership passes every input and option to its state
+// machines, and performs all of their effects. The simulator has its own driver, so it can't cover
+// this.
 #include <atomic>
 #include <ctime>
 #include <future>
@@ -36,7 +36,9 @@ void fill_services(lifering::cluster& member) {
   }
 }
 
-TEST_CASE("a new member waits for one lease, and its fencing tokens begin at the wall clock") {
+TEST_CASE(
+    "a new member waits one lease duration, and derives its first fencing token from the wall "
+    "clock") {
   const auto wall_clock = [] {
     return static_cast<std::uint64_t>(std::chrono::system_clock::now().time_since_epoch() / 1ms);
   };
@@ -61,7 +63,7 @@ TEST_CASE(
   std::optional<test_member> a;
   const auto acquire = [&](const tenure& held) {
     held.state() = std::shared_ptr<void>(nullptr, [&](void*) {
-      static_cast<void>(a->keys->status());  // That would hang under a lock.
+      static_cast<void>(a->keys->status());  // This would deadlock under a lock.
       is_destroyed = true;
     });
   };
@@ -131,12 +133,14 @@ TEST_CASE("a member is degraded while the `start` handler of a job fails") {
   fails = false;
 }
 
-TEST_CASE("a handler's error reaches the caller with its code, however it is reported") {
+TEST_CASE(
+    "an error code from `acquire` reaches the caller of enter(), whether it is thrown or "
+    "returned") {
   world here;
   const auto full = std::make_error_code(std::errc::no_space_on_device);
   std::optional<lifering::key_handler::completion> kept;
   const auto acquire = [&](const tenure& held, lifering::key_handler::completion done) {
-    if (held.key() == "code") kept = done;  // Nobody waits for that after an exception.
+    if (held.key() == "code") kept = done;  // It is not awaited after an exception.
     if (held.key() == "code") throw std::system_error(full);
     if (held.key() == "no code") throw std::system_error(std::error_code());
     if (held.key() == "number") throw 7;
@@ -152,7 +156,7 @@ TEST_CASE("a handler's error reaches the caller with its code, however it is rep
   CHECK(a.keys->status().acquired == 0);
 }
 
-TEST_CASE("`release` is not called if the lease has ended while the job was being stopped") {
+TEST_CASE("`release` is not called if the lease expires while `stop` is running") {
   // leave(2s) waits only 250 ms for the report of lost keys, so a stall can make it time out.
   CHECK(eventually([] {
     world here;
@@ -226,7 +230,8 @@ TEST_CASE("a handler that exceeds handler_timeout is reported as stuck, and gets
   CHECK(eventually([&] { return a.keys->status().stuck_keys == 0; }, 20s));
 }
 
-TEST_CASE("a key moves after a pin, a drain, a weight change, and its holder's loss of the store") {
+TEST_CASE(
+    "a key moves after a pin, a drain or a weight change, or if its holder can't reach the store") {
   world here;
   const lifering::ownership_options settings{.shard_bits = 4, .lease = 1500ms};
   const auto connection_of_a = here.store->connect();
@@ -268,7 +273,7 @@ TEST_CASE("a key moves after a pin, a drain, a weight change, and its holder's l
   connection_of_a->start();
 }
 
-TEST_CASE("a notification makes a member read the store immediately") {
+TEST_CASE("a member reads the lease store when it is notified, without waiting for its next poll") {
   world here;
   test_member a(here, "a", {}, {.lease = 1min});
   CHECK(eventually([&] {
@@ -319,7 +324,7 @@ TEST_CASE(
   fails = false;
 }
 
-TEST_CASE("a member that uses a copy of the store detects that by querying the holder") {
+TEST_CASE("a member that uses a copy of the lease store detects the mistake by querying a holder") {
   world here;
   test_member a(here, "a", {});
   REQUIRE(eventually_holds(a, "key"));
@@ -358,7 +363,9 @@ TEST_CASE("an isolated member hands off its shards three probe intervals after t
   CHECK(best_time_is_below(29s, time_to_hand_off));
 }
 
-TEST_CASE("the destructor waits for the callbacks of the pending calls that it fails") {
+TEST_CASE(
+    "the ownership destructor fails pending enter() calls, and waits for their callbacks to "
+    "return") {
   world here;
   here.store->stop();
   std::atomic<bool> has_returned = false;
@@ -386,7 +393,9 @@ TEST_CASE(
   CHECK(host.component_reports().empty());
 }
 
-TEST_CASE("an error is logged if the announcement doesn't fit into the member's services") {
+TEST_CASE(
+    "an error is logged if the member's service list has no room for the ownership component's "
+    "entry") {
   world here;
   here.store->stop();
   test_member a(here, "a", {});

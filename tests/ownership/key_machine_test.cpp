@@ -19,8 +19,8 @@ void misbehave(simulator& world, handler_kind kind, const std::string& key, hand
   };
 }
 
-/// Each call of `release` takes that long on one of so many connections, in the order of the calls.
-/// Only the changed keys are stored. For the others it returns immediately.
+/// Models a database with a fixed latency and number of connections, which serves `release` calls
+/// in order. Only modified keys are stored; for other keys, `release` returns immediately.
 void store_through_pool(simulator& world, std::size_t connections, duration each,
                         unsigned changed_percent = 100) {
   world.application = [=, &world, free_at = std::vector<duration>(connections),
@@ -165,7 +165,7 @@ TEST_CASE("a leave releases every healthy key, even if `release` fails or hangs 
 }
 
 TEST_CASE(
-    "a guard that never ends takes at most half of a short leave, so its key is still released") {
+    "a short leave waits half of its timeout for an outstanding guard, and then releases the key") {
   traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   world.request(only, "job-0", [](auto&, auto&, auto) {});
@@ -181,7 +181,7 @@ TEST_CASE(
   const milliseconds closing = GENERATE(100ms, 2000ms);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 4'000 : 16'000);
-  // So each shard alone fills the calls, as with 100,000 keys and the default options.
+  // One shard then saturates the handler threads, as with 100,000 keys and default options.
   simulator::process& only = *world.start_group(1, {.shard_bits = 9, .max_calls = 8}).front();
   store_through_pool(world, 8, 2ms);
   std::list<std::stop_callback<std::function<void()>>> streams;
@@ -248,7 +248,7 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a request that is admitted while its shard drains still gets the whole release_timeout") {
+    "a request that starts during the handoff of its shard still gets the full release_timeout") {
   traced_simulator world(GENERATE(1U, 2U, 3U));
   world.start_group(2);
   simulator::process& leaver = *world.holder_of("job-0");
@@ -282,11 +282,13 @@ TEST_CASE("no key is lost if a member joins while the application's database is 
   CHECK(world.clients.longest_wait < 400ms);
 }
 
-TEST_CASE("stopped jobs are restarted when a deferred move is canceled") {
+TEST_CASE(
+    "stopped jobs restart if their handoff is blocked by `release` errors and the new member "
+    "leaves") {
   with_seeds(6, [](simulator& world) {
     world.jobs = simulator::numbered("job-", 200);
     world.start_group(3, {.shard_bits = 4});
-    // A guard makes its shard request all jobs to stop, also those whose release is never tried.
+    // A guard makes its shard stop all jobs, including those whose release is never attempted.
     world.start_clients(simulator::numbered("job-", 40), 10ms, [&](const std::string&) {
       return [&](auto&, auto&, auto end) { world.after(20ms, end); };
     });
@@ -300,7 +302,9 @@ TEST_CASE("stopped jobs are restarted when a deferred move is canceled") {
   });
 }
 
-TEST_CASE("a deferred move causes at most three times the usual number of store requests") {
+TEST_CASE(
+    "a handoff that is blocked by `release` errors at most triples the rate of lease store "
+    "requests") {
   const bool drains = GENERATE(true, false);
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100);
@@ -358,7 +362,8 @@ TEST_CASE(
   CHECK(std::ranges::all_of(world.jobs, [&](const auto& job) { return world.holder_of(job); }));
 }
 
-TEST_CASE("a move is deferred without quick retries if each `release` is slow to fail") {
+TEST_CASE(
+    "if every `release` takes 3 s to fail during a handoff, requests still succeed within 3.5 s") {
   traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   world.start_group(1, {.shard_bits = 3});
@@ -509,7 +514,7 @@ TEST_CASE("hung `start` or `stop` calls don't keep other jobs running after the 
   CHECK(std::ranges::includes(only.running_handlers, only.running_jobs));
 }
 
-TEST_CASE("a hung `stop` defers the move, and no state is lost") {
+TEST_CASE("a hung `stop` handler delays the handoff of its key, but no state is lost") {
   traced_simulator world(1);
   simulator::process& source = *world.start_group(1).front();
   misbehave(world, handler_kind::stop, "job-0", {100s});
@@ -598,7 +603,9 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
   CHECK(only.keys.statistics().lost == 0);
 }
 
-TEST_CASE("a `release` that ends during a store outage releases the key only if it succeeds") {
+TEST_CASE(
+    "if `release` returns during a store outage, the key is released on success and kept on "
+    "failure") {
   traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.idle_timeout = 1s}).front();
@@ -631,7 +638,7 @@ TEST_CASE("hung `acquire` calls are limited, don't block `release`, and leave no
     world.run_for(31s);
   }
   CHECK(only.keys.stuck_keys().size() == 1280);
-  CHECK(!only.keys.has_calls());  // The requests that have given up have left the queue.
+  CHECK(!only.keys.has_calls());  // Expired requests were removed from the queue.
   CHECK(time_to_leave(world, only) < 1s);
   CHECK(only.keys.statistics().released == world.jobs.size());
 }
@@ -716,7 +723,8 @@ TEST_CASE("a pin or a claim moves a held key without losing it") {
   CHECK(world.take_longest_gap() <= 100ms);
 }
 
-TEST_CASE("fencing tokens keep increasing after a shard has used all tokens of its term") {
+TEST_CASE(
+    "fencing tokens keep increasing after a shard has exhausted its reserved range of tokens") {
   traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.tenures_per_term = 3}).front();

@@ -52,7 +52,7 @@ class large_group {
     }
   }
 
-  /// Runs until nobody lists any more, and then forgets the load, the gaps and the clients' times.
+  /// Runs until no member lists the store, and then resets the load, gap and client statistics.
   void run_until_idle() {
     server_load& load = world_.stores[0].load;
     world_.run_until(

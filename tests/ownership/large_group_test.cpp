@@ -1,5 +1,5 @@
-// Groups so large that an unaffected member's listing is outdated for a long time: what a change
-// costs, and that nothing suffers from such a list.
+// Groups so large that unaffected members keep a stale view of the leases for a long time. Tests
+// the cost of a membership change, and that stale views do no harm.
 #include "large_group.hpp"
 
 #include <algorithm>
@@ -30,7 +30,7 @@ void require_no_errors(simulator& world) {
   }
 }
 
-/// The lists in a second, while one member is replaced in each second.
+/// Returns the list requests per second while one member is replaced every second.
 double lists_in_a_rollout(int members, unsigned shard_bits) {
   traced_simulator world(1);
   large_group group(world, members, {.shard_bits = shard_bits, .max_unaffected_listings = 8});
@@ -43,13 +43,17 @@ double lists_in_a_rollout(int members, unsigned shard_bits) {
   return static_cast<double>(world.stores[0].load.lists) / 8;
 }
 
-TEST_CASE("the number of store listings during a rollout doesn't grow with the group", "[long]") {
+TEST_CASE(
+    "the rate of lease store list requests during a rollout barely grows from 16 to 64 members",
+    "[long]") {
   const double small = lists_in_a_rollout(16, 5);
   CHECK(small < 30);
   CHECK(lists_in_a_rollout(64, 7) < 1.5 * small);
 }
 
-TEST_CASE("after a change, unaffected members list the store at staggered times") {
+TEST_CASE(
+    "after a member leaves, the remaining members don't all list the lease store at the same "
+    "time") {
   traced_simulator world(1);
   large_group group(world, group_size, large_group_options);
   for (int change = 0; change < 2; ++change) {
@@ -63,7 +67,9 @@ TEST_CASE("after a change, unaffected members list the store at staggered times"
   }
 }
 
-TEST_CASE("during a rollout, outdated listings fail no request and cause no error report") {
+TEST_CASE(
+    "a rollout causes no failed requests or errors, although members have stale views of the "
+    "leases") {
   with_seeds(2, [](simulator& world) {
     large_group group(world, group_size, large_group_options);
     world.start_clients(world.jobs, 50ms);
@@ -82,7 +88,8 @@ TEST_CASE("during a rollout, outdated listings fail no request and cause no erro
   });
 }
 
-TEST_CASE("while a move is deferred, requests at unaffected members cause few store listings") {
+TEST_CASE(
+    "while a key's handoff is blocked, requests for the key cause few lease store list requests") {
   traced_simulator world(1);
   large_group group(world, group_size, large_group_options);
   world.application = [](handler_kind kind, const std::string&) {
@@ -132,7 +139,8 @@ TEST_CASE(
   });
 }
 
-TEST_CASE("if a leaving member's notifications are lost, its peers soon notify its successors") {
+TEST_CASE(
+    "if a leaving member can't notify its peers, its shards still get new holders within 2 s") {
   with_seeds(3, [](simulator& world) {
     large_group group(world, group_size, large_group_options);
     process& leaver = member_with_shards(world);
@@ -176,8 +184,8 @@ TEST_CASE("if a shard's successor can't list the store, the shard moves to anoth
 }
 
 TEST_CASE(
-    "if the oldest member switches to a copy of the store, the rest release their shards in 3 "
-    "leases") {
+    "if the oldest member switches to a copy of the store, its peers release their shards within "
+    "12 s") {
   with_seeds(3, [](simulator& world) {
     process& oldest = world.start("oldest", large_group_options);
     oldest.claims.segments = {0};

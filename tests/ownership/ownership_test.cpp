@@ -156,7 +156,9 @@ bool is_ready(const std::future<std::error_code>& ended, std::chrono::millisecon
   return ended.wait_for(within) == std::future_status::ready;
 }
 
-TEST_CASE("the callback for a held key runs inside the call, which allocates nothing") {
+TEST_CASE(
+    "if the member already holds the key, enter() runs its callback inline and allocates no "
+    "memory") {
   world here;
   test_member a(here, "a", {});
   const std::string key(100, 'k');

@@ -1,5 +1,5 @@
-// The texts in the store and in gossip. Members of different versions read each other's, so the
-// recorded ones must stay readable.
+// The record formats in the store and in gossip. Members of different versions read each other's
+// records, so the golden records must stay readable.
 #include "ownership/records.hpp"
 
 #include <numeric>
@@ -18,7 +18,7 @@ const std::string recorded_session =
     "shard_bits=4 reach=2 weight=1500 pins=a%3ab:9,c:0 segments=0,15 dedicated=1 claims_only=1 "
     "cut_off=1 probation=1 claims=3C8";
 
-TEST_CASE("the recorded formats are decoded, and encode to the same text") {
+TEST_CASE("golden lease store and gossip records round-trip, and unknown fields are ignored") {
   const auto session = decode_session(recorded_session + " later_field=1");
   REQUIRE(session);
   CHECK(session->member == "app \xc3\xbc");
@@ -35,7 +35,9 @@ TEST_CASE("the recorded formats are decoded, and encode to the same text") {
   CHECK(encode(decode_announcement(announced + " z=1").value()) == announced);
 }
 
-TEST_CASE("a record's size grows with the requested shards, up to one bit for each shard") {
+TEST_CASE(
+    "a lease record grows with the number of requested shards, but never beyond the size of a "
+    "bitmap") {
   session_record record = decode_session(recorded_session).value();
   record.shard_bits = max_shard_bits;
   const auto claims_of_every = [&](shard_id step) {
@@ -54,7 +56,8 @@ TEST_CASE("a record's size grows with the requested shards, up to one bit for ea
 
 // With another name for the group, two versions would not see each other's leases. With another
 // digest, they would overwrite each other's group record for as long as both run.
-TEST_CASE("the group name, the session name and the digest match their recorded values") {
+TEST_CASE(
+    "the names and the digest that members write to the lease store match their golden values") {
   CHECK(store_group("shop", "ownership") == "shop-ownership-0665bc0a");
   CHECK(group_record_name == "head");
   CHECK(session_name(0x1a2b3c4d5e6, 0xab) == "s1a2b3c4d5e6-00000000000000ab");
@@ -119,7 +122,8 @@ lifering::lease_record stored_group(std::uint64_t store_id, std::uint64_t term) 
   return {group_record_name, "v", encode(group_record{store_id, 4, term})};
 }
 
-TEST_CASE("a wipe or a rollback is detected from the group record, and the highest term is kept") {
+TEST_CASE(
+    "a member detects a wipe or rollback of the lease store, and keeps its fencing token counter") {
   const auto evidence_in = [](const std::vector<lifering::lease_record>& later) {
     group_state group;
     group.read({stored_group(1, 10)});
@@ -136,7 +140,8 @@ TEST_CASE("a wipe or a rollback is detected from the group record, and the highe
 }
 
 TEST_CASE(
-    "a new term is the wall clock time, unless the clock is behind or implausibly far ahead") {
+    "the fencing token counter advances to the wall clock, unless the clock is behind or "
+    "implausible") {
   constexpr wall_time absurd = wall_time{1} << 42;
   const std::pair<wall_time, std::uint64_t> cases[] = {
       {5, 11}, {99, 99}, {absurd - 1, absurd - 1}, {absurd, 11}};
@@ -149,7 +154,9 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("the group record counts each crash once, for 15 minutes and for 32 members") {
+TEST_CASE(
+    "the crash history counts each crash once, expires after 15 minutes, and holds at most 32 "
+    "members") {
   group_state group;
   group.read({stored_group(1, 10)});
   const auto crash = [&](const std::string& member, const std::string& name, int uptime,
@@ -168,7 +175,9 @@ TEST_CASE("the group record counts each crash once, for 15 minutes and for 32 me
   CHECK(group.record()->crashes.size() == 32);
 }
 
-TEST_CASE("an ended session that reappears is detected for a day, and only among the last 4096") {
+TEST_CASE(
+    "a deleted lease that reappears within a day reveals a rollback, if it is among the last "
+    "4096") {
   using namespace std::chrono_literals;
   const auto shows_rollback = [](int ended, duration later) {
     std::vector<lifering::lease_record> records;

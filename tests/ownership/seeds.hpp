@@ -11,8 +11,8 @@
 
 namespace lifering_test::holders {
 
-/// At its end it reports its trace, which all builds must agree on. So never draw two random
-/// numbers in the arguments of one call, whose order depends on the compiler.
+/// Reports its trace on destruction. All builds must produce the same trace, so never draw two
+/// random numbers in the arguments of one call: their evaluation order depends on the compiler.
 class traced_simulator : public simulator {
  public:
   explicit traced_simulator(std::uint64_t seed) : simulator(seed), seed_(seed) {}

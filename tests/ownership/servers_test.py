@@ -97,7 +97,7 @@ class Connections:
 
     def test_connecting_counts_against_the_timeout(self):
         """Connecting takes an hour on the client's clock, which leaves one second for a write that never gets a response.
-        A store that began its timeout anew would wait for another hour, so no load can blur the difference."""
+        A store that restarted its timeout would wait for another hour, so no load can blur the difference."""
         relay = servers.Relay(self.cleanup, self.start_server())
         relay.freezes_at = self.SIGN_OF_A_WRITE
         send = self.connect_at(("late.test", relay.port), CALL_TIMEOUT="3601")
@@ -404,7 +404,7 @@ class KubernetesTest(StoreTest):
 
 
 class Kubernetes(KubernetesTest):
-    def test_sends_each_call_as_one_request_for_a_lease(self):
+    def test_each_store_call_sends_one_request_to_the_lease_api(self):
         server, send = self.connect_to_double()
         leases, name = "/apis/coordination.k8s.io/v1/namespaces/test/leases", "lifering-test.a"
         stored = {"metadata": {"name": name, "uid": "u", "resourceVersion": "8", "annotations": {"lifering/value": "x"}}}
@@ -462,7 +462,7 @@ class Kubernetes(KubernetesTest):
         server.rotate_authority("192.0.2.1")
         self.await_response(send, "subject name")
 
-    def test_only_status_404_or_409_about_a_lease_counts_as_a_rejection(self):
+    def test_write_counts_as_rejected_only_on_status_404_or_409_for_the_lease_object(self):
         """After a rejection, a member concludes that its lease was revoked, and drops all of its keys."""
         server, send = self.connect_to_double()
         about = lambda kind: {"message": "because", "details": {"kind": kind}}
@@ -687,7 +687,7 @@ class Etcd(EtcdTest):
                 (["http://etcd"], {"STORE_USER": "shop", "STORE_PASSWORD": "secret", "PASSWORD_FILE": "file"}, not_one_password)]:
             self.assertEqual(self.connect_to(urls, **environment)("write"), "etcd_options::" + message)
 
-    def test_probes_with_a_read_and_sends_only_the_headers_that_it_needs(self):
+    def test_probes_a_server_with_a_read_and_sends_only_the_required_headers(self):
         gateway = Double(self.cleanup)
         self.assertEqual(self.connect_to([gateway.url, "http://127.0.0.1:1"])("get"), "")
         self.assertEqual([each[:4] for each in gateway.requests], [("POST", "/v3/kv/range", None, {"key": to_base64("/lifering/")}),
@@ -743,7 +743,7 @@ class EtcdServers(EtcdTest):
             leader = etcd.leader()
             etcd.kill(leader)
             self.await_response(send, "ok")
-            time.sleep(2)  # The member's lease from before has ended by now.
+            time.sleep(2)  # The member's previous lease has expired by now.
             self.assertEqual(int(send("enter")), token)
             etcd.start(leader)
             servers.wait_until(lambda: etcd.call("kv/range", {"key": "AA=="}, leader), "the server is back")

@@ -3,11 +3,11 @@
 //     store_client STORE          STORE is as tests/support/named_store.hpp reads it
 //
 // It reads one command a line, and responds to each with a line that is "ok" or an error message.
-//     check    runs the conformance test. It may print "freeze" or "thaw", and then waits for a
-//     line write    creates a record, with a timeout of one second count    lists the records that
-//     `write` has created, and prints their number enter    lets a member that stays enter a key,
-//     and prints the fencing token hold     lets one member hold a key and leave, and another take
-//     it over
+//     check    runs the conformance test; may print "freeze" or "thaw" and wait for a line
+//     write    creates a record, with a timeout of one second
+//     count    prints the number of records that `write` has created
+//     enter    enters a key on a long-lived member, and prints the fencing token
+//     hold     makes one member hold a key and leave, and another member take it over
 //
 // These commands make one call. "-" stands for the empty version.
 //     list     get KEY...     put KEY VERSION VALUE     erase KEY VERSION
@@ -48,7 +48,7 @@ std::string hold(const std::string& address) {
     member.start();
     lifering::ownership keys(member, lifering_test::named_store(address), {}, {.lease = 2s});
     const std::uint64_t token = keys.enter("key", 120s).or_throw().guard->fencing_token();
-    if (token <= std::exchange(last_token, token)) return "the fencing token has not risen";
+    if (token <= std::exchange(last_token, token)) return "the fencing token did not increase";
     member.leave(120s).or_throw();
   }
   return "ok";

@@ -29,7 +29,7 @@ enum class flaw {
   torn_list
 };
 
-/// A store in memory with one of the mistakes that real stores invite.
+/// An in-memory store with one of the bugs that are typical of real stores.
 struct flawed_store final : lifering::lease_store {
   using records = result<std::vector<lease_record>>;
 
@@ -160,7 +160,8 @@ TEST_CASE("the file store passes the conformance test, and leaves no old files",
 }
 
 TEST_CASE(
-    "the file store removes the files of crashed writers, and fails if two files are current") {
+    "the file store cleans up after crashed writers, and fails if two files are marked as "
+    "current") {
   namespace fs = std::filesystem;
   const scratch_directory directory;
   const auto store = lifering::file_lease_store(directory.path);
@@ -208,7 +209,7 @@ TEST_CASE("a store that rejects every write is reported, and a rejected erase is
 }
 
 TEST_CASE(
-    "name and shard_bits apply to the ring and the store, and every store call has a timeout") {
+    "the options `name` and `shard_bits` take effect, and every lease store call has a timeout") {
   world here;
   const auto store = std::make_shared<flawed_store>();
   std::atomic<int> calls = 0, wrong_calls = 0;

@@ -142,7 +142,7 @@ class Commands(Case):
         eventually(lambda: a.send_command("members")["members"][1]["service"] == "10.0.0.9:80")
         self.assertEqual(b.send_command("@bye leave"), dict(id="bye", left=True, acknowledged=1))
 
-    def test_each_change_is_visible_in_later_responses(self):
+    def test_the_agent_reflects_drain_metadata_and_encryption_commands_in_later_responses(self):
         a, b = self.start_two()
         self.assertEqual(sorted(a.send_command("owners some key 9")["owners"]), ["a", "b"])
         self.assertEqual([a.send_command("health good"), a.send_command("drain")], [dict(ok=True)] * 2)
@@ -178,7 +178,7 @@ class Service(Case):
             eventually(lambda: agent.has_reported("READY=1"))
         eventually(lambda: first.has_reported("STATUS=joined"))
 
-    def test_a_member_that_may_not_serve_alone_is_ready_only_when_it_bootstraps(self):
+    def test_with_no_serve_alone_an_agent_without_peers_is_ready_only_if_it_is_its_own_seed(self):
         waiting = Agent(self, "waiting", "--no-serve-alone", "--join", NO_SEED)
         own_seed = Agent(self, "own-seed", "--no-serve-alone", "--bind", f"{HOST}:7946", "--join", f"{HOST}:7946")
         eventually(lambda: own_seed.has_reported("READY=1"))
@@ -186,7 +186,7 @@ class Service(Case):
         waiting.quit()
         self.assertFalse(waiting.has_reported("READY=1"))
 
-    def test_only_the_watched_process_feeds_the_watchdog(self):
+    def test_the_agent_notifies_the_systemd_watchdog_only_if_it_is_enabled_for_this_process(self):
         other = Agent(self, "other", WATCHDOG_USEC="40000", WATCHDOG_PID="1")
         unwatched = Agent(self, "unwatched")
         watched = Agent(self, "watched", WATCHDOG_USEC="40000", prefix=["sh", "-c", 'WATCHDOG_PID=$$ exec "$@"', "sh"])
@@ -284,7 +284,7 @@ class Flags(Case):
             ended = run(*words, encoding="utf-8")
             self.assertEqual((ended.returncode, ended.stderr), (2, f"lifering-agent: {message}\n"))
 
-    def test_a_configuration_file_may_use_underscores_and_either_quote(self):
+    def test_a_configuration_file_accepts_underscores_in_names_and_single_or_double_quotes(self):
         config = self.directory / "config"
         config.write_text("""not_ready = true\nmeta = 'a "#" b'  # [::1]:1 needs no quotes here.\nservice = "[::1]:80"\n""")
         member = Agent(self, "a", "--config", config).send_command("members")["members"][0]

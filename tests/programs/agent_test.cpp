@@ -156,7 +156,7 @@ TEST_CASE("direct, reliable and broadcast messages are printed as events by thei
   }
 }
 
-TEST_CASE("an agent that isn't ready, drains or is unhealthy owns nothing and stays a member",
+TEST_CASE("an agent that is unready, draining or unhealthy owns no keys but remains a member",
           "[agent]") {
   agent first("n0");
   agent second("n1", {first.address()}, {"--not-ready"});
@@ -301,7 +301,8 @@ std::size_t await_warning_count(agent& of, const std::string& explanation, std::
 }  // namespace
 
 TEST_CASE(
-    "a warning about member names that collide in the placement is logged once per occurrence",
+    "if two member names collide in the placement, the agent warns once, and again if the "
+    "collision recurs",
     "[agent]") {
   for (const auto& [placement, first, second, explanation] : name_collisions()) {
     CAPTURE(first);

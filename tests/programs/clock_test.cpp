@@ -23,7 +23,7 @@ bool can_set_clocks() {
   return can;
 }
 
-/// A clock that processes may run by.
+/// A fake clock for child processes.
 class settable_clock {
  public:
   settable_clock() : file_("faketime-" + std::to_string(getpid())) { set("+0"); }
@@ -76,7 +76,7 @@ TEST_CASE("a jump of one member's wall clock doesn't affect membership", "[clock
   check_events(all, "n3", {"joined", "updated", "updated", "updated"});
   check_only_joins(all, {"n3"});
 
-  // One that starts with a clock of 1970 rejects nobody and is rejected by nobody.
+  // A member that starts with its clock at 1970 accepts its peers, and they accept it.
   clock.set("@1970-01-02 00:00:00");
   all.push_back(std::make_unique<agent>("n4", agent::words{all[0]->address()}, agent::words{},
                                         any_port(), clock.runner()));

@@ -58,8 +58,10 @@ TEST_CASE("help and version are printed and exit with 0", "[conversation]") {
   CHECK_THAT(version.out[0], Catch::Matchers::Matches("lifering-agent 0[.]1[.]0[+][0-9a-f]{8}"));
 }
 
-TEST_CASE("an invalid command line prints one error message with the value, and exits with 2",
-          "[conversation]") {
+TEST_CASE(
+    "for an invalid command line, the agent prints one error that identifies the problem, and "
+    "exits with 2",
+    "[conversation]") {
   const std::string long_name(256, 'n');
   const std::vector<std::pair<std::vector<std::string>, std::string>> rows{
       {{}, "--name is required"},
@@ -121,8 +123,10 @@ TEST_CASE("an invalid command line prints one error message with the value, and 
   }
 }
 
-TEST_CASE("a temporarily unavailable address prints one error message with it, and exits with 75",
-          "[conversation]") {
+TEST_CASE(
+    "if its address is in use or unresolvable, the agent prints one error with the address, and "
+    "exits with 75",
+    "[conversation]") {
   agent holder("holder");
   const std::string option = GENERATE("--bind", "--advertise");
   const std::string address = option == "--bind" ? holder.address() : "no-such-host.invalid";
@@ -218,7 +222,7 @@ TEST_CASE("closing stdin stops the agent only with --quit-on-eof", "[conversatio
   stays.child().close_input();
   agent ends("b", {stays.address()}, {"--quit-on-eof"});
   stays.wait_for_event("joined", "b");
-  ends.child().write("fingerprint");  // a last line without an end
+  ends.child().write("fingerprint");  // The last line has no newline.
   ends.child().close_input();
   CHECK(ends.exit_code() == 0);
   CHECK(responses_of(ends).at(0).has("fingerprint"));

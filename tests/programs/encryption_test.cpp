@@ -16,7 +16,7 @@ void require_ok(agent& who, const std::string& command) {
 }  // namespace
 
 TEST_CASE(
-    "an agent that is unreachable at its advertised address logs that, in every encryption mode",
+    "in every encryption mode, an agent logs a message if peers can't reach its advertised address",
     "[agent][encryption][long]") {
   // Encryption is rolled out member by member, so the newcomer's mode may be a step ahead.
   const auto modes = GENERATE(table<std::string, std::string>({{"plain", "plain"},

@@ -73,7 +73,7 @@ TEST_CASE("hello_cluster reports an invalid argument in one message, and exits w
     process wrong(command);
     wrong.close_input();
     CHECK(wrong.wait(patience) == 2);
-    // The log of a member that was open for a moment comes before.
+    // The error is the last line. Log lines of the short-lived member may precede it.
     const auto last = wrong.errors().substr(0, wrong.errors().find_last_not_of('\n') + 1);
     const auto line = last.substr(last.rfind('\n') + 1);
     INFO(wrong.errors());

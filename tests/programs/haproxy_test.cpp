@@ -22,7 +22,7 @@ TEST_CASE("HAProxy sends each key to the member that owns it, also after one was
         << "global\n  maxconn 200\ndefaults\n  mode http\n  timeout connect 10s\n"
            "  timeout client 10s\n  timeout server 10s\nfrontend front\n  bind 127.0.0.1:"
         << port << "\n  default_backend lifering\n";
-    // -W: a master that a signal makes read its files again.
+    // -W: run a master process, which reloads its configuration on a signal.
     return std::vector<std::string>{
         *haproxy, "-W", "-f", directory + "/haproxy.cfg", "-f", directory + "/servers"};
   };

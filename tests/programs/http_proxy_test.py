@@ -98,7 +98,7 @@ class Deployment(unittest.TestCase):
 
 
 class Forwarding(Deployment):
-    def test_end_to_end_fields_pass_unchanged_and_hop_by_hop_fields_do_not(self):
+    def test_the_router_forwards_end_to_end_headers_unchanged_and_removes_hop_by_hop_headers(self):
         self.start()
         kept = "x-TENANT: t|Cookie: a=%3B%20+|X-Z: %0d%0a%0d%0aGET /hidden HTTP/1.1|X-Raw: \xe4\t\xff|X-Empty: |"
         kept += "Range: bytes=0-0|Accept-Encoding: gzip|Content-Type: multipart/form-data; boundary=x|"
@@ -146,7 +146,7 @@ class Forwarding(Deployment):
         self.exchange("GET / HTTP/1.1|X-Tenant: a||GET / HTTP/1.1|X-Tenant: b||" * 20)
         a, b = set(self.service.ports[0::2]), set(self.service.ports[1::2])
         self.assertFalse(a & b)
-        self.assertLess(len(a), 20, "no connection was used again")
+        self.assertLess(len(a), 20, "no connection was reused")
 
     def test_a_response_is_reframed_for_the_http_version_and_method_of_its_client(self):
         self.start()
@@ -158,7 +158,7 @@ class Forwarding(Deployment):
             ("HEAD / HTTP/1.1", "HTTP/1.1 200 OK|Content-Length: 7||", None),
             ("GET / HTTP/1.1", "HTTP/1.1 304 Not Modified|Content-Length: 7||", None),
             ("GET / HTTP/1.1", "HTTP/1.1 103 Early Hints||HTTP/1.1 204 No Content||", "HTTP/1.1 204 No Content||"),
-            # A response that breaks off must not look complete.
+            # A truncated response must not look complete.
             ("GET / HTTP/1.1", "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|", None),
         )):
             self.service.respond = lambda _: [crlf(sent), None]
@@ -270,7 +270,7 @@ class Limits(Deployment):
         with ThreadPoolExecutor(count) as pool:
             return set(pool.map(upload, range(count)))
 
-    def test_steady_uploads_finish_although_they_do_not_fit_into_memory(self):
+    def test_concurrent_uploads_that_keep_sending_succeed_even_if_together_they_exceed_the_memory_limit(self):
         self.start()
         self.assertEqual(self.upload_steadily(60, MIB // 16), {OK})
 

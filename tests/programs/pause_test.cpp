@@ -1,4 +1,4 @@
-// Processes that stand still for long.
+// Processes that are paused for a long time.
 #include <signal.h>
 
 #include <chrono>
@@ -40,7 +40,7 @@ TEST_CASE("a member that is replaced while it is paused exits with 76 when it re
   sleeper->child().signal(SIGCONT);
   CHECK(sleeper->exit_code() == 76);
   CHECK(sleeper->count_events("superseded", "n2") == 1);
-  sleep_for(std::chrono::seconds(2));  // What its waking does to others would show by now.
+  sleep_for(std::chrono::seconds(2));  // Any effect on its peers would show by now.
   await_agreement(all, 3);
   check_events(all, "n2", {"joined", "failed", "joined"});
   check_only_joins(all, {"n2"});

@@ -184,7 +184,7 @@ void check_routing_through(const proxy_setup& setup) {
     responders.insert(request(port, key));
   CHECK(responders.size() == 5);
 
-  // Members whose name or weight the proxy can't take are left out, and later changes are still
+  // Members whose name or weight the proxy can't accept are omitted, and later changes are still
   // written.
   const std::vector<std::pair<std::string, std::string>> names_and_weights{
       {"127.0.0.1:1 down; include /etc/passwd", "1"},
@@ -202,7 +202,7 @@ void check_routing_through(const proxy_setup& setup) {
         "omitting the member at " + unusable.back()->address() + " from the proxy configuration";
     CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
   }
-  // The writer must not follow a symbolic link that somebody has planted beside the file.
+  // The writer must not follow a symbolic link that an attacker has planted beside the file.
   std::filesystem::create_symlink(directory.path + "/victim", servers + ".next");
 
   const std::string gone = all.back()->name();

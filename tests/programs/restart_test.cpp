@@ -70,8 +70,10 @@ void check_events_after_both_restarted(agent& reporter, const std::string& name)
 
 }  // namespace
 
-TEST_CASE("a restart that is faster than failure detection is one update event, on any port",
-          "[restart]") {
+TEST_CASE(
+    "a member that restarts before its failure is detected is reported as updated, even on a new "
+    "port",
+    "[restart]") {
   const bool same_port = GENERATE(true, false);
   const auto time_until_all_know = [same_port] {
     auto all = form_cluster(4, {"--profile", "lan"});
@@ -166,7 +168,7 @@ TEST_CASE("members that are all killed and restarted in any order form one clust
 TEST_CASE(
     "concurrent crashes, leaves and restarts among 50 members cause no events about the others",
     "[restart][long]") {
-  // Two CPUs can't carry thirty under ThreadSanitizer: they fail each other.
+  // Under ThreadSanitizer, thirty agents overload two CPUs and declare each other failed.
   constexpr std::size_t count = is_sanitized ? 16 : 50;
   constexpr std::size_t unaffected_count = count - 8;
   const words lan{"--profile", "lan"};
@@ -237,8 +239,8 @@ TEST_CASE("if two agents have the same name, the first stays and the second exit
 }
 
 TEST_CASE(
-    "two members that restart elsewhere and join each other first aren't stopped by their old "
-    "epochs",
+    "if two hung members are replaced and the replacements join each other first, only the old "
+    "processes exit",
     "[restart][long]") {
   // The former epochs are on unresponsive hosts, and peers consider them alive for a while.
   const words lan{"--profile", "lan"};

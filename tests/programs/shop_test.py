@@ -2,7 +2,7 @@
 
     shop_test.py SHOP [CASE...]
 
-The lease is long, so that a busy machine doesn't cost the group a member before a case takes one.
+The lease is long, so that a busy machine doesn't make it expire unexpectedly.
 """
 import http.client
 import itertools
@@ -51,7 +51,7 @@ class Shop(unittest.TestCase):
         gently = "function delay() return 200 end"
         print(self.shops.add_anvils_through_a_rolling_restart(200, 60, gently, [("timeout server 30s", "timeout server 120s")]))
 
-    def test_forwarding_reuses_connections_and_deduplicates_retries_and_invalid_requests_are_rejected(self):
+    def test_forwarded_requests_reuse_connections_and_retries_with_an_idempotency_key_are_applied_once(self):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
         for _ in range(100):
             self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "added\n"))

@@ -1,4 +1,4 @@
-"""Three members of the guide's shop with a PostgreSQL server of their own, for shop_test.py and bench/bench_shop.py."""
+"""Three members of the guide's shop with a dedicated PostgreSQL server, for shop_test.py and bench/bench_shop.py."""
 import os
 import pathlib
 import re
@@ -84,7 +84,7 @@ class Shops(Processes):
         for name in HOSTS:
             self.stop(name)
             self.launch(name)
-            time.sleep(1)  # So that it serves some requests before the next one goes.
+            time.sleep(1)  # So that it serves some requests before the next member stops.
         (self.directory / "enough").touch()
         try:
             eventually(lambda: completed.exists() and completed.read_text(), lambda: "an addition has failed")

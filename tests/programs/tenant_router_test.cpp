@@ -21,7 +21,7 @@ using lifering_test::process;
 using words = std::vector<std::string>;
 constexpr std::chrono::seconds patience{60};
 
-/// A router and the backends "1", "2" and so on, on a loopback address of their own.
+/// A router and the backends "1", "2" and so on, on a dedicated loopback address.
 class deployment {
  public:
   deployment(int backends, words router_options) {
@@ -95,7 +95,7 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
         for (int i = 0; i < 30; ++i) {
           const std::string tenant = "tenant-" + std::to_string(i);
           const std::string backend =
-              service.served_by("POST", tenant);  // Not repeated once it is sent.
+              service.served_by("POST", tenant);  // Not retried once it is sent.
           words& backends = history[tenant];
           if (backends.empty() || backends.back() != backend) backends.push_back(backend);
         }
@@ -144,7 +144,9 @@ TEST_CASE("a draining backend keeps serving its sessions, and exits only after t
   CHECK(service.served_by("GET", "acme", session) == "410");
 }
 
-TEST_CASE("a tenant can neither use nor crowd out the sessions of another", "[examples]") {
+TEST_CASE(
+    "a tenant can't use another tenant's session, or prevent other tenants from opening sessions",
+    "[examples]") {
   const deployment service(1, {"--timeout", "60000"});
   const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
   CHECK(service.served_by("GET", "mallory", session) == "410");
@@ -175,7 +177,8 @@ TEST_CASE("tenant_router fails over from a backend that is killed or frozen", "[
   CHECK(service.served_by("POST", "acme") == other);
 }
 
-TEST_CASE("requests spill over from a backend that has more than its share", "[examples]") {
+TEST_CASE("tenant_router sends requests to another backend if the owner has too many in flight",
+          "[examples]") {
   deployment service(2, {"--timeout", "60000", "--busy", "2"});
   const std::string owner = service.served_by("GET", "acme");
   const std::string other = owner == "1" ? "2" : "1";

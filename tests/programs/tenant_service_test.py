@@ -1,8 +1,8 @@
-"""examples/services/tenant_service as three processes, with a PostgreSQL server of their own.
+"""examples/services/tenant_service as three processes, with a dedicated PostgreSQL server.
 
     python3 tenant_service_test.py PROGRAM DIRECTORY_OF_GENERATED_MODULES [CASE...]
 
-The lease is long, so that a busy machine doesn't cost the group a member before a case takes one.
+The lease is long, so that a busy machine doesn't make it expire unexpectedly.
 """
 import concurrent.futures
 import contextlib
@@ -239,7 +239,7 @@ class TenantService(unittest.TestCase):
             self.stop(member)
         self.assertEqual(set(self.database.query("SELECT items FROM tenants").split()), set().union(*load.added.values()))
 
-    def test_health_follows_readiness_and_a_leave_ends_the_process(self):
+    def test_grpc_health_check_fails_while_the_member_has_no_lease_or_is_draining(self):
         self.database.stop()
         a = self.start("a", "--control", self.control)
         self.assertFalse(a.is_healthy())
@@ -250,7 +250,7 @@ class TenantService(unittest.TestCase):
         self.control_request("POST /leave")
         self.assertEqual(a.process.wait(PATIENCE), 0)
 
-    def test_waiting_calls_block_no_thread_and_an_interrupted_call_is_retried_only_if_it_is_a_read(self):
+    def test_calls_to_a_hung_holder_block_no_thread_and_writes_are_not_retried_after_it_crashes(self):
         a, _, c = self.start_three()
         tenant = next(tenant for tenant in TENANTS if a.add(tenant, "first") == "c")
         a.add(tenant, "second")
@@ -329,7 +329,7 @@ class TenantService(unittest.TestCase):
     def test_database_rejects_the_write_of_a_stalled_holder(self):
         self.assertIn(b"INSERT 0 0\0", self.stall_c(b"UPDATE SET items"))
 
-    def test_stalled_acquire_does_not_lock_out_the_successor(self):
+    def test_database_ignores_a_stalled_members_late_acquire_after_a_new_holder_took_over(self):
         self.assertIn(b"INSERT 0 0\0", self.stall_c(b"INSERT INTO tenants"))
 
     def test_holder_reloads_the_tenant_after_a_rejected_write(self):
@@ -340,7 +340,7 @@ class TenantService(unittest.TestCase):
         a.add("acme", "second")
         self.assertEqual(self.database.items("acme"), {"first", "foreign", "second"})
 
-    def test_release_repairs_rows_that_the_database_has_lost(self):
+    def test_releasing_a_tenant_rewrites_its_row_if_the_database_lost_it_or_rolled_it_back(self):
         a = self.start("a")
         for tenant in "missing", "old":
             a.add(tenant, "before")

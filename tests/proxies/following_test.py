@@ -149,7 +149,7 @@ class Following(unittest.TestCase):
         ports = collections.Counter(proxy.ports_of([""] * 400, "GET /%s HTTP/1.1\r\nHost: x\r\n\r\n"))
         self.assertTrue(ports[8080] > 100 and ports[8081] > 100 and ports[8082] < 10 and ports[8083] == 0, ports)
 
-    def test_a_request_is_retried_on_another_member_if_the_port_is_closed_or_a_get_is_disconnected(self):
+    def test_the_proxy_retries_after_a_refused_connection_or_an_interrupted_get_but_not_an_interrupted_post(self):
         hangs_up, seen = TableServer(), []
         hangs_up.respond = lambda request: seen.append(request) or b""
         server = TableServer(even_table([f"{HOST}:1", *SERVICES[:3]]))
@@ -217,7 +217,7 @@ class Following(unittest.TestCase):
                 for each in (slow, server, slow, server):
                     eventually(lambda seen=each.requests: each.requests > seen, proxy.metrics)
 
-    def test_an_endless_body_takes_bounded_memory(self):
+    def test_the_proxy_aborts_an_oversized_table_download_and_accepts_the_next_table(self):
         ended = threading.Event()
 
         def flood(request):
@@ -239,7 +239,7 @@ class Following(unittest.TestCase):
         proxy.await_ring(server.table.tag)
         self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(server.table, KEYS[:200]))
 
-    def test_the_first_requests_wait_until_every_member_has_been_tried(self):
+    def test_the_proxy_routes_its_first_requests_correctly_even_if_two_of_three_members_hang(self):
         # Whatever the order, the first two members that are tried hang.
         servers, turns = [TableServer(even_table(SERVICES)) for _ in range(3)], itertools.count()
 
@@ -254,7 +254,7 @@ class Following(unittest.TestCase):
             proxy.await_ring(server.table.tag)
         self.assertEqual(proxy.ports_of(KEYS[:20]), ports_by(server.table, KEYS[:20]))
 
-    def test_a_minority_table_is_used_only_if_no_larger_side_responds(self):
+    def test_the_proxy_uses_the_largest_minority_table_only_if_no_majority_table_is_available(self):
         large, medium, small = even_table(SERVICES), even_table(SERVICES[:3], True), even_table(SERVICES[:2], True)
         server, sides = TableServer(), itertools.cycle([small] * 5 + [large])
         server.respond = lambda request: server.respond_as_member(request, next(sides))
@@ -274,7 +274,7 @@ class Following(unittest.TestCase):
         proxy = self.start_proxy([server.address])
         proxy.await_ring(server.table.tag)
         proxy.reload()
-        # A worker that ends closes its connections between two requests, so each request has its own.
+        # An exiting worker closes idle connections, so each request uses a new connection.
         self.assertEqual([proxy.ports_of([key])[0] for key in KEYS[:200]], ports_by(server.table, KEYS[:200]))
 
     def test_a_service_address_that_is_not_an_ip_address_is_reported(self):

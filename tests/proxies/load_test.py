@@ -13,7 +13,7 @@ Proxy, TENANT_ROUTER = PROXIES[sys.argv[1]], sys.argv[2]
 skip_without(*Proxy.needs, "wrk")
 NUMBERS = range(5)
 
-# Draws 300 tenants by Zipf's law, and prints which instance has served each request. The delay leaves the processors to other tests.
+# Draws 300 tenants by Zipf's law, and prints which instance has served each request. The delay leaves CPU time for other tests.
 SCRIPT = """
 local sums, total = {}, 0
 for rank = 1, 300 do total = total + rank ^ -1.3; sums[rank] = total end
@@ -47,7 +47,7 @@ def responses():
 def next_responses(count):
     first, deadline = len(responses()), time.monotonic() + 2 * PATIENCE
     while len(responses()) < first + count:
-        assert wrk.poll() is None, "wrk has ended"
+        assert wrk.poll() is None, "wrk exited early"
         assert time.monotonic() < deadline, "the responses have stopped"
         time.sleep(0.2)
     return collections.Counter(responses()[first:])
@@ -67,7 +67,7 @@ with contextlib.ExitStack() as stack:
                           stdout=stack.enter_context(open(processes.directory / "wrk", "w")))
 
     peaks = [busiest(next_responses(400))]
-    assert peaks[0] > 1.3, f"the tenants are too even to show anything: {peaks}"
+    assert peaks[0] > 1.3, f"the initial load is too even to test the balancer: {peaks}"
     eventually(lambda: peaks.append(busiest(next_responses(4000))) or peaks[-1] <= 1.2, lambda: f"no balance: {peaks}")
     print("busiest instance / mean:", ", ".join(f"{peak:.2f}" for peak in peaks))
 

@@ -21,7 +21,7 @@ os.environ["PATH"] += ":/usr/sbin"
 
 
 def skip_without(*needs):
-    """Ends the test unless all these programs or files exist, and Python is recent enough."""
+    """Skips the test unless all these programs or files exist, and Python is recent enough."""
     if sys.version_info < (3, 11):
         print("SKIPPED: the test needs Python 3.11")
         raise SystemExit
@@ -128,7 +128,7 @@ class Proxy(Processes):
 
     def reload(self):
         """Returns when new workers have started."""
-        # HAProxy's master ignores the signal until it has executed itself anew, and its worker may serve long before that.
+        # HAProxy's master ignores the signal until it has re-executed itself, and its worker may serve long before that.
         status, bit = pathlib.Path(f"/proc/{self.process.pid}/status"), 1 << (self.reload_signal - 1)
         eventually(lambda: int(re.search(r"SigCgt:\s*(\w+)", status.read_text())[1], 16) & bit)
         before = self.workers()

@@ -1,4 +1,4 @@
-"""Writes ring tables as the guide specifies them, and serves them as a member would, or as none should."""
+"""Writes ring tables as the guide specifies them, and serves them like a member, or with deliberate faults."""
 import contextlib
 import re
 import socket
@@ -50,7 +50,7 @@ class Table:
 
 
 def series_of_tables(services):
-    """Tables of which each can follow the one before as changes. They cross 255 members in both directions."""
+    """A sequence of tables that can be sent as incremental updates. They cross 255 members in both directions."""
     owners = ["1999"] * 1024
     for size in (3, 254, 256, 300, 255, 4):
         # New members come first by name, so that all others get new numbers.

@@ -7,7 +7,10 @@
 using namespace ring_test;
 using lifering::errc;
 
-TEST_CASE("a well-known example of consistent hashing has its expected owners", "[ring][classic]") {
+TEST_CASE(
+    "with classic, a sample key has its known owner among three nodes, and moves when that node is "
+    "removed",
+    "[ring][classic]") {
   hash_ring ring{lifering::placement_options::classic()};
   ring.add({"10.0.0.1:6379"});
   ring.add({"10.0.0.2:6379"});

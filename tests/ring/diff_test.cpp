@@ -186,8 +186,9 @@ TEST_CASE("a restart moves no key and keeps the fingerprint, and a diff reports 
   }
 }
 
-TEST_CASE("a change counts the moved hashes exactly, even if points are adjacent or equal",
-          "[ring][diff]") {
+TEST_CASE(
+    "a ring change reports the exact number of moved hashes, even if points are adjacent or equal",
+    "[ring][diff]") {
   // All points lie within 16 hashes of the circle's end, on both sides of it.
   hash_ring ring(
       {.kind = placement_kind::classic,

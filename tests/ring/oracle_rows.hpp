@@ -130,14 +130,15 @@ agreement compare_with_oracle(const std::string& file, Make make, Skips skips) {
       const ring_node* owner = view.owner_at(view.token(row.key));
       REQUIRE(owner != nullptr);
       if (setup->name_in_rows(owner->name) != row.owner) {
-        FAIL("key " << row.key << " is " << row.owner << "'s, but here " << owner->name << "'s");
+        FAIL("key " << row.key << ": expected owner '" << row.owner << "', got '" << owner->name
+                    << "'");
       }
       const std::string_view keys[] = {row.key};
       const ring_node* owners[1];
       view.owner(keys, owners);
       const ring_node* expected = row.key.empty() ? nullptr : owner;
       if (owners[0] != expected || view.owner(row.key) != expected) {
-        FAIL("key " << row.key << " has several owners");
+        FAIL("key " << row.key << ": the lookup functions return different owners");
       }
       ++result.agreed;
     }

@@ -31,7 +31,7 @@ TEST_CASE("owners match those recorded from groupcache, except where nodes share
     for (const oracle_row& row : config.rows) {
       const bool agrees = ring.owner(row.key) == row.owner;
       if (!agrees && !shares_points)
-        FAIL(config.id << ": " << row.key << " is " << row.owner << "'s");
+        FAIL(config.id << ": " << row.key << ": expected owner '" << row.owner << "'");
       ++rows[agrees];
     }
   }

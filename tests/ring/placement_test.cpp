@@ -193,7 +193,7 @@ TEST_CASE(
   CHECK(points_of(150, weight_of(10)) == 2);
   CHECK(points_of(1, weight_of(10)) == 1);
   CHECK(points_of(150, weight_of(100'000)) == 15'000);
-  // Exactly 2^32 points, which must not be taken for none.
+  // Exactly 2^32 points, which must not overflow to 0.
   CHECK_THROWS_AS(points_of(65'536, weight_of(65'536'000)), std::system_error);
 }
 

@@ -24,8 +24,10 @@ std::size_t count_with_positive_weight(const std::vector<ring_node>& nodes) {
 
 }  // namespace
 
-TEST_CASE("a preference list begins with the owner, and is a prefix of every longer list",
-          "[ring][replicas]") {
+TEST_CASE(
+    "a key's replica list begins with its owner, and requesting more replicas only appends to the "
+    "list",
+    "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
       random_source random{zones ? 1U : 2U};
@@ -50,8 +52,9 @@ TEST_CASE("a preference list begins with the owner, and is a prefix of every lon
   }
 }
 
-TEST_CASE("without zones, removing a node moves up the later nodes of each preference list",
-          "[ring][replicas]") {
+TEST_CASE(
+    "without zones, removing a node keeps the order of the other nodes in each key's replica list",
+    "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     random_source random{3};
     const auto nodes = without_zones(random_nodes(random, 25));
@@ -165,7 +168,7 @@ TEST_CASE("with zones, removing a node moves only that node's replicas", "[ring]
   }
 }
 
-TEST_CASE("owners() truncates the preference list to the size of the output span",
+TEST_CASE("owners() truncates the replica list to the size of the output span",
           "[ring][replicas]") {
   const hash_ring ring = ring_of(placement_options::classic(), address_nodes(10));
   const auto view = ring.view();

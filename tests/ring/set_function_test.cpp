@@ -75,7 +75,9 @@ TEST_CASE("removing a node gives the same ring as building one without that node
   }
 }
 
-TEST_CASE("a batch gives the same ring as its changes one by one", "[ring][property]") {
+TEST_CASE(
+    "assign() applies several changes as one ring version, with the same result as a full rebuild",
+    "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     random_source random{7};

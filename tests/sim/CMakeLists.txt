@@ -144,7 +144,7 @@ file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/wrong.scenario "nodes 2\nuntil 5s\nat 1s 
 lifering_add_test(sim.wrong
   COMMAND lifering-sim run wrong.scenario LABELS long
   PROPERTIES WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}
-             PASS_REGULAR_EXPRESSION "^wrong.scenario:3: .crush. is nothing that can happen")
+             PASS_REGULAR_EXPRESSION "^wrong.scenario:3: .crush. is not a known fault or command")
 lifering_add_test(sim.unreadable
   COMMAND lifering-sim run . LABELS long
   PROPERTIES PASS_REGULAR_EXPRESSION "^\\.: can't be read")

@@ -38,7 +38,7 @@ class crowd final : observer {
   /// How long it took until the condition held, or nothing if a minute wasn't enough.
   std::optional<duration> run_until(const std::function<bool()>& condition);
 
-  /// A member that `restarts` comes back two seconds after its end, at another address.
+  /// A member that `restarts` comes back two seconds after it exits, at another address.
   void leave(member_id which, bool restarts);
 
   /// Has members leave and restart at random moments, that many in a second on average, and waits

@@ -72,7 +72,7 @@ std::optional<command_line> parse_command_line(int argc, char** argv) {
   const auto operands = programs::parse(syntax, {argv + 1, argv + argc});
   if (!operands) return std::nullopt;
   if (operands->words.size() != 2 || !operands->rest.empty())
-    throw usage_error{"a command and one scenario are needed"};
+    throw usage_error{"expected a command and one scenario"};
   to.command = operands->words[0];
   to.path = operands->words[1];
   return to;
@@ -83,7 +83,7 @@ scenario load(const command_line& given) {
   if (given.masked.empty()) return loaded;
   if (!loaded.random) throw usage_error{"only a random scenario has faults to mask"};
   if (const auto unknown = unknown_fault(given.masked); !unknown.empty()) {
-    throw usage_error{"\"" + unknown + "\" is no fault that is drawn"};
+    throw usage_error{"\"" + unknown + "\" is not a maskable fault"};
   }
   auto& masked = loaded.random->masked;
   masked.insert(masked.end(), given.masked.begin(), given.masked.end());
@@ -113,7 +113,7 @@ int run(const command_line& given) {
 }
 
 int sweep(const command_line& given) {
-  if (given.first > given.last || given.last == 0) throw usage_error{"--seeds A..B is needed"};
+  if (given.first > given.last || given.last == 0) throw usage_error{"--seeds A..B is required"};
   const scenario loaded = load(given);
   const auto found = run_sweep(loaded, {given.first, given.last, given.jobs, given.verbose});
   std::printf("%llu seeds, %llu failed\n", static_cast<unsigned long long>(found.runs),
@@ -147,7 +147,7 @@ int dispatch(int argc, char** argv) {
   if (given.command == "run") return run(given);
   if (given.command == "sweep") return sweep(given);
 
-  throw usage_error{"\"" + given.command + "\" is no command"};
+  throw usage_error{"\"" + given.command + "\" is not a valid command"};
 }
 
 }  // namespace

@@ -95,7 +95,7 @@ std::string to_text(const result& of) {
   text.append(hex(of.trace)).append("\n");
   text.append(of.converged ? "  agreed" : "  not agreed");
   if (of.agree_s) text += formatted(", %.3f s after the last disturbance", *of.agree_s);
-  text += formatted("; at most %llu rings at once, disagreement %.3f s\n",
+  text += formatted("; at most %llu concurrent rings, disagreement %.3f s\n",
                     static_cast<unsigned long long>(of.max_fingerprints), of.disagreement_s);
   for (const auto& crash : of.crashes) {
     text += formatted("  node-%u stopped at %.1f s: ", crash.member, crash.at_s);

@@ -7,7 +7,7 @@
 
 namespace lifering::sim {
 
-/// The line that repeats a run.
+/// The command that replays a run.
 std::string replay_line(const result& of);
 
 /// One JSON object on one line.
@@ -16,7 +16,7 @@ std::string to_json(const result& of);
 /// A human-readable report: the numbers, then each expectation and violation.
 std::string to_text(const result& of);
 
-/// Of a failed run, the first thing that went wrong, on one line.
+/// The first error of a failed run, on one line.
 std::string first_fault(const result& of);
 
 }  // namespace lifering::sim

@@ -237,7 +237,7 @@ void simulation::set_loss(const scenario_action& what, member_id which) {
   const std::uint32_t change = ++loss_changes_[which];
   if (!what.length) return;
   cluster_.world.after(*what.length, [this, set, which, change] {
-    if (loss_changes_[which] == change) set(0);  // Else a later line decides.
+    if (loss_changes_[which] == change) set(0);  // Otherwise a later action has overridden it.
   });
 }
 

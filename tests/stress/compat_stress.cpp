@@ -10,7 +10,8 @@ using namespace ring_test;
 namespace compat = lifering::compat;
 
 TEST_CASE(
-    "readers of a ring with a compatible placement see only consistent states while it changes",
+    "a reader sees only consistent states while a ring with a third-party placement, such as "
+    "nginx, changes",
     "[stress][compat]") {
   for (const char* text : {"nginx", "haproxy:number=name", "envoy_ring:min=64,max=64",
                            "maglev:size=101", "redis_slots"}) {

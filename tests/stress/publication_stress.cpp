@@ -183,7 +183,8 @@ TEST_CASE("no reader sees a freed state with full fences in place of membarrier"
   CHECK(seen.most_retired <= max_retired);
 }
 
-TEST_CASE("without the reader's second load, a reader sees a freed state", "[ring][stress]") {
+TEST_CASE("a reader sees a freed state if it skips the recheck after setting its hazard pointer",
+          "[ring][stress]") {
   CHECK(run<without_recheck>(100'000'000).invalid_reads > 0);
 }
 
@@ -228,7 +229,10 @@ TEST_CASE("the hazard pointer of a thread that has exited is reused", "[ring][st
   CHECK(!published.is_pinned());
 }
 
-TEST_CASE("a view stays pinned after the thread that acquired it has exited", "[ring][stress]") {
+TEST_CASE(
+    "a state that a hazard pointer protects is not freed, even after the thread that acquired it "
+    "exits",
+    "[ring][stress]") {
   canary_pool pool;
   publication<canary> published{pool.make(0)};
   publication<canary>::pin pin{};

@@ -117,7 +117,7 @@ TEST_CASE(
   run(small_slots());
 }
 
-TEST_CASE("a view can be released by a thread other than the one that acquired it",
+TEST_CASE("a ring view can be released by a thread other than the one that acquired it",
           "[ring][stress]") {
   hash_ring ring{small_slots()};
   ring.assign({{"a"}});

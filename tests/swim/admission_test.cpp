@@ -111,8 +111,7 @@ TEST_CASE("with a custom transport, a rejection message mentions that transport 
   CHECK(detail.find("UDP") == std::string::npos);
 }
 
-TEST_CASE("a candidate that binds late is admitted although its port was closed at first",
-          "[swim]") {
+TEST_CASE("a joining member that opens its port late is still admitted", "[swim]") {
   quiet_fixture tested;
   const record_fields process = newcomer();
   request_by_stream(tested, process);
@@ -165,7 +164,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a restarted process is pinged before it learns the previous epoch, and is not pinged again",
+    "a seed pings a restarted member before admission, but not again when that member increases "
+    "its epoch",
     "[swim]") {
   quiet_fixture tested;
   record_fields process = fields_of(*tested.record_of(2));
@@ -277,8 +277,10 @@ TEST_CASE(
   CHECK(fixture::mentions(summary.content, "m0", update_kind::alive) == 1);
 }
 
-TEST_CASE("a join stream triggers pings to only one address, and only while the stream is open",
-          "[swim]") {
+TEST_CASE(
+    "a seed pings only the first address in a join request, and stops when the request's stream "
+    "closes",
+    "[swim]") {
   quiet_fixture tested;
   const record_fields process = newcomer();
   request_by_stream(tested, process);

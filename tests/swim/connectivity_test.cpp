@@ -65,7 +65,8 @@ TEST_CASE("a rejected member follows the cluster's view, and joins once its addr
   CHECK(cluster.count(4, event_kind::joined, "m5") == 1);
 }
 
-TEST_CASE("an ack to a failed member has not_a_member set", "[swim][connectivity]") {
+TEST_CASE("the ack to a ping from a failed member tells the sender that it is no longer a member",
+          "[swim][connectivity]") {
   fixture tested(3);
   tested.receive(1, tested.failed(3, 1, 3));
   for (const std::size_t by : {std::size_t{2}, std::size_t{3}}) {

@@ -1,4 +1,4 @@
-// Unknown senders, unhealthy members and late copies of packets can cause nothing beyond named
+// Unknown senders, unhealthy members and late copies of packets have no effect beyond documented
 // limits.
 #include <lifering/error.hpp>
 #include <limits>
@@ -80,9 +80,8 @@ TEST_CASE("updates that exceed the maximum incarnation are dropped and counted",
   CHECK(entry.incarnation == edge);
 }
 
-TEST_CASE(
-    "an epoch beyond the generation window is dropped, and the highest one within it is accepted",
-    "[swim][hostile]") {
+TEST_CASE("an update that increases a member's epoch by more than the allowed step is dropped",
+          "[swim][hostile]") {
   fixture tested(9, paper_settings());
   const auto process = [&](std::uint64_t generation) {
     record_fields content = fields_of(*tested.record_of(9));

@@ -103,8 +103,10 @@ TEST_CASE("a failed member that restarts without seeds is found at its address",
   CHECK(cluster.run_until([&] { return cluster.all_see(3) && cluster.same_view(); }, 10s));
 }
 
-TEST_CASE("each weighted newcomer with a new name counts as the replacement of one failed member",
-          "[swim][identity]") {
+TEST_CASE(
+    "each new member, unless it is an observer or has only restarted, counts as replacing one "
+    "failed member",
+    "[swim][identity]") {
   test_cluster cluster(5, {}, GENERATE(range<std::uint64_t>(1, 4)));
   cluster.form();
   cluster.power_off(3);
@@ -145,8 +147,9 @@ TEST_CASE("a member that joined before a failure does not count as a replacement
   CHECK(unreplaced_anywhere(cluster) == name_set{"m2"});
 }
 
-TEST_CASE("a newcomer counts as the replacement of a recent failure, not of an old tombstone",
-          "[swim][identity]") {
+TEST_CASE(
+    "a new member counts as replacing a member that has just failed, not one that left long ago",
+    "[swim][identity]") {
   test_cluster cluster(4);
   cluster.form();
   cluster.leave(3);

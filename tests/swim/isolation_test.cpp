@@ -39,7 +39,8 @@ void pause_first_member(test_cluster& cluster, base::duration pause, int times) 
 }  // namespace
 
 TEST_CASE(
-    "a gossiped failure without a closed port applies immediately only after 1 s of suspicion",
+    "a gossiped failure of an unresponsive peer applies immediately only if the peer was already "
+    "suspected for 1 s",
     "[swim]") {
   fixture tested(20);
   const auto suspected_for = GENERATE(0ms, 999ms, 1000ms);
@@ -63,7 +64,7 @@ TEST_CASE(
   CHECK(tested.state(9) == member_state::suspect);
   CHECK(tested.machine.connectivity() == connectivity::joined);
   tested.sends_nacks = GENERATE(true, false);
-  for (int rounds = 0; rounds < 2; ++rounds) {  // A lone witness must persist.
+  for (int rounds = 0; rounds < 2; ++rounds) {  // A lone witness must repeat its accusation.
     if (!tested.sends_nacks) tested.receive(1, tested.suspect(9, 1));
     tested.run_for(15s);
   }
@@ -235,7 +236,7 @@ TEST_CASE("with take_all_when_isolated, an isolated member declares all peers fa
 
 TEST_CASE("in a cluster of two, one accuser suffices after twice the suspicion timeout",
           "[swim][isolation]") {
-  // N = 2: suspicion 2 * 500 ms doubled, and no stretch, since nobody else can confirm.
+  // N = 2: suspicion 2 * 500 ms doubled, and no stretch, since no third member can confirm.
   test_cluster cluster(2);
   cluster.form();
   cluster.power_off(1);

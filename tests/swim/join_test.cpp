@@ -44,8 +44,10 @@ config expecting_join() {
 
 }  // namespace
 
-TEST_CASE("a join by an older established process is rejected with the address that has its name",
-          "[swim]") {
+TEST_CASE(
+    "if a newer process has taken a member's name, that member's join is rejected with the newer "
+    "one's address",
+    "[swim]") {
   fixture tested(3);
   const auto held = tested.record_of(2)->epoch;
   request_view(tested, 2, held - 1, {true, false});
@@ -55,8 +57,10 @@ TEST_CASE("a join by an older established process is rejected with the address t
         std::string::npos);
 }
 
-TEST_CASE("a sync reply reports the requester's previous epoch, even if that member has failed",
-          "[swim]") {
+TEST_CASE(
+    "a seed reports a restarted member's previous epoch in its join response, even if that member "
+    "had failed",
+    "[swim]") {
   const bool gone = GENERATE(false, true);
   fixture tested(3);
   if (gone) tested.receive(1, tested.failed(2, 1, 3));
@@ -148,7 +152,8 @@ TEST_CASE("a restarted process joins successfully, regardless of its initial epo
   REQUIRE(cluster.run_until([&] { return cluster.all_see(4) && cluster.same_view(); }, 2s));
 }
 
-TEST_CASE("a leave counts each peer once, even if the peer sends duplicate acks", "[swim]") {
+TEST_CASE("a leaving member counts duplicate acks from one peer as a single confirmation",
+          "[swim]") {
   fixture tested(9);
   tested.run_for(2s);
   tested.make_all_unresponsive();
@@ -340,7 +345,8 @@ TEST_CASE("a join fails immediately if the seed's TCP and UDP ports are closed",
         cluster.at(0).address.to_string() + ": connection refused");
 }
 
-TEST_CASE("a peer's false claim to be the local member does not complete a join", "[swim]") {
+TEST_CASE("a join fails if the seed falsely responds that the member has connected to itself",
+          "[swim]") {
   fixture tested(1);
   const stream_id to_seed = join_through_seed(tested);
   const swim::rejection forged_item{rejection_reason::ourselves, "you are me"};

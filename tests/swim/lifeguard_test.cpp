@@ -96,7 +96,8 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
   CHECK(tested.machine.stats().probes == 2);
 }
 
-TEST_CASE("acks restore the worst local health score to 0 without slowing the probes", "[swim]") {
+TEST_CASE("a member with the worst local health score recovers within 10 s if its probes are acked",
+          "[swim]") {
   fixture tested(9, piggyback_only());
   for (unsigned i = 0; i < 8; ++i)
     tested.receive(1, tested.suspect(0, 1, i + 1));
@@ -153,8 +154,9 @@ TEST_CASE("Lifeguard IV-B: only the first K confirmations are gossiped", "[swim]
   CHECK(accusers == std::set<std::string>{"m1", "m2", "m3", "m4"});
 }
 
-TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta times that",
-          "[swim][paper]") {
+TEST_CASE(
+    "Lifeguard IV-B: a suspicion lasts from alpha log10(n) probe intervals to beta times as long",
+    "[swim][paper]") {
   const bool confirmed = GENERATE(false, true);
   fixture tested(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
   const auto start = tested.now();

@@ -140,7 +140,7 @@ TEST_CASE("a restart causes one event on every member, at the same address or a 
   const bool moved = GENERATE(false, true);
   const bool noticed = GENERATE(false, true);
   const bool joins = GENERATE(true, false);
-  if (moved && !joins) return;  // nobody could know the new address
+  if (moved && !joins) return;  // No peer could know the new address.
   test_cluster cluster(6);
   cluster.form();
   const auto before = cluster.machine(5).self()->epoch;
@@ -219,7 +219,9 @@ TEST_CASE("a leaving member does not flood a peer whose port is closed") {
   CHECK(sent < 400);  // two notices each 50 ms at the most
 }
 
-TEST_CASE("a packet that reports no known members does not affect ring agreement", "[swim]") {
+TEST_CASE(
+    "the ring checksum in a peer's packet is ignored if the packet reports a member count of 0",
+    "[swim]") {
   fixture tested(3);
   tested.run_for(10s);
   const auto differing = [&] {

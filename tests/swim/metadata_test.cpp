@@ -48,7 +48,8 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("metadata reaches a member that has no path to its owner", "[swim][metadata]") {
+TEST_CASE("a member's metadata reaches a peer even if the direct path between them is blocked",
+          "[swim][metadata]") {
   test_cluster cluster(5);
   cluster.form();
   cluster.cut(0, 4);

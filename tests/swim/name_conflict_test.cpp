@@ -58,8 +58,10 @@ void report_rival(fixture& tested, const record_fields& rival) {
 
 }  // namespace
 
-TEST_CASE("a member that its peers accept stops only for a duplicate that has been serving longer",
-          "[swim][name_conflict]") {
+TEST_CASE(
+    "in a name conflict, a member that its peers accept stops only if the other process has served "
+    "longer",
+    "[swim][name_conflict]") {
   running_fixture tested(60s);
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
@@ -73,8 +75,10 @@ TEST_CASE("a member that its peers accept stops only for a duplicate that has be
   CHECK(tested.machine.next_deadline() == base::never);
 }
 
-TEST_CASE("a member that its peers no longer accept stops for a newer duplicate that is serving",
-          "[swim][name_conflict]") {
+TEST_CASE(
+    "in a name conflict, a member that its peers no longer respond to stops if the newer process "
+    "is serving",
+    "[swim][name_conflict]") {
   running_fixture tested(GENERATE(3s, 600s));
   const bool is_serving = GENERATE(true, false);
   const record_fields rival = rival_of(tested);
@@ -89,8 +93,10 @@ TEST_CASE("a member that its peers no longer accept stops for a newer duplicate 
   CHECK(tested.count(event_kind::superseded) == (is_serving ? 1 : 0));
 }
 
-TEST_CASE("a member that is isolated just after its duplicate has responded keeps running",
-          "[swim][name_conflict]") {
+TEST_CASE(
+    "in a name conflict, the older process keeps running if it is isolated just after the newer "
+    "one responds",
+    "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
@@ -130,8 +136,10 @@ TEST_CASE("an ack from an unknown address cannot decide a name conflict", "[swim
   CHECK(tested.count(event_kind::superseded) == 1);
 }
 
-TEST_CASE("a member stops if an older duplicate responds only to an indirect probe",
-          "[swim][name_conflict]") {
+TEST_CASE(
+    "in a name conflict, the newer process stops even if it can reach the older one only through a "
+    "peer",
+    "[swim][name_conflict]") {
   running_fixture tested(3s);
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
@@ -181,8 +189,10 @@ TEST_CASE("a member increases its epoch if a newer process with its name is unre
   CHECK(tested.count(event_kind::superseded) == 0);
 }
 
-TEST_CASE("a member stays in the ring while its peers still list its dead predecessor",
-          "[swim][name_conflict]") {
+TEST_CASE(
+    "a restarted member stays in its own ring if peers reject it because they still list its "
+    "previous process",
+    "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields predecessor = rival_of(tested);
   const bool is_listed = GENERATE(true, false);

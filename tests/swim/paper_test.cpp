@@ -293,8 +293,10 @@ TEST_CASE("SWIM 4.2 (we differ): an alive update with a higher incarnation overr
   CHECK(tested.count(event_kind::joined, "m9") == 1);
 }
 
-TEST_CASE("SWIM 4.3 (we differ): probes alternate between a shuffled round robin and the successor",
-          "[swim][paper]") {
+TEST_CASE(
+    "SWIM 4.3 (we differ): probes alternate between one fixed peer and a shuffled round robin of "
+    "all peers",
+    "[swim][paper]") {
   fixture tested(9, only_swim());
   std::vector<std::size_t> turns[2];
   for (int i = 0; i < 2 * 5 * 9; ++i)

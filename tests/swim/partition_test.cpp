@@ -121,7 +121,7 @@ TEST_CASE("members that start before their seed join once the seed is up", "[swi
 
 TEST_CASE(
     "after a force-leave, a failed member has left on every member and is no longer contacted",
-    "[swim][forget]") {
+    "[swim][tombstones]") {
   test_cluster cluster(6);
   cluster.form();
   cluster.power_off(5);
@@ -146,7 +146,7 @@ TEST_CASE(
 }
 
 TEST_CASE("a force-leave fails for a member that is unknown, alive or has already left",
-          "[swim][forget]") {
+          "[swim][tombstones]") {
   test_cluster cluster(3);
   cluster.form();
   cluster.leave(2);
@@ -161,7 +161,7 @@ TEST_CASE("a force-leave fails for a member that is unknown, alive or has alread
 }
 
 TEST_CASE("a member that is still running rejoins with the same epoch after a force-leave",
-          "[swim][forget]") {
+          "[swim][tombstones]") {
   test_cluster cluster(5);
   cluster.form();
   cluster.isolate(4);
@@ -176,7 +176,7 @@ TEST_CASE("a member that is still running rejoins with the same epoch after a fo
   CHECK(cluster.count(4, event_kind::declared_failed, "m5") == 1);
 }
 
-TEST_CASE("the force-leave of a suspect reaches every member", "[swim][forget]") {
+TEST_CASE("the force-leave of a suspect reaches every member", "[swim][tombstones]") {
   test_cluster cluster(10);
   cluster.form();
   cluster.power_off(3);
@@ -186,8 +186,10 @@ TEST_CASE("the force-leave of a suspect reaches every member", "[swim][forget]")
   CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 3min));
 }
 
-TEST_CASE("a force-leave on the wrong side of a partition removes no healthy peer",
-          "[swim][forget]") {
+TEST_CASE(
+    "if an isolated member force-leaves its healthy peers, they do not remove each other after it "
+    "reconnects",
+    "[swim][tombstones]") {
   test_cluster cluster(4);
   cluster.form();
   cluster.isolate(3);
@@ -203,7 +205,7 @@ TEST_CASE("a force-leave on the wrong side of a partition removes no healthy pee
   }
 }
 
-TEST_CASE("tombstones expire after tombstone_time, and not earlier", "[swim][forget]") {
+TEST_CASE("tombstones expire after tombstone_time, and not earlier", "[swim][tombstones]") {
   config settings;
   settings.timing.tombstone_time = 20s;
   test_cluster cluster(4, settings);
@@ -220,7 +222,7 @@ TEST_CASE("tombstones expire after tombstone_time, and not earlier", "[swim][for
     CHECK(cluster.machine(i).tombstones() == 0);
 }
 
-TEST_CASE("tombstones beyond the limit are evicted, the oldest first", "[swim][forget]") {
+TEST_CASE("tombstones beyond the limit are evicted, the oldest first", "[swim][tombstones]") {
   config settings;
   settings.limits.tombstones = 3;
   test_cluster cluster(10, settings);
@@ -239,7 +241,7 @@ TEST_CASE("tombstones beyond the limit are evicted, the oldest first", "[swim][f
   CHECK(cluster.machine(0).find_member("m8", entry));
 }
 
-TEST_CASE("a tombstone that changes from failed to left still expires", "[swim][forget]") {
+TEST_CASE("a tombstone that changes from failed to left still expires", "[swim][tombstones]") {
   config settings;
   settings.timing.tombstone_time = 20s;
   test_cluster cluster(4, settings);

@@ -121,7 +121,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a target is suspected immediately if its UDP and TCP ports are closed and all probers nack",
+    "a peer is suspected immediately if its UDP and TCP ports are closed and all indirect probes "
+    "fail",
     "[swim]") {
   fixture tested(9);
   tested.make_all_unresponsive();
@@ -131,7 +132,7 @@ TEST_CASE(
   tested.handle(port_closed{direct.to});
   // One path is blocked; others may be open.
   const auto indirect_probers = tested.datagrams_with<ping_request>();
-  REQUIRE(indirect_probers.size() == 8);  // Those of all three rounds, as far as there are any.
+  REQUIRE(indirect_probers.size() == 8);  // All available probers, for all three rounds.
   REQUIRE(tested.streams.size() == 1);
   for (const auto& each : indirect_probers)
     tested.receive(tested.peer_at(each.to),
@@ -248,8 +249,10 @@ TEST_CASE("a failure is gossiped within milliseconds, not at the next gossip rou
   CHECK(tested.mentions(9, update_kind::failed) == 3);  // gossip_peers
 }
 
-TEST_CASE("undecryptable packets count as acks for a minute after the last readable one",
-          "[swim]") {
+TEST_CASE(
+    "a peer whose packets cannot be decrypted is not suspected until a minute after its last "
+    "readable packet",
+    "[swim]") {
   fixture tested(1);
   tested.ping_machine(1, 1);
   tested.make_all_unresponsive();

@@ -75,8 +75,10 @@ void check_reconnect_pauses(bool is_peer_running, const std::vector<base::durati
 
 }  // namespace
 
-TEST_CASE("with no peer missing, a seed is contacted after 4 probe intervals, backing off to 64",
-          "[swim]") {
+TEST_CASE(
+    "in a healthy cluster, the delay between contacts with a seed doubles from about 4 to 64 probe "
+    "intervals",
+    "[swim]") {
   check_reconnect_pauses(true, {4s, 8s, 16s, 32s, 64s, 64s});
 }
 
@@ -117,7 +119,7 @@ TEST_CASE("during a join, a busy seed is retried with exponential backoff", "[sw
   settings.timing.probe_timeout = 500ms;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     fixture tested(1, settings, seed);
-    tested.make_all_unresponsive();  // Nobody else ends the join by agreeing with us.
+    tested.make_all_unresponsive();  // Otherwise a peer's matching view would end the join.
     const endpoint seed_address = *endpoint::parse("10.9.9.9:7946");
     tested.handle(join_command{command_id{1}, {"seed"}, 1h});
     tested.handle(seed_resolved{"seed", {seed_address}, {}});

@@ -51,7 +51,8 @@ TEST_CASE("datagrams repair a single difference between two views of any size", 
 }
 
 TEST_CASE(
-    "a view comparison gets an empty summary if the views match or the rate limit is exceeded",
+    "a request to compare member lists gets an empty response if the lists match or the rate limit "
+    "is exceeded",
     "[swim]") {
   fixture tested(5);
   tested.receive(1, tested.packet_with(1, view_compare{{tested.machine.view_digest()}}));

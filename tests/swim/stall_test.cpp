@@ -152,7 +152,10 @@ TEST_CASE("after a late wake-up, expired timers wait until buffered packets are 
   CHECK(tested.count(event_kind::failed) == 0);
 }
 
-TEST_CASE("a late wake-up postpones a due failure by the same delay", "[swim][stall]") {
+TEST_CASE(
+    "a member whose event loop wakes up after a suspicion has timed out still declares the suspect "
+    "failed",
+    "[swim][stall]") {
   fixture tested(5);
   const auto start = tested.now();
   tested.unresponsive.insert(5);
@@ -197,8 +200,10 @@ TEST_CASE("while an ack is pending, the member wakes up every quarter of the pro
   }
 }
 
-TEST_CASE("during a mass start, an overloaded member gossips no joins and postpones suspicions",
-          "[swim][stall]") {
+TEST_CASE(
+    "while a large cluster starts, an overloaded member does not gossip joins and delays "
+    "suspecting its peers",
+    "[swim][stall]") {
   fixture tested(20);
   packet larger_view = tested.packet_with(1, ping{1, "m0", tested.machine.self()->epoch});
   larger_view.from.known_members = 200;

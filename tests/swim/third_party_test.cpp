@@ -9,8 +9,10 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a process must ack a ping if an unknown sender reported it, but not if a member did",
-          "[swim]") {
+TEST_CASE(
+    "a new member is pinged before admission if an unknown sender gossips it, but not if a known "
+    "member does",
+    "[swim]") {
   quiet_fixture tested;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   const update item = update_of(other);

@@ -34,7 +34,8 @@ TEST_CASE("a view that lists a failed member with a higher incarnation does not 
 }
 
 TEST_CASE(
-    "a suspicion in a peer's view confirms a local one only if it has lasted the minimum timeout",
+    "a suspicion in a peer's member list counts as a confirmation only if it has lasted the "
+    "minimum timeout",
     "[swim]") {
   fixture tested(9);
   tested.unresponsive.insert(9);
@@ -42,7 +43,8 @@ TEST_CASE(
   const std::uint32_t age = GENERATE(4u, 5u);  // The shortest suspicion lasts for 5 s.
   packet listed = view(tested, 9, 1, member_state::suspect);
   std::get<view_delta>(listed.body).entries.front().age_seconds = age;
-  for (int exchanges = 0; exchanges < 2; ++exchanges) {  // A lone witness must persist.
+  for (int exchanges = 0; exchanges < 2;
+       ++exchanges) {  // A lone witness must repeat its accusation.
     tested.receive(1, listed);
     tested.run_for(1min);
   }
@@ -74,7 +76,10 @@ TEST_CASE("a view that lists a present member as failed is verified, not trusted
   CHECK(tested.state(9) == (is_gone ? member_state::suspect : member_state::alive));
 }
 
-TEST_CASE("a newer entry in a view increases the incarnation without an event", "[swim]") {
+TEST_CASE(
+    "an entry in a peer's member list that only has a higher incarnation is applied without an "
+    "event",
+    "[swim]") {
   fixture tested(9);
   tested.receive(1, view(tested, 9, 7, member_state::alive));
   tested.receive(1, view(tested, 9, 7, member_state::alive));
@@ -202,8 +207,10 @@ TEST_CASE("a member without peers keeps its updates queued for its first peer, w
   CHECK(cluster.machine(0).queued_updates() == 0);
 }
 
-TEST_CASE("a record too large for a datagram causes no endless wake-ups, and travels in views",
-          "[swim]") {
+TEST_CASE(
+    "a member record too large for a datagram reaches all peers, and does not stay in the gossip "
+    "queue",
+    "[swim]") {
   config narrow;
   narrow.datagram_budget = 500;
   test_cluster cluster(4, narrow);
@@ -267,8 +274,10 @@ TEST_CASE("an update is gossiped immediately even if it replaces one that had no
   CHECK(tested.mentions(1, update_kind::left) > 0);
 }
 
-TEST_CASE("a process of any age increases its epoch above that of a newer tombstone with its name",
-          "[swim]") {
+TEST_CASE(
+    "a member that learns that a newer process with its name has failed keeps running with a "
+    "higher epoch",
+    "[swim]") {
   fixture tested(9);
   tested.run_for(GENERATE(3s, 600s));
   update tombstone = tested.failed(0, 1, 3);

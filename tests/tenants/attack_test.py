@@ -181,7 +181,7 @@ def inject(fault):
             time.sleep(3)
     elif fault in ("freeze", "wipe"):
         members[host].send_signal(signal.SIGSTOP)
-        if fault == "wipe":  # The frozen member wakes as a second holder.
+        if fault == "wipe":  # The paused member resumes as a second holder.
             Client.reads_are_checked = False
             database.query("DELETE FROM lifering_leases")
         time.sleep(chance.choice([1.2, 5]))
@@ -220,7 +220,7 @@ async def main():
     is_over = True
     await running
 
-    # Only the database may have anything now.
+    # From here on, state must survive only in the database.
     for host in HOSTS:
         assert members[host].poll() is None, "a process has exited unexpectedly"
         members[host].kill()

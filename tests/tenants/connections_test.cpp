@@ -205,7 +205,7 @@ TEST_CASE("an address whose port stays closed is dialed again, and then reported
   }));
 }
 
-TEST_CASE("flush() and stop() wait for a running call of the listener") {
+TEST_CASE("flush() and stop() wait until the handler of an incoming request has returned") {
   peer a, b;
   a.port.send(b.port.address(), numbered(1, "slow"));
   REQUIRE(eventually([&] { return b.is_handling_slow_request.load(); }));
@@ -213,7 +213,7 @@ TEST_CASE("flush() and stop() wait for a running call of the listener") {
   CHECK(b.seen().requests.size() == 1);
 }
 
-TEST_CASE("the requests of a caller are not read while its replies pile up") {
+TEST_CASE("a holder stops reading requests from a connection whose peer doesn't read the replies") {
   asio::io_context io;
   peer holder;
   raw_end slow(io, holder.port.address()), other(io, holder.port.address());
@@ -318,7 +318,7 @@ TEST_CASE(
   CHECK(a.seen().replies.at(0).type == reply_type::busy);
 }
 
-TEST_CASE("a recorded connection can't be replayed") {
+TEST_CASE("a connection that replays the bytes captured from another connection is closed") {
   asio::io_context io;
   peer a;
   raw_end member(io, a.port.address()), outsider(io, a.port.address());

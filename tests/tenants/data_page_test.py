@@ -109,7 +109,7 @@ with contextlib.ExitStack() as cleanup:
         expect("erase busy", "")
         assert shell(BACK_UP)
 
-        # The import meets a changed tenant, an erased one, and one that is in memory as new.
+        # The import encounters a changed tenant, an erased one, and one that is in memory as new.
         set_state("acme", "{}")
         expect("erase o'dd,\\", "")
         has("new", "")
@@ -152,7 +152,7 @@ with contextlib.ExitStack() as cleanup:
         has("acme", ACME)
         set_state("new", "{1}")
 
-        # An empty record goes when its time has come, and no other does.
+        # Only empty records are deleted, and only after they expire.
         expect("erase gone", "")
         past = "now()" if KIND == "PostgreSQL" else "1"
         run(f"UPDATE lifering_tenants SET expires_at = {past} WHERE expires_at IS NOT NULL; UPDATE lifering_tenants_responses SET expires_at = {past}")

@@ -132,7 +132,7 @@ struct connection {
 TEST_CASE("the handshake and the framing of a connection match their recorded bytes") {
   connection ends;
   CHECK(ends.dialer.output() == "\0\0\0\x14LRT1dddddddddddddddd"s);
-  // Made with libsodium alone, and a key of zeros.
+  // Generated directly with libsodium, using an all-zero encryption key.
   const std::string nonce = "\x12\x18" + std::string(24, 'n');
   const std::string from_acceptor =
       "\0\0\0\x14LRT1aaaaaaaaaaaaaaaa\0\0\0\x2c"s + nonce +
@@ -181,7 +181,8 @@ TEST_CASE("a handshake is valid only for its address, direction, cluster and gro
                   .receive(greeting_and_proof));
 }
 
-TEST_CASE("with an encryption key, a message without that key is rejected") {
+TEST_CASE(
+    "if an encryption key is set, a message that is unencrypted or uses another key is rejected") {
   const auto envelope_with = [](char digit) {
     const auto keys = std::make_shared<keyring>();
     keys->add(std::string(64, digit));

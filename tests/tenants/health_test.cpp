@@ -67,7 +67,7 @@ TEST_CASE("one flooded tenant is reported by name, and the member stays healthy"
   CHECK(at.report().is_unhealthy());
 }
 
-TEST_CASE("the report shows the most important error, and each kind is logged") {
+TEST_CASE("the health report shows the most severe error, and every kind of error is logged") {
   health_fixture at;
   at.member.add_error(error_kind::other, "a stranger", at.now);
   CHECK(at.report().text == "a stranger");
@@ -87,7 +87,8 @@ TEST_CASE("the report shows the most important error, and each kind is logged") 
 }
 
 TEST_CASE(
-    "a store error is attributed to one tenant until a second one fails, and clears after a save") {
+    "store errors are blamed on the store only once a second tenant fails, and until a save "
+    "succeeds") {
   health_fixture at;
   const auto kind_after = [&](holder::notice::kind type, const std::string& key) {
     at.member.add_notice({type, "why"}, key, at.now);

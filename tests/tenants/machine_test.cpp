@@ -45,7 +45,7 @@ TEST_CASE("the simulator detects a violation when any one consistency rule is br
   if (is_sanitized) return;  // It would take a minute, and tests the checker rather than the code.
   const std::pair<rule, std::string> controls[] = {
       {rule::conditional_save, "an acknowledged change is lost"},
-      {rule::load_after_failure, "a read shows what was not stored"},
+      {rule::load_after_failure, "a read returned data that was not stored"},
       {rule::stored_responses, "a change was applied twice"},
       {rule::unique_responses, "a change was applied twice"},
       {rule::expiry, "a change was applied twice"},
@@ -53,8 +53,8 @@ TEST_CASE("the simulator detects a violation when any one consistency rule is br
       {rule::lease_after_save, "the history is not linearizable"},
       {rule::lease_for_reads, "the history is not linearizable"},
       {rule::reply_names_request, "a change has a wrong response"},
-      {rule::stored_rejections, "a rejected change is there"},
-      {rule::busy_is_never_applied, "a change that failed with busy is there"}};
+      {rule::stored_rejections, "a rejected change was applied"},
+      {rule::busy_is_never_applied, "a change that failed with busy was applied"}};
   for (const auto& [broken, violation] : controls) {
     std::uint64_t seed = 1;
     while (seed < 100 && simulator({seed, broken}).run() != violation)
@@ -182,7 +182,8 @@ TEST_CASE("a duplicate of a rejected request gets the rejection, even if it woul
   CHECK(at.apply("reject", key).text == "accepted");
 }
 
-TEST_CASE("a change that leaves the state unchanged writes only its response") {
+TEST_CASE(
+    "if a change is rejected or throws, its response is saved but the state is not rewritten") {
   holder_fixture at;
   int objects = 0;
   at.make = [&](const std::string& key, std::string_view stored) {
@@ -248,7 +249,7 @@ TEST_CASE("a rejection with code 0 or a lifering::errc is an internal error, and
   CHECK(at.store.state == "aaa");
 }
 
-TEST_CASE("the response to a read may be as large as a state and a request together") {
+TEST_CASE("the response to a read is limited to max_state_size plus max_request_size") {
   struct talker final : tenant {
     explicit talker(std::string_view) {}
     result<std::string> change(std::string_view) override { return {}; }
@@ -351,7 +352,7 @@ TEST_CASE("an erasure removes the state and the responses, and a retry doesn't r
   CHECK(at.read().text == "new");
 }
 
-TEST_CASE("the retry of an erasure succeeds after a later erasure, and erases nothing more") {
+TEST_CASE("an erasure that is retried after a later erasure succeeds without deleting newer data") {
   holder_fixture at;
   const request first = at.change("");
   at.run({first});
@@ -451,7 +452,8 @@ TEST_CASE("a batch of slow changes is saved after 50 ms, and no change starts af
   CHECK(at.machine->batch() == batch);
 }
 
-TEST_CASE("rollback_watch detects lost writes without a store error, even after later saves") {
+TEST_CASE(
+    "a state store rollback is detected even if no store call fails and later saves succeed") {
   rollback_watch watch;
   std::map<std::string, state_record> store;
   int losses = 0;
@@ -466,7 +468,8 @@ TEST_CASE("rollback_watch detects lost writes without a store error, even after 
   CHECK(losses == 1);
 }
 
-TEST_CASE("after a store error, rollback_watch probes the last save from before the error") {
+TEST_CASE(
+    "after a store error, rollback detection verifies the last save that preceded the error") {
   rollback_watch watch;
   watch.saved({"long before", 11});
   watch.saved({"before", 22});
@@ -481,7 +484,8 @@ TEST_CASE("after a store error, rollback_watch probes the last save from before 
 }
 
 TEST_CASE(
-    "rollback_watch probes the newest loaded record, and doesn't mistake an expiry for a loss") {
+    "rollback detection verifies the newest loaded record, and doesn't report an expired one as "
+    "lost") {
   rollback_watch watch;
   for (const std::int64_t version : {20, 30, 0, 10})
     watch.loaded({std::to_string(version), version, store_time(30s)});
@@ -524,7 +528,9 @@ TEST_CASE("a member serves tenants only if the state store has the expected clus
   CHECK(store.abstains());
 }
 
-TEST_CASE("after the lease store has lost writes, a member keeps checking the id for a while") {
+TEST_CASE(
+    "after a lease store rollback, a member keeps verifying the state store's id for a limited "
+    "time") {
   store_health store("shop");
   const auto check_at = [&](base::duration time) {
     store.opened({"shop", 5}, result<std::string>{{}, "5"});
@@ -539,14 +545,16 @@ TEST_CASE("after the lease store has lost writes, a member keeps checking the id
   CHECK_FALSE(store.must_compare({"shop", 5}));
 }
 
-TEST_CASE("a member registers its own store only if neither it nor any peer knows an id") {
+TEST_CASE(
+    "a member registers its state store's id for the cluster only if it knows of no established "
+    "id") {
   store_health store("shop");
   CHECK(store.id_to_register({"shop", 6}, {}, true) == "6");
   CHECK(store.id_to_register({"shop", 6}, {"5"}, true) == "5");
   CHECK(store.id_to_register({"shop", 6}, {"5"}, false) == "5");
   CHECK(store.id_to_register({"shop", 6}, {}, false) == "");
 
-  // Waiting for the join is no error.
+  // Waiting for the join is not an error.
   store.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
   store.opened({"shop", 6}, result<std::string>{});
   CHECK(store.abstains());
@@ -559,7 +567,9 @@ TEST_CASE("a member registers its own store only if neither it nor any peer know
   CHECK(store.id_to_register({"shop", 6}, {}, true) == "5");
 }
 
-TEST_CASE("if peers advertise different ids, a member prefers that of its own store") {
+TEST_CASE(
+    "if peers advertise different state store ids, a member prefers the id of the store that it "
+    "uses") {
   const store_health store("shop");
   const std::set<std::string> from_peers{"5", "6", "7"};
   CHECK(store.id_to_register({"shop", 6}, from_peers, true) == "6");
@@ -567,7 +577,7 @@ TEST_CASE("if peers advertise different ids, a member prefers that of its own st
   CHECK(from_peers.contains(store.id_to_register({"shop", 8}, from_peers, true)));
 }
 
-TEST_CASE("cleanup of a backlog takes a fifth of the time, and doesn't delay the store checks") {
+TEST_CASE("cleanup of expired data runs a fifth of the time, but never pauses for more than 2 s") {
   store_health store("shop");
   store.opened({"shop", 5}, result<std::string>{{}, "5"});
   CHECK(store.pause(false, 10ms) == 2s);
@@ -586,7 +596,7 @@ TEST_CASE("a member hands off its tenants only while the store fails for it but 
   CHECK_FALSE(store.must_query_peers(at(12'999ms)));
   CHECK(store.must_query_peers(at(13s)));
   store.checked(at(60s), "down");
-  store.note_working_peer();  // The store has come back for all.
+  store.note_working_peer();  // The store has recovered for all members.
   store.checked(at(61s), "");
   store.checked(at(70s), "down");
   CHECK_FALSE(store.abstains());
@@ -625,7 +635,8 @@ TEST_CASE("a request is executed only if it is addressed to this member and has 
 }
 
 TEST_CASE(
-    "a holder reports a record that is older than its last save, and a factory that returns null") {
+    "when reloading a tenant, a holder reports a rolled-back state or a factory that returns "
+    "null") {
   holder_fixture at;
   at.apply("a");
   const model_store backup = at.store;
@@ -689,8 +700,8 @@ std::string attempts_for(const reply& local, const std::optional<reply>& remote,
 }
 
 TEST_CASE(
-    "a caller doesn't resend on a live connection, backs off after errors, and explains a "
-    "timeout") {
+    "a forwarding member retries with backoff only after an error, and reports why a request timed "
+    "out") {
   const reply to_b{reply_type::redirect, "b"}, no_lease{reply_type::retry, "no lease"};
   const std::pair<std::string, std::string> cases[] = {
       {attempts_for(to_b, reply{reply_type::succeeded, "yes"}, 1s), "0 0b yes"},
@@ -712,7 +723,7 @@ TEST_CASE("a caller resends only after a connection has failed, or the holder ha
   caller calls(1, defaults);
   calls.begin({operation::change, "acme", "body"}, 1h, {});
   time_point now{};
-  // The addresses to which the request goes, if this member names that holder.
+  // The addresses to which the request is sent if this member redirects it to the given holder.
   const auto sent_after_lookup = [&](const std::string& holder_address) {
     calls.advance(now += 1s);
     calls.out() = {};
@@ -733,7 +744,9 @@ TEST_CASE("a caller resends only after a connection has failed, or the holder ha
   CHECK(sent_after_lookup("c") == "");
 }
 
-TEST_CASE("a request fails with busy only if none of its attempts can be applied") {
+TEST_CASE(
+    "a change fails with errc::unreachable instead of errc::busy if an earlier attempt may be "
+    "applied") {
   const operation type = GENERATE(operation::change, operation::read);
   caller calls(1, defaults);
   calls.begin({type, "acme"}, 15s, {});
@@ -765,7 +778,9 @@ TEST_CASE("a request fails with busy only if none of its attempts can be applied
   CHECK(calls.out().results.at(0).outcome.message.ends_with("because it is overloaded"));
 }
 
-TEST_CASE("after a busy reply, a caller sends nothing more, but waits for its other attempts") {
+TEST_CASE(
+    "after a busy reply, a member stops retrying the request but waits for the attempts in "
+    "flight") {
   caller calls(1, defaults);
   calls.begin({operation::change, "acme"}, 15s, {});
   calls.advance(time_point(1s));
@@ -781,7 +796,9 @@ TEST_CASE("after a busy reply, a caller sends nothing more, but waits for its ot
   CHECK(calls.out().results.at(0).latency == 10s);
 }
 
-TEST_CASE("an expired timeout fails without an attempt, and an unlimited one counts as an hour") {
+TEST_CASE(
+    "a request with an expired timeout is never sent, and an unlimited timeout is capped at an "
+    "hour") {
   for (const milliseconds timeout : {0ms, -1ms, milliseconds::min()}) {
     caller calls(1, defaults);
     calls.begin({operation::change, "acme"}, timeout, {});
@@ -839,7 +856,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a caller limits the size of pending requests, for each tenant and for all tenants combined") {
+    "a member limits the total size of its pending requests, both per tenant and across all "
+    "tenants") {
   const tenants_options options{.max_queue_size = 2048};
   caller calls(1, options);
   const auto rejection_for = [&](const std::string& key) {
@@ -860,7 +878,9 @@ TEST_CASE(
   CHECK(rejection_for("acme") == "");
 }
 
-TEST_CASE("a caller caches a clock reading for ten seconds, and uses it to convert its deadlines") {
+TEST_CASE(
+    "a member caches the holder's time for 10 s, and converts request deadlines to the holder's "
+    "clock") {
   caller calls(1, defaults);
   const auto attempt_at = [&](milliseconds now) {
     calls.begin({operation::change, "acme"}, 6400ms, time_point(now));
@@ -881,7 +901,9 @@ TEST_CASE("a caller caches a clock reading for ten seconds, and uses it to conve
   CHECK(attempt_at(30s).holder == 0);
 }
 
-TEST_CASE("a request fails after two holders have crashed, but any number may reply with a retry") {
+TEST_CASE(
+    "a request fails after two holders crash on it, but any number of holders may ask for a "
+    "retry") {
   const bool crashes = GENERATE(true, false);
   caller calls(1, defaults);
   calls.begin({GENERATE(operation::change, operation::read), "acme"}, 1h, {});

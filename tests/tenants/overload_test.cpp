@@ -82,7 +82,9 @@ TEST_CASE("an overloaded member serves at its capacity, and rejects the excess i
   }
 }
 
-TEST_CASE("throughput collapses without the admission rule or without the worker limit", "[long]") {
+TEST_CASE(
+    "throughput collapses in an overload if admission control or the worker limit is disabled",
+    "[long]") {
   if (is_sanitized) return;
   CHECK(overload(slow_saves, 2, 1000, rule::admission).throughput(10'000, 15'000) < 20);
   CHECK(overload(slow_cpu, 2, 1000, rule::admission).throughput(10'000, 15'000) < 5);
@@ -129,7 +131,9 @@ TEST_CASE("requests that are slow but don't pile up are not rejected") {
     CHECK(failures({.store_time = 600}, tenants) == 0);
 }
 
-TEST_CASE("a store that is too slow for a full call within the timeout still serves requests") {
+TEST_CASE(
+    "an overloaded member still serves requests if saving a full batch would exceed their "
+    "timeout") {
   CHECK(overload({"the store", {.save_time = 60}, 66}, 10, 1000).throughput(5000, 15'000) >= 33);
 }
 
@@ -217,9 +221,9 @@ TEST_CASE("workers are added for functions that block, but not for those that co
   CHECK(world.most_tasks <= (blocks ? 100 : 3));
 }
 
-/// Runs at 40% of the capacity, and injects a fault, or else a load spike, for 1 to 40 s. Returns a
-/// message unless every request is served from 15 s after its end on, and from 40 s on as quickly
-/// as before.
+/// Runs at 40% of capacity, and injects a fault or a load spike for 1 to 40 s. Returns an error
+/// message unless all requests succeed 15 s after the fault has ended, and latency is back to
+/// normal after 40 s.
 std::string recovery_from(fault injected, operation type, const run_config& scenario) {
   const std::uint64_t begins = 10'000,
                       ends = begins + 1000 + base::rng(scenario.seed).below(39'000);
@@ -247,7 +251,7 @@ std::string recovery_from(fault injected, operation type, const run_config& scen
     const bool is_quick = !each.error && each.ended < each.began + 1000;
     if (each.began < begins - 1000 && !is_quick) return "the load is too high without a fault";
     if ((each.began >= ends + 15'000 && each.error) || (each.began >= ends + 40'000 && !is_quick))
-      return "the overload has outlasted its cause";
+      return "the overload persisted after its cause had ended";
   }
   return "";
 }

@@ -178,7 +178,7 @@ TEST_CASE("the changes that arrive during a save share the next one, up to 256")
   CHECK_FALSE(save);
 }
 
-TEST_CASE("a request that arrives during a read on the application's thread waits for it") {
+TEST_CASE("a request waits while its tenant is serving a read on an application thread") {
   member_fixture at;
   REQUIRE(at.machine.begin_read(at.tenant_of("a"), at.now));
   at.submit("a");
@@ -202,7 +202,8 @@ TEST_CASE("an additional worker starts only after a task has waited behind anoth
   CHECK(at.starts_worker());
 }
 
-TEST_CASE("beyond the number of CPUs, a worker is added only for a blocked task") {
+TEST_CASE(
+    "once there is a worker for each CPU, more workers start only if running tasks are blocked") {
   member_fixture at({.max_threads = 3});
   at.submit_many(5, "");
   CHECK(at.starts_worker());
@@ -250,7 +251,9 @@ TEST_CASE("a function that runs for 10 s is reported, and no longer delays a shu
   CHECK(at.machine.is_drained(at.now + 10s));
 }
 
-TEST_CASE("a queued request is never applied once it is late or its tenant has to move") {
+TEST_CASE(
+    "a queued request is dropped without being applied if its deadline is near or its tenant must "
+    "move") {
   member_fixture at;
   at.submit("a", "first");
   at.run();
@@ -303,7 +306,8 @@ TEST_CASE("rejecting one tenant's request doesn't cause a burst for other tenant
   CHECK(at.replies() == strings{});
 }
 
-TEST_CASE("a request is rejected if its tenant's current batch and its own would take too long") {
+TEST_CASE(
+    "a request is rejected if waiting for its tenant's current batch would make it too slow") {
   member_fixture at;
   at.measure_slow_tasks();
   at.submit("a");
@@ -316,7 +320,8 @@ TEST_CASE("a request is rejected if its tenant's current batch and its own would
   CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
 }
 
-TEST_CASE("a slow save causes rejections only if its states are large") {
+TEST_CASE(
+    "a slow save causes new requests to be rejected only if it writes a large amount of data") {
   member_fixture at({.store_threads = 1});
   const bool is_large = GENERATE(true, false);
   at.submit("a", std::string(is_large ? store_queue::max_bytes_per_call : 1, 'x'));
@@ -327,7 +332,8 @@ TEST_CASE("a slow save causes rejections only if its states are large") {
         (is_large ? strings{"1:the state store is overloaded or unresponsive"} : strings{}));
 }
 
-TEST_CASE("requests that are left over from a batch don't delay a handoff") {
+TEST_CASE(
+    "if a handoff begins during a batch, the tenant's remaining requests are returned unexecuted") {
   member_fixture at;
   at.submit("a");
   at.run();
@@ -368,7 +374,9 @@ TEST_CASE("tenants that are being loaded use at most half of max_memory") {
   CHECK(at.replies().size() == 30);
 }
 
-TEST_CASE("while a store call is running, the next one waits for 16 tenants, or for 10 ms") {
+TEST_CASE(
+    "while a store call is running, the next call starts once 16 tenants are waiting or after 10 "
+    "ms") {
   member_fixture at({.max_state_size = 1024, .store_threads = 3});
   const auto call_after = [&](int more) {
     for (int i = 0; i < more; ++i)
@@ -412,8 +420,7 @@ TEST_CASE("no further tenant is added to a save once it has 1 MiB") {
   CHECK(at.next_save().value().writes.size() == 3);
 }
 
-TEST_CASE(
-    "a failed save is split in half until the failing tenant is alone, and then saves grow again") {
+TEST_CASE("after a batched save fails repeatedly, its tenants are saved in smaller batches") {
   member_fixture at({.store_threads = 2});
   at.submit_many(8, "x");
   at.finish(at.next_save().value(), {errc::unreachable, "a constraint"});
@@ -439,7 +446,7 @@ TEST_CASE("a store that returns too few results fails the call") {
   CHECK(at.replies().at(0).ends_with("the store returned 0 results for 1 tenants"));
 }
 
-TEST_CASE("a tenant that was never loaded is removed without a worker") {
+TEST_CASE("closing a tenant that was never loaded doesn't start a worker thread") {
   member_fixture at;
   at.machine.close(at.tenant_of("a"), at.now);
   CHECK_FALSE(at.starts_worker());

@@ -58,7 +58,8 @@ TEST_CASE("messages are sent in order, and in batches") {
 }
 
 TEST_CASE(
-    "a message is dropped after seven eighths of its timeout, but never on an idle connection") {
+    "a queued message is dropped after seven eighths of its timeout, unless it has only just been "
+    "queued") {
   buffer_fixture at{GENERATE(true, false)};
   at.push(1, 1000, 8s);
   at.push(1, 1000, 8s);
@@ -94,7 +95,7 @@ TEST_CASE("a small reply is sent however late it is") {
   CHECK(at.take(1) == "1 busy2 ");
 }
 
-TEST_CASE("a queue is full until its messages have been written") {
+TEST_CASE("messages count against a connection's send queue limit until they have been written") {
   buffer_fixture at{false};
   at.push(1, 2899);
   at.push(2, 2900);
@@ -120,7 +121,8 @@ TEST_CASE("a peer that doesn't read uses limited memory, and doesn't block other
   CHECK(at.take(2) == "6 ");
 }
 
-TEST_CASE("the clock reading in a reply is updated when the reply is sent") {
+TEST_CASE(
+    "the timestamps in a reply are advanced by the time that the reply spent in the send queue") {
   buffer_fixture at{false};
   at.buffer.push(1, {reply_type::succeeded, "", {7, 1000, store_time(50s)}}, at.now);
   CHECK(std::get<reply>(at.buffer.take(1, at.now + 3s).at(0)).sender_clocks ==

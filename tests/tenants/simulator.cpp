@@ -69,8 +69,8 @@ std::string check(const std::vector<observation>& history, const std::string& lo
   for (std::size_t number = 0, place = 2; numbers >> number; place += 2) {
     if (!places.emplace(number, place).second) return "a change was applied twice";
     const observation& applied = history.at(number);
-    if (applied.error && applied.is_served()) return "a rejected change is there";
-    if (applied.error == errc::busy) return "a change that failed with busy is there";
+    if (applied.error && applied.is_served()) return "a rejected change was applied";
+    if (applied.error == errc::busy) return "a change that failed with busy was applied";
   }
   for (std::size_t i = 0; i < history.size(); ++i) {
     const observation& each = history[i];
@@ -86,7 +86,7 @@ std::string check(const std::vector<observation>& history, const std::string& lo
       if (!places.contains(i)) return "an acknowledged change is lost";
       if (each.response != std::to_string(places[i] / 2)) return "a change has a wrong response";
     } else if (!log.starts_with(each.response)) {
-      return "a read shows what was not stored";
+      return "a read returned data that was not stored";
     } else if (!scenario.has_two_holders) {
       places[i] = 2 * static_cast<std::size_t>(std::ranges::count(each.response, ' ')) + 1;
     }

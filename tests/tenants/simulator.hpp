@@ -141,7 +141,7 @@ class simulator {
 
   trace_checksum trace;               ///< Of all attempts, replies, results and saves.
   std::size_t requests_on_links = 0;  ///< The attempts with a body that members have sent.
-  unsigned most_tasks = 0;            ///< That have run on one member at the same time.
+  unsigned most_tasks = 0;            ///< The peak number of concurrent tasks on one member.
   std::uint64_t handoff_time = 0;     ///< How long fault::handoff has waited for requests.
 
  private:
@@ -166,7 +166,7 @@ class simulator {
     std::array<std::set<std::uint64_t>, 3> pending_requests{};  ///< Its requests at each member.
     std::uint64_t id = 0, steady_offset = 0, paused_since = 0, paused_until = 0, life = 0;
     time_point wakes_at = base::never;
-    store_time store_start{};  ///< What it takes for the store's time at the start of the run.
+    store_time store_start{};  ///< Its estimate of the store's time at the start of the run.
   };
 
   void after(std::uint64_t delay, std::function<void()> event);

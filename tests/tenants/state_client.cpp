@@ -1,8 +1,8 @@
 // Uses the state store for PostgreSQL on behalf of postgres_test.py.
 //
 //     state_client CONNECTION            runs the conformance test, and prints its findings
-//     state_client CONNECTION KEY...     changes these keys in one save, and prints a 1 or 0 for
-//     each state_client CONNECTION --sweep    calls remove_expired() 20 times
+//     state_client CONNECTION KEY...     saves these keys in one call, and prints 1 or 0 for each
+//     state_client CONNECTION --sweep    calls remove_expired() 20 times
 #include <iostream>
 #include <lifering/tenants/postgres.hpp>
 #include <lifering/tenants/testing.hpp>

@@ -425,7 +425,7 @@ TEST_CASE("a request that waits behind a blocked function gets a worker promptly
   CHECK(eventually([&] {
     const auto began = std::chrono::steady_clock::now();
     for (int count = 0; count < 20; ++count) {
-      std::this_thread::sleep_for(5ms);  // Let the previous worker end.
+      std::this_thread::sleep_for(5ms);  // Let the previous worker exit.
       CHECK(notebooks.change("other", "", long_timeout));
     }
     return std::chrono::steady_clock::now() - began < 2s;
@@ -453,7 +453,7 @@ TEST_CASE("a call from a tenant's function fails immediately") {
   all.make = make_tenant<intruder>;
   target = &*all.add("a").notebooks;
   CHECK(target->change("acme", "", long_timeout));
-  // A callback is no tenant's function, even if it runs on the thread that has just run one.
+  // A callback doesn't count as a tenant's method, even on a thread that has just run one.
   std::promise<bool> nested;
   target->read("acme", "", long_timeout, [&](const auto&) {
     target->read("acme", "", long_timeout, [&](const auto& got) { nested.set_value(bool(got)); });
@@ -584,7 +584,8 @@ TEST_CASE("a tenant that hangs is reported, and blocks neither a rollout nor the
   CHECK(eventually([&] { return gate.use_count() == 1; }));
 }
 
-TEST_CASE("a tenant that the store rejects doesn't fail those that share its save") {
+TEST_CASE(
+    "if the store fails to save one tenant, the other tenants in the same batch are still saved") {
   std::latch gate(1);
   std::atomic<std::size_t> completed = 0, failed = 0;
   group all;
@@ -626,7 +627,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a member that has only read reloads its tenants after a restore or a change of the edition") {
+    "a member that has served only reads reloads its tenants after a restore or when `edition` "
+    "changes") {
   group all;
   const auto edit = [&](const std::string& key, std::int64_t version, const std::string& state,
                         int editions) {
@@ -707,7 +709,9 @@ TEST_CASE("a member with the wrong state store accepts no tenants until the stor
   CHECK(b.notebooks->change("acme", "2", long_timeout).or_throw() == "2");
 }
 
-TEST_CASE("a member that starts with the wrong state store after a wipe registers the right one") {
+TEST_CASE(
+    "after a lease store wipe, a new member with the wrong state store learns the right id from a "
+    "peer") {
   group all;
   const auto leases = std::make_shared<testing::memory_lease_store>();
   const auto leases_of_a = leases->connect();
@@ -735,7 +739,7 @@ TEST_CASE("a member that starts with the wrong state store after a wipe register
   CHECK_FALSE(a.member.self().services.contains("lifering.store.tenants"));
 }
 
-TEST_CASE("three groups and the application's own service fit into a member's record") {
+TEST_CASE("three `tenants` objects and one application service fit into a member's service list") {
   group all;
   auto& a = all.add("a");
   a.member.update({.services = {{"http", "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:8080"}}});
@@ -751,7 +755,9 @@ TEST_CASE("three groups and the application's own service fit into a member's re
     CHECK(eventually([&] { return a.member.self().services.contains("lifering.store." + name); }));
 }
 
-TEST_CASE("a member advertises its entries as soon as its record has room for them", "[long]") {
+TEST_CASE(
+    "if a member's service list is full, the tenants component adds its entries once there is room",
+    "[long]") {
   group all;
   const auto leases = std::make_shared<testing::memory_lease_store>();
   all.leases = leases;
@@ -818,7 +824,7 @@ TEST_CASE("a member hands off its tenants if it is the only one that can't reach
   CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
 }
 
-TEST_CASE("after a failed save, tenants soon share their saves again") {
+TEST_CASE("after a failed save, a member soon resumes saving several tenants per store call") {
   constexpr std::size_t count = 400;
   std::atomic<std::size_t> calls = 0, completed = 0;
   std::set<std::string, std::less<>> failed;

@@ -46,7 +46,7 @@ TEST_CASE("encoding and decoding a typical packet does not allocate, regardless 
           "[wire]") {
   const auto name = std::string(GENERATE(5U, 15U, 16U, 60U, 255U), 'n');
   const bool with_updates = GENERATE(false, true);
-  if (with_updates && name.size() > 60) return;  // No datagram of usual size any more.
+  if (with_updates && name.size() > 60) return;  // Too large for a typical datagram.
   auto packets = idle_cluster_packets(name);
   for (auto& packet : packets) {
     if (with_updates) packet.updates.assign(3, failure(name));
@@ -61,7 +61,7 @@ TEST_CASE("encoding and decoding a typical packet does not allocate, regardless 
       LIFERING_CHECK(packet_codec.decode(out, received) == decode_error::none);
     }
   };
-  exchange_all();  // Warm: buffers and strings get their size.
+  exchange_all();  // Warm up, so that buffers and strings reach their size.
   exchange_all();
   allocations = 0;
   for (int i = 0; i < 1'000; ++i)

@@ -15,8 +15,9 @@ const endpoint here = *endpoint::parse("10.0.0.1:7946");
 
 }  // namespace
 
-TEST_CASE("an echo is valid during the period of its challenge and the next period",
-          "[wire][encryption]") {
+TEST_CASE(
+    "a challenge response is valid only in the time period of its challenge and in the next period",
+    "[wire][encryption]") {
   const challenger issuer;
   const auto number = issuer.challenge_for("a", 1, here, 10);
   CHECK(issuer.is_echo(number, "a", 1, here, 10));
@@ -37,13 +38,16 @@ TEST_CASE("a challenge is bound to the sender, its address and the challenger",
   CHECK_FALSE(issuer.is_echo(0, "a", 1, here, 10));
 }
 
-TEST_CASE("challenges for datagrams are even", "[wire][encryption]") {
+TEST_CASE("a handshake challenge for a datagram is never mistaken for a challenge for a stream",
+          "[wire][encryption]") {
   const challenger issuer;
   for (std::uint64_t period = 1; period <= 100; ++period)
     CHECK_FALSE(challenger::is_for_stream(issuer.challenge_for("a", 1, here, period)));
 }
 
-TEST_CASE("challenges for streams are distinct and odd", "[wire][encryption]") {
+TEST_CASE(
+    "random handshake challenges for streams are distinct, and are recognized as stream challenges",
+    "[wire][encryption]") {
   std::set<std::uint64_t> drawn;
   for (int i = 0; i < 1'000; ++i)
     drawn.insert(challenger::random_for_stream());

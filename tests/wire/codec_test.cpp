@@ -42,7 +42,7 @@ TEST_CASE("a packet survives a round trip, and its encoding never exceeds its si
   const int packets = size == extent::small ? 20'000 : 400;
   codec sender("cluster");
   codec receiver("cluster");
-  swim::packet received;  // One for all, so that leftovers of the last packet would show.
+  swim::packet received;  // Reused, to expose leftovers from the previous packet.
   rng random(2024);
   for (int i = 0; i < packets; ++i) {
     const auto sent = random_packet(random, size);

@@ -92,8 +92,9 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("with a keyring the overhead leaves room for encryption and for vouchers in every mode",
-          "[wire][encryption]") {
+TEST_CASE(
+    "a codec with a keyring reserves space for encryption overhead even while encryption is off",
+    "[wire][encryption]") {
   node one(encryption_mode::off, {1});
   const std::size_t header = 10 + std::string("cluster").size();
   CHECK(one.packet_codec.overhead() == header + 24 + 16 + 9 + wire::max_vouchers_size);
@@ -159,8 +160,10 @@ TEST_CASE("an encrypted packet is rejected if the version in its header is modif
   CHECK(receiver.packet_codec.decode(out, received) == decode_error::cannot_decrypt);
 }
 
-TEST_CASE("adjacent encryption modes interoperate, and a missing or wrong key is rejected",
-          "[wire][encryption]") {
+TEST_CASE(
+    "encryption mode accept interoperates with off and require, but a missing or wrong key is "
+    "rejected",
+    "[wire][encryption]") {
   node plain(encryption_mode::off, {});
   node off(encryption_mode::off, {1});
   node accept(encryption_mode::accept, {1});
@@ -223,7 +226,7 @@ TEST_CASE("a replayed packet is dropped, and a reordered packet within the windo
   CHECK(receiver.packet_codec.decode(sent[4'999 - 4'096], received) == decode_error::repeated);
 }
 
-TEST_CASE("a restarted sender with a new epoch gets a new replay window", "[wire][encryption]") {
+TEST_CASE("replay detection starts afresh each time a sender restarts", "[wire][encryption]") {
   node receiver(encryption_mode::require, {1});
   swim::packet received;
   for (std::uint64_t epoch = 1; epoch <= 3; ++epoch) {
@@ -273,8 +276,9 @@ TEST_CASE("once a sender is verified, its earlier packets are dropped as replays
   CHECK_FALSE(receiver.packet_codec.last_receipt().verified);
 }
 
-TEST_CASE("an encrypted packet carries its challenge, its echo and its packet number",
-          "[wire][encryption]") {
+TEST_CASE(
+    "an encrypted packet carries its handshake challenge, challenge response and packet number",
+    "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;

@@ -1,4 +1,4 @@
-// The handshake by itself, in virtual time. tests/net has it between members on sockets.
+// The handshake in isolation, in virtual time. tests/net tests it between members on real sockets.
 #include "wire/encryption/handshake.hpp"
 
 #include <chrono>
@@ -74,7 +74,7 @@ struct test_member {
   swim::packet last;
 };
 
-TEST_CASE("a first ping is delivered with the third packet, and both sides are verified",
+TEST_CASE("the first ping to a peer is delivered in the third packet of the encryption handshake",
           "[wire][encryption]") {
   test_member us("us");
   test_member peer("peer");
@@ -96,7 +96,8 @@ TEST_CASE("a first ping is delivered with the third packet, and both sides are v
   CHECK(peer.last.body == ping(7));
 }
 
-TEST_CASE("an echo carries gossip only to a member", "[wire][encryption]") {
+TEST_CASE("a response to a handshake challenge carries gossip only if the recipient is a member",
+          "[wire][encryption]") {
   const bool is_member = GENERATE(false, true);
   test_member us("us");
   swim::effects ignored;
@@ -110,8 +111,10 @@ TEST_CASE("an echo carries gossip only to a member", "[wire][encryption]") {
   CHECK(us.last.updates.empty() == !is_member);
 }
 
-TEST_CASE("an echo is accepted only from the challenged address, and for at most ten seconds",
-          "[wire][encryption]") {
+TEST_CASE(
+    "a challenge response is accepted only from the challenged address, and for at most ten "
+    "seconds",
+    "[wire][encryption]") {
   test_member us("us");
   test_member peer("peer");
   const auto challenge = us.receive(peer.encode(ping(1), {}), host(2), start).reply.challenge;
@@ -121,7 +124,10 @@ TEST_CASE("an echo is accepted only from the challenged address, and for at most
   CHECK(us.receive(echo(), host(2), start + delay).deliver == (delay < 10s));
 }
 
-TEST_CASE("packets echo their peer's latest challenge for two seconds", "[wire][encryption]") {
+TEST_CASE(
+    "for two seconds after a peer's latest challenge, packets to that peer carry the challenge "
+    "response",
+    "[wire][encryption]") {
   test_member us("us");
   CHECK(us.echo_for(host(1), start) == 0);
   us.echo_challenge(host(1), start, 12);
@@ -135,7 +141,9 @@ TEST_CASE("packets echo their peer's latest challenge for two seconds", "[wire][
   CHECK(us.echo_for(host(1), start + 3501ms) == 0);
 }
 
-TEST_CASE("the 32 latest requests and challenges are kept", "[wire][encryption]") {
+TEST_CASE(
+    "the handshake remembers only the last 32 requests sent and the last 32 challenges received",
+    "[wire][encryption]") {
   test_member us("us");
   for (unsigned i = 1; i <= 33; ++i)
     us.datagrams.numbers_for(ping(i), host(i), start);
@@ -145,8 +153,10 @@ TEST_CASE("the 32 latest requests and challenges are kept", "[wire][encryption]"
     CHECK(us.echo_for(host(i), start) == (i == 1 ? 0 : 2 * i));
 }
 
-TEST_CASE("requests from the last second are resent with an echo, once each and in order",
-          "[wire][encryption]") {
+TEST_CASE(
+    "each challenge response resends the oldest remaining request that was sent to that peer in "
+    "the last second",
+    "[wire][encryption]") {
   test_member us("us");
   const auto record = swim::make_record({});
   us.datagrams.numbers_for(ping(1), host(1), start);
@@ -160,7 +170,8 @@ TEST_CASE("requests from the last second are resent with an echo, once each and 
   CHECK(record->owners() == 1);
 }
 
-TEST_CASE("acks, nacks and user messages are never sent again", "[wire][encryption]") {
+TEST_CASE("acks, nacks and user messages are not resent in response to a handshake challenge",
+          "[wire][encryption]") {
   test_member us("us");
   us.datagrams.numbers_for(swim::ack{1}, host(1), start);
   us.datagrams.numbers_for(swim::nack{1}, host(1), start);

@@ -246,7 +246,8 @@ TEST_CASE("a packet with more than max_items items is rejected", "[wire]") {
 }
 
 TEST_CASE(
-    "a bucket count must be a power of two, at most 128 in a comparison and 32768 in a summary",
+    "a member list comparison or summary is rejected unless its bucket count is a power of two "
+    "within the limit",
     "[wire]") {
   const auto expected = [](std::size_t count, std::size_t max) {
     const bool is_good = count != 0 && (count & (count - 1)) == 0 && count <= max;
@@ -261,7 +262,10 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("a view summary must list valid buckets, and one digest for each name", "[wire]") {
+TEST_CASE(
+    "a member list summary is rejected if it has invalid buckets, a missing digest or too many "
+    "names",
+    "[wire]") {
   const auto outcome_of_summary = [](const std::string& buckets, std::size_t names,
                                      std::size_t digests) {
     return outcome_beside_sender(view_summary_field, raw_number(1, 4) + raw_bytes(2, buckets) +
@@ -276,7 +280,7 @@ TEST_CASE("a view summary must list valid buckets, and one digest for each name"
   CHECK(outcome_of_summary("", 8'193, 8'193) == decode_error::over_limit);
 }
 
-TEST_CASE("a view delta is rejected if it requests or contains too many entries", "[wire]") {
+TEST_CASE("a member list delta is rejected if it requests or contains too many entries", "[wire]") {
   const auto entry = raw_bytes(1, raw_bytes(1, record()));
   CHECK(outcome_beside_sender(view_delta_field, entry + raw_bytes(2, of_size(8 * 8'192))) ==
         decode_error::none);

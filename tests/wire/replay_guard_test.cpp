@@ -81,7 +81,8 @@ TEST_CASE("the maximum packet number is accepted once", "[wire][encryption]") {
   CHECK_FALSE(window.accept(UINT64_MAX - replay_window::width));
 }
 
-TEST_CASE("each sender name and epoch has a separate replay window", "[wire][encryption]") {
+TEST_CASE("replays are detected separately for each sender, and for each restart of a sender",
+          "[wire][encryption]") {
   replay_guard guard(10);
   CHECK(guard.accept("a", 1, 5));
   CHECK(guard.accept("a", 2, 5));
@@ -92,7 +93,7 @@ TEST_CASE("each sender name and epoch has a separate replay window", "[wire][enc
   CHECK(guard.size() == 3);
 }
 
-TEST_CASE("the least recently heard sender is evicted first", "[wire][encryption]") {
+TEST_CASE("a full replay guard evicts the least recently seen sender", "[wire][encryption]") {
   replay_guard guard(3);
   guard.accept("a", 1, 1);
   guard.accept("b", 1, 1);
@@ -126,8 +127,10 @@ TEST_CASE("unverified senders never evict a verified sender", "[wire][encryption
   CHECK(guard.is_verified("c", 1));
 }
 
-TEST_CASE("a voucher verifies a sender's later packets, and never evicts a verified sender",
-          "[wire][encryption]") {
+TEST_CASE(
+    "the replay guard verifies a sender that a peer vouches for, but evicts no verified sender to "
+    "make room",
+    "[wire][encryption]") {
   replay_guard guard(3);
   CHECK(guard.last_verified("a", 1) == 0);
   guard.accept("a", 1, 20);
@@ -160,7 +163,7 @@ TEST_CASE("a flood of senders does not grow the replay guard beyond its limit",
   }
 }
 
-TEST_CASE("after begin_after(n), only numbers above n are accepted, once each",
+TEST_CASE("after begin_after(n), a replay window accepts only packet numbers above n, once each",
           "[wire][encryption]") {
   for (const std::uint64_t begin :
        {1ULL, 63ULL, 64ULL, 65ULL, 127ULL, 4'095ULL, 4'096ULL, 100'000ULL}) {

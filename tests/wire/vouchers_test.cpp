@@ -116,8 +116,8 @@ std::vector<swim::packet> packets_about(const std::string& member_name, const no
 }  // namespace
 
 TEST_CASE(
-    "a member that gossips about a verified sender vouches for it, from the last packet that it "
-    "saw",
+    "gossip about a verified sender lets the receiver accept that sender's later packets without a "
+    "handshake",
     "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
@@ -147,8 +147,10 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("a member does not vouch for a sender that is unverified, failed or has left",
-          "[wire][encryption]") {
+TEST_CASE(
+    "gossip about an unverified, failed or departed sender does not exempt that sender from the "
+    "handshake",
+    "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
     three_nodes all;
@@ -180,8 +182,10 @@ TEST_CASE("a member does not vouch for a sender that is unverified, failed or ha
   }
 }
 
-TEST_CASE("vouchers from unverified senders and in unencrypted packets are ignored",
-          "[wire][encryption]") {
+TEST_CASE(
+    "gossip that is unencrypted or comes from an unverified peer exempts no sender from the "
+    "handshake",
+    "[wire][encryption]") {
   three_nodes all;
   auto& [sender, relay, receiver] = all;
   relay.receive_and_verify(sender.encode_ack());
@@ -200,8 +204,9 @@ TEST_CASE("vouchers from unverified senders and in unencrypted packets are ignor
   CHECK_FALSE(open.has_verified("sender"));
 }
 
-TEST_CASE("a voucher for one epoch does not verify another epoch of the same name",
-          "[wire][encryption]") {
+TEST_CASE(
+    "a sender that was verified through a peer's gossip is unverified again after it restarts",
+    "[wire][encryption]") {
   three_nodes all;
   auto& [sender, relay, receiver] = all;
   relay.receive_and_verify(sender.encode_ack());
@@ -213,8 +218,10 @@ TEST_CASE("a voucher for one epoch does not verify another epoch of the same nam
   CHECK_FALSE(receiver.packet_codec.last_receipt().verified);
 }
 
-TEST_CASE("a datagram carries as many vouchers as fit, and a frame carries all of them",
-          "[wire][encryption]") {
+TEST_CASE(
+    "gossip in a stream frame vouches for all verified senders in it, but a datagram only for as "
+    "many as fit",
+    "[wire][encryption]") {
   const std::size_t packets_sent =
       GENERATE(std::size_t{1}, std::size_t{300});  // One or two bytes each.
   constexpr std::size_t count = 200;
@@ -254,8 +261,10 @@ TEST_CASE("a datagram carries as many vouchers as fit, and a frame carries all o
   CHECK(by_datagram >= numbers * 8 / 10);
 }
 
-TEST_CASE("arbitrary voucher numbers verify only the senders of present records",
-          "[wire][encryption]") {
+TEST_CASE(
+    "a packet can vouch only for present members whose records it carries, whatever packet numbers "
+    "it lists",
+    "[wire][encryption]") {
   swim::update suspected = alive("doubted");
   suspected.kind = swim::update_kind::suspect;
   swim::packet gossip;

@@ -34,7 +34,7 @@ class network {
    public:
     virtual void on_connected(node_id to) = 0;
     virtual void on_disconnected(node_id to) = 0;
-    /// Nobody listens at `address`. `dialed` is the time at which we began to connect.
+    /// The port at `address` is closed. `dialed` is the time at which we began to connect.
     virtual void on_port_closed(const std::string& address, instant dialed) = 0;
     /// A connection that we dialed was accepted, but closed before the handshake was complete. A
     /// proxy does that if the peer is dead, but also if the peer is only unreachable.

@@ -116,8 +116,8 @@ class node_driver final : effects, component, network::listener {
   void reassigned(shard_id shard) override { store_.gate().close(shard); }
   void on_connected(node_id to) override;
   void on_disconnected(node_id to) override;
-  /// The connection that we dialed at the time `dialed` failed, because the port is closed: nobody
-  /// listens at `address`.
+  /// The connection that we dialed at the time `dialed` failed, because the port is closed: no
+  /// process listens at `address`.
   void on_port_closed(const std::string& address, instant dialed) override;
   /// The connection that we dialed at the time `dialed` was closed before the end of its handshake.
   void on_handshake_aborted(const std::string& address, instant dialed) override;

@@ -49,7 +49,7 @@ class channel {
   bool accept(const message& incoming) {
     if (incoming.sequence != last_received_ + 1) return false;
     ++last_received_;
-    // Nobody waits for the ack of a request or a response, so those acks are delayed and combined.
+    // No node waits for the ack of a request or a response, so those acks are delayed and combined.
     const bool can_delay_ack = std::holds_alternative<shard_request>(incoming.body) ||
                                std::holds_alternative<response>(incoming.body);
     unacked_received_ += can_delay_ack ? cost(incoming.body) : ack_threshold;

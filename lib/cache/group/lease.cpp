@@ -126,7 +126,7 @@ void lease::send_pings() {
   }
 }
 
-// Responds to the peer's latest ping. If the peer has asked to share our lease, the pong tells it
+// Responds to the peer's latest ping. If the peer wants to share our lease, the pong tells it
 // how much of our lease is left. We share only a lease that a majority has granted us directly,
 // never one that was shared with us. If less than two ping intervals are left, `awaits_delegation`
 // stays set, and send_pings() sends another pong once our lease has been renewed.

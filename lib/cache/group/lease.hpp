@@ -34,7 +34,7 @@ class lease {
   void on_pong(peer_state& sender, const pong& received);
   /// A peer's channel has been opened. Resends our last pong and ping, which may have been lost.
   void on_route_opened(node_id id, peer_state& peer);
-  /// Immediately asks the oldest node (the lease delegate) to share its lease with us. If it
+  /// Immediately requests a share of the lease of the oldest node (the lease delegate). If it
   /// doesn't respond within a moment, we ping all peers for their votes instead.
   void request_delegation();
   /// Recomputes the end of our lease from the peers' votes. Call it whenever the set of voters has
@@ -79,8 +79,8 @@ class lease {
   enum class state : std::uint8_t {
     /// Pings all peers for their votes. The oldest node and the nodes of a small group always do.
     voting,
-    /// Shares the oldest node's lease, or has just asked to. Pings that node, and one other peer in
-    /// each lease period.
+    /// Shares the oldest node's lease, or has just requested a share. Pings that node, and one
+    /// other peer in each lease period.
     delegated,
     /// Pings one peer in each lease period. We need no lease, or can't have one yet.
     idle

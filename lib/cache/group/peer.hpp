@@ -79,8 +79,8 @@ struct peer_state {
     std::optional<instant> pinged_at{};
     /// Our last pong to the peer, which is resent on each new connection.
     std::optional<pong> last_pong{};
-    /// The peer has asked to share our lease, but too little of it was left. So we owe the peer
-    /// another pong once the lease is renewed.
+    /// The peer has requested a share of our lease, but too little of it was left. So we owe the
+    /// peer another pong once the lease is renewed.
     bool awaits_delegation = false;
   } vote{};
 

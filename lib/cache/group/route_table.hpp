@@ -21,7 +21,7 @@ class route_table {
   /// A route that is open at the moment, to a member or to any other node.
   struct open_route {
     bool report_due = true;  ///< Our view must be sent to the node at the next flush.
-    /// Our next report asks the other node to send its view again. We may have ignored its earlier
+    /// Our next report requests the other node's view again. We may have ignored its earlier
     /// reports, which we accept only from members and from nodes that we can reach.
     bool wants_reply = true;
   };
@@ -47,7 +47,7 @@ class route_table {
   std::uint64_t send(node_id to, payload body);
   /// Makes the next cache_group::flush() send our view to that node, if we can reach it.
   void schedule_report(node_id to);
-  /// Like schedule_report(), and asks the other node to respond with its own report.
+  /// Like schedule_report(), and requests the other node's report in return.
   void request_report(node_id from);
 
   /// Whether we have an open route to the node, directly or through a relay.

@@ -73,7 +73,7 @@ struct record {
   bool is_servable(instant now) const { return has_result() && now < served_until; }
   /// Whether some member is loading the key, as an unexpired load lock shows.
   bool is_loading(instant now) const { return lock && now < lock->deadline; }
-  /// Whether the result expires soon, and nobody is reloading it yet.
+  /// Whether the result expires soon, and no member is reloading it yet.
   bool wants_refresh(instant now) const {
     return is_servable(now) && now >= refresh_at && !is_loading(now);
   }

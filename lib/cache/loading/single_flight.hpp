@@ -39,7 +39,7 @@ namespace lifering::cache_detail {
 /// Loads the missing keys of one cache, so that concurrent callers on all members share one load.
 class single_flight {
  public:
-  /// Identifies a waiting caller, and is chosen by the caller of get(). 0 means that nobody waits.
+  /// Identifies a waiting caller, and is chosen by the caller of get(). 0 means no caller.
   using caller_id = std::uint64_t;
   /// Identifies the loads of one get_many(), which share one call of the loader. 0 means no batch.
   using batch_id = std::uint64_t;
@@ -91,7 +91,7 @@ class single_flight {
   // also call set_time() and advance() at next_deadline().
 
   void set_time(instant now) { now_ = now; }
-  /// Gets a key for a caller. If `caller` is 0, the key is loaded although nobody waits for it.
+  /// Gets a key for a caller. If `caller` is 0, the key is loaded in the background.
   void get(const std::string& key, instant began, instant deadline, caller_id caller,
            batch_id batch = 0);
   /// Fails the caller's get() with errc::canceled, if it still waits. A load that has begun
@@ -142,7 +142,7 @@ class single_flight {
     load ended;
     result<std::string> outcome;
     std::optional<milliseconds> expiry;  ///< The value's lifetime, if the loader has chosen one.
-    bool is_late = false;  ///< The load ended after we had given it up, so nobody waits for it.
+    bool is_late = false;  ///< The load ended after we had abandoned it, so no caller is waiting.
   };
   using finished_ptr = std::shared_ptr<finished_load>;
 

@@ -50,8 +50,8 @@ void machine::leave() {
 void machine::receive(node_id from, message incoming) {
   if (group_.must_rejoin()) return;
   if (incoming.sequence != 0) return handle(from, std::move(incoming));
-  // A request without a sequence number comes from a node that has left the group, and asks us to
-  // execute the request on its behalf; see forwarder.hpp.
+  // A request without a sequence number comes from a node that has left the group. We execute the
+  // request on its behalf; see forwarder.hpp.
   if (auto* request = std::get_if<shard_request>(&incoming.body)) {
     const bool accepts = !closed_ && (group_.contains(from) || group_.was_removed(from));
     return accepts ? router_.submit_forwarded(from, std::move(*request))

@@ -26,7 +26,7 @@ class router {
   /// `request.id` must be unique and below 2^62, where the internal ids begin. The outcome goes to
   /// effects::complete().
   void submit(shard_request request);
-  /// Like submit(), for a request that a node which has left the group asks us to execute for it.
+  /// Like submit(), for a request that we execute on behalf of a node that has left the group.
   /// The outcome goes to effects::send_back().
   void submit_forwarded(node_id sender, shard_request request);
   void submit_many(call_id id, read_list reads) {
@@ -75,7 +75,7 @@ class router {
   void add(shard_request request);
   /// Sends requests for the keys in `erasures_`, up to `max_running_erasures` at a time.
   void start_erasures();
-  /// Delivers the response to whoever submitted the request.
+  /// Delivers the response to the caller or node that submitted the request.
   void complete(const shard_request& request, response resp);
   /// Queues the request for sending, or lets it share the response of an equal read.
   void start(call& next);

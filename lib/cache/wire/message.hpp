@@ -236,8 +236,8 @@ struct ping {
 struct pong {
   /// Copied from the ping, so it is a time on the pinging node's clock.
   std::uint64_t sent_at = 0;
-  /// If the ping asked to share the lease of the responding node: the microseconds that were left
-  /// of that lease. Otherwise 0.
+  /// If the ping requested a share of the lease of the responding node: the microseconds that were
+  /// left of that lease. Otherwise 0.
   std::uint32_t delegated_us = 0;
   static auto fields(auto& self) { return std::tie(self.sent_at, self.delegated_us); }
 };
@@ -289,7 +289,7 @@ struct update {
   }
 };
 
-/// What a shard_request asks the receiver to do.
+/// The operation that the receiver of a shard_request executes.
 enum class operation : std::uint8_t {
   read,
   write,

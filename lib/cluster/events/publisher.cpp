@@ -84,7 +84,7 @@ void publisher::expect_join() {
 }
 
 void publisher::submit(batch next) {
-  // A change of the services causes a build only if somebody uses a service ring.
+  // A change of the services causes a build only if a service ring is in use.
   if (std::exchange(submitted_services_digest_, next.services_digest) != next.services_digest &&
       service_rings_.in_use())
     ++next.ring_changes;

@@ -36,7 +36,7 @@ class ring_builder final : public asio::execution_context::service {
     return thread_->executor();
   }
 
-  // No lock: the context is being destroyed, so nobody calls executor() any more.
+  // No lock: the context is being destroyed, so no thread calls executor() any more.
   void shutdown() override LIFERING_NO_THREAD_SAFETY_ANALYSIS { thread_.reset(); }
 
  private:

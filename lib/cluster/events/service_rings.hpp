@@ -17,8 +17,8 @@
 namespace lifering::cluster_detail {
 
 /// A ring is *kept* once the application has requested a view of it: from then on it is rebuilt
-/// with every change, and has events. Any other ring is built only when somebody reads it. So
-/// services whose ring nobody uses cost neither memory nor time, however many of them the peers
+/// with every change, and has events. Any other ring is built only when a caller reads it. So
+/// services whose ring is never used cost neither memory nor time, however many of them the peers
 /// announce.
 class service_rings {
  public:

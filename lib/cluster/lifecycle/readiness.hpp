@@ -25,7 +25,7 @@ inline bool had_keys(const swim::view_entry& gone) {
          (gone.state == member_state::left || gone.record->phase == member_phase::serving);
 }
 
-/// Whether a member that nobody has replaced used to own keys, and has gone only recently.
+/// Whether a member that has not been replaced used to own keys, and has gone only recently.
 inline bool is_missing(const swim::view_entry& unreplaced, base::duration missing_time) {
   return had_keys(unreplaced) && std::chrono::seconds(unreplaced.age_seconds) < missing_time;
 }

@@ -47,9 +47,9 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   if (std::exchange(has_logged_join_, has_joined) && has_joined) return;
   if (has_joined) return log_(log_level::info, "Joined the cluster.");
   if (!result.error) {
-    // The join has succeeded without contacting anybody. That is right for the first member of a
+    // The join has succeeded without contacting a peer. That is right for the first member of a
     // cluster, but it also happens if this member advertises a seed's address by mistake. We log
-    // why nobody was contacted, so that the operator can tell the two cases apart.
+    // why no peer was contacted, so that the operator can tell the two cases apart.
     const std::string why = !result.reason.empty() ? "No seed is serving (" + result.reason + ')'
                             : has_seeds            ? "All seeds resolve to this member"
                                                    : "No seeds are configured";

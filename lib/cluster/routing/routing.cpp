@@ -147,7 +147,7 @@ class pin_change {
       return then({errc::too_many_claims, "member " + name + " rejected the change: " + response});
     // Wait until gossip has brought us the version of the member's record that contains the change,
     // or a later one. We compare versions (incarnation numbers) instead of looking for the pin,
-    // because somebody may already have removed the pin again.
+    // because another request may already have removed the pin again.
     //
     // The state must also be `alive`. For a suspected member, we may have learned the new number
     // from the suspicion, which doesn't include the pins.
@@ -167,7 +167,7 @@ class pin_change {
 
   /// The last step of pinning a key to `name`. Waits until all other members have dropped their
   /// older pins of the key, so that the ring is stable afterwards. Then calls `then`, with an error
-  /// if somebody has changed the pin meanwhile. A timeout is not an error, because the newest pin
+  /// if the pin has been changed meanwhile. A timeout is not an error, because the newest pin
   /// wins even while older ones remain.
   void await_only_pin(const std::string& name, const step_handler& then) const {
     const auto is_stable = [*this](const record_list& present) {

@@ -39,7 +39,7 @@ bool is_probe(const request& req);
 ///
 /// Delaying only the rejections would not slow an attacker down, who would take a missing response
 /// for a rejection and hang up. So for a while after a wrong bearer token, every request with a
-/// bearer token from that IP address is delayed, whether it is right or wrong. Nobody is locked
+/// bearer token from that IP address is delayed, whether it is right or wrong. No client is locked
 /// out, and other addresses do not wait. Rejections are also sent at a limited rate, so that
 /// opening more connections does not help an attacker.
 ///

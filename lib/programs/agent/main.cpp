@@ -207,7 +207,7 @@ void agent::join() {
   cluster_.join(arguments_.seeds, [alone = lifering::monitor(cluster_).settings().serve_alone](
                                       const lifering::result<std::size_t>& joined) {
     // A member normally reports that it is ready once it has joined another. The first member of a
-    // cluster finds nobody to join, so it has to report that here.
+    // cluster finds no peer to join, so it has to report that here.
     const bool is_first_member =
         joined ? joined.value == 0 : alone && joined.error == lifering::errc::no_seed_responded;
     if (is_first_member) notify_service_manager("READY=1");

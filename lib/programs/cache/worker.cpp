@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 
 // A client that holds borrowed memory, but neither reads nor sends, is disconnected after one of
 // these times. The short one applies while other clients are blocked waiting for memory. The long
-// one applies while memory is short, but nobody is blocked.
+// one applies while memory is short, but no client is blocked.
 constexpr auto stall_limit_while_others_wait = 1s;
 constexpr auto stall_limit_otherwise = 10s;
 

@@ -58,7 +58,7 @@ std::string await_confirmation(const invocation& call, const std::string& name,
   const auto timeout = std::min<std::chrono::milliseconds>(call.timeout, std::chrono::seconds(10));
   const json confirmed = call.member.get(
       "/confirmed", {{"name", name}, {"timeout_ms", std::to_string(timeout.count())}});
-  // The member may have restarted meanwhile, or somebody else may have changed its phase.
+  // The member may have restarted meanwhile, or another client may have changed its phase.
   return confirmed.at("phase") == phase ? "" : name + " is " + confirmed.value("phase", "");
 } catch (const failure& error) {
   return error.what();

@@ -133,7 +133,7 @@ void plot(const std::string& file, const share_statistics& report,
   draw_shares(out, report);
   out << "</svg>\n";
 
-  // Don't follow a symbolic link: in a shared directory, somebody could plant one to make us
+  // Don't follow a symbolic link: in a shared directory, an attacker could plant one to make us
   // overwrite another file.
   const std::string text = out.str();
   const int descriptor = ::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0666);

@@ -54,7 +54,7 @@ void broadcaster::on_record(member_index id, bool unknown) {
     delivery.delivered_ahead.reset();
   }
   delivery.latest = record.broadcasts;
-  // Nobody keeps the broadcasts before the window. Those of a member that we have only just met
+  // No member keeps the broadcasts before the window. Those of a member that we have only just met
   // were probably sent before our start, so they don't count as missed.
   const std::uint64_t expired = delivery.latest - std::min<std::uint64_t>(delivery.latest, window);
   unknown ? delivery.skip_to(expired) : give_up_to(delivery, expired);

@@ -35,7 +35,7 @@ bootstrapper::bootstrapper(shared_state& shared, const local_member& local, stre
   if (!expects_join_) shared_.seniority.establish(shared_.now());
 }
 
-// What the seeds say.
+// Seed lookups and responses.
 
 void bootstrapper::on_join(const std::vector<std::string>& seeds) {
   expects_join_ = false;
@@ -65,7 +65,8 @@ void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
 conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_outcome& outcome) {
   conflict_result result = conflict_result::won;
   if (is_rejection(outcome)) {
-    // Any process can tell that our address is unreachable, whether or not it has ever served.
+    // A seed that is still starting ranks lower only in a conflict of names or settings. Its other
+    // rejections (version, member limit, unusable address) count like those of a serving seed.
     const rank peer{outcome.peer_rank.is_starting && is_conflict(outcome.error),
                     outcome.peer_rank.age_ms};
     result =
@@ -81,7 +82,8 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
     if (!outcome.is_inconclusive() || outcome.closed_without_response()) {
       on_rejecting_seed_gone();
     } else if (rejection_.is_listed) {
-      // Its host may be rebooting. Evidence: the scenario good-member-reboots.
+      // The seed is unresponsive, but its host may only be rebooting, so it does not count as gone.
+      // Evidence: the scenario good-member-reboots.
       rejection_.gone_since = base::never;
     }
   }

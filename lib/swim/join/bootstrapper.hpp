@@ -3,13 +3,14 @@
 //
 // A process that joins an established cluster serves immediately. Any other process is about to
 // found (bootstrap) a cluster, which is harmful if one is running already. So it first makes a
-// claim, when one of these conditions holds:
+// *claim*: it reports that it intends to serve, and since when. (This is unrelated to the
+// balancer's claims.) It does so when one of these conditions holds:
 //
 //   - `serve_alone` is set, and `bootstrap_expect` is not.
 //   - With `bootstrap_expect`: that many members with a weight are present.
 //   - Without it: we have met another member, or the joiner has found that we are the only seed.
 //
-// It then contacts every seed that is not a peer. The claim stands unless a seed with more
+// It then contacts every seed that is not a peer. The claim succeeds unless a seed with more
 // seniority rejects it. A seed that is unresponsive for `max_wait` is ignored. A process that has
 // peers also waits until one of them has accepted it within the last probe interval.
 #pragma once
@@ -41,17 +42,17 @@ class bootstrapper {
   void on_join(const std::vector<std::string>& seeds);
   /// The lookup of `seed` has ended, and `all` has the addresses of all seeds.
   void on_lookup(const std::string& seed, const seed_lookups& all);
-  /// An exchange with a seed has ended. If the seed has rejected us, returns who wins that
-  /// conflict.
+  /// An exchange with a seed has ended. If the seed has rejected us, returns our result in that
+  /// conflict. Otherwise returns `won`.
   conflict_result on_exchange(const endpoint& address, const stream_outcome& outcome);
   /// Nothing listens at this seed address.
   void on_seed_absent(const endpoint& address);
   /// All seeds have led only to ourselves, or to processes that can't reject us.
   void on_only_seed() noexcept { is_only_seed_ = true; }
 
-  /// Takes every step that is possible. Called after each input. `is_joining` says that the joiner
-  /// is contacting the seeds, and `is_searching` that it looks for a cluster behind a load
-  /// balancer.
+  /// Advances this process through the stages of seniority, and emits `bootstrapped` once it may
+  /// own keys. Called after each input. `is_joining` says that the joiner is contacting the seeds,
+  /// and `is_searching` that it looks for a cluster behind a load balancer.
   void update(bool is_joining, bool is_searching);
   base::time_point next_deadline() const noexcept;
 
@@ -72,20 +73,22 @@ class bootstrapper {
   bool is_rejected_by(const endpoint& seed) const noexcept {
     return rejection_.error && seed == rejection_.seed;
   }
-  /// Returns the rejecting seed, which is due for another attempt. If the seed names now resolve to
-  /// other addresses, that counts as the attempt.
+  /// Returns the seed that has rejected us, if the caller should contact it again. If no seed name
+  /// resolves to its address any more, the seed counts as gone, which eventually ends the
+  /// rejection.
   std::optional<endpoint> check_rejecting_seed(const seed_lookups& all) noexcept;
   /// Clears a rejection and lets this member serve alone, unless the last attempt at that seed has
   /// repeated the rejection.
   void overrule_rejection() noexcept;
 
  private:
-  /// A seed address that must get a chance to reject us before our claim stands.
+  /// A seed address that must get a chance to reject us before our claim succeeds.
   struct seed_state {
     endpoint address;
-    /// When we sent the latest request to which the address has responded without an objection.
+    /// When we sent the latest request whose result showed that this seed does not block our claim.
+    /// `never` (later than any claim) if the address leads to this process.
     base::time_point cleared_at = base::time_point::min();
-    bool is_contested = false;  ///< The seed has a rival claim that we must wait for.
+    bool is_contested = false;  ///< Our conflict with this seed is still undecided.
   };
 
   struct seed_rejection {
@@ -104,10 +107,12 @@ class bootstrapper {
   /// Whether we have peers, but none has just accepted us. If we began to own keys now, we might
   /// take all of them. Evidence: the scenario isolated-before-bootstrap.
   bool has_lost_contact() const noexcept;
-  /// Establishes this member if no seed can object any more, and otherwise contacts the seeds
+  /// Establishes this member if no seed can reject it any more, and otherwise contacts the seeds
   /// again.
   /// Evidence: the scenario two-bad-newcomers.
   void advance_claim(bool is_joining);
+  /// Notes that the rejecting seed is gone or not serving. Clears the rejection once that has
+  /// lasted for `seed_restart_time`.
   void on_rejecting_seed_gone() noexcept;
 
   shared_state& shared_;
@@ -128,7 +133,7 @@ class bootstrapper {
   bool needs_evaluation_ = false;  ///< Something has happened that may decide our claim.
   seed_rejection rejection_;
 
-  /// The most seed addresses that are contacted. In a larger cluster, they are a sample.
+  /// The most seed addresses that a claim waits for. Further addresses are ignored.
   static constexpr std::size_t max_seeds = 32;
   /// How long a rejecting seed may take to serve again. It covers the first two restart delays of
   /// Kubernetes, which are 10 s and 20 s.

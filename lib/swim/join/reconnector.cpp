@@ -53,6 +53,8 @@ void reconnector::reconnect_soon() {
 
 base::duration reconnector::next_pause() {
   const base::duration first = 4 * shared_.probe_interval();
+  // The more members search, the longer each may pause. A rejected or isolated member cannot rely
+  // on its peers to search too.
   const bool seeks_alone =
       bootstrapper_.rejection() || shared_.connectivity() == connectivity::isolated;
   const std::size_t seekers = seeks_alone ? 1 : shared_.table.present();
@@ -100,6 +102,8 @@ void reconnector::reconnect() {
 void reconnector::reconnect_to_seed(const endpoint& address) {
   streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
     const bool has_won = seeds_.on_exchange(address, outcome) == conflict_result::won;
+    // This address may not lead to a cluster that we can join. Only a join, which tries all seeds,
+    // can decide whether we should bootstrap one.
     if (seeds_.may_be_balancer(address, outcome) || (has_won && is_rejection(outcome)))
       joiner_.start_background_join();
   });
@@ -108,7 +112,7 @@ void reconnector::reconnect_to_seed(const endpoint& address) {
 
 void reconnector::reconnect_to_failed(member_index id, bool was_alone) {
   const record_ptr earlier = shared_.table.at(id).record;
-  if (shared_.table.at(id).is_unconfirmed) shared_.datagram(*earlier);  // Is its port closed now?
+  if (shared_.table.at(id).is_unconfirmed) shared_.datagram(*earlier);  // Detects a closed port.
   const auto done = [this, earlier, was_alone](const stream_outcome& outcome) {
     const sender* found = outcome.reply ? &outcome.reply->from : nullptr;
     const bool has_name = found && found->name == earlier->name();

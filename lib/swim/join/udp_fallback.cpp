@@ -48,7 +48,7 @@ base::time_point udp_fallback::next_deadline(const join_targets& targets) const 
 }
 
 void udp_fallback::schedule_next_round() {
-  // The pause grows while nobody has responded, and in a large cluster, because quick retries would
+  // The pause grows while we have no peer, and in a large cluster, because quick retries would
   // overload a slow seed. Evidence: the scenario join-stalled-seed.
   const std::size_t peers = shared_.peer_count();
   if (peers == 0 || peers > mass_join_size) ++slow_rounds_;

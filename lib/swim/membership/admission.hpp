@@ -7,15 +7,16 @@
 //      but the source address never changes a record.
 //   2. A process becomes a member only after it has responded at its address, by UDP or TCP. It
 //      must have responded to us or to a sender that has the right to vouch for it. The same
-//      holds for a failed member that returns. Anybody can write a member's name into a packet, so
-//      a sender vouches only from its own address. A sender that we don't know never vouches, even
-//      with the encryption key: a member that it names could leave without ever learning of us.
+//      holds for a failed member that returns. An attacker can write a member's name into a packet,
+//      so a sender vouches only from its own address. A sender that we don't know never vouches,
+//      even with the encryption key: a member that it names could leave without ever learning of
+//      us.
 //   3. A name belongs to the process that responds. A new process at another address replaces an
 //      alive member only after our own probe of that member has failed without even connecting,
 //      and no packet of it has arrived meanwhile. For `tolerated_outage`, a suspect has the same
 //      protection if it is still sending, or if the new process contacts us itself.
 //   4. Loopback addresses are accepted only while all members run on a single host.
-//   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
+//   5. An unverified address gets no more bytes in reply than came from it, so an attacker can't
 //      flood a third party by forging its address. While the view is not changing, an address that
 //      an unencrypted datagram merely names gets one ping for that datagram, or four if the sender
 //      gives it as its own.
@@ -269,8 +270,9 @@ class admission {
   /// stable. It does not apply while members are joining, since all those pings would slow the
   /// joins down.
   bool may_be_forged() const noexcept;
-  /// Whether we believe that another process has our name. A real one makes the member lists
-  /// differ, or our peers stop accepting us.
+  /// Whether we trust this sender's report of a rival (another process with our name). A real rival
+  /// makes the member lists differ, or makes our peers stop accepting us. Without either sign, we
+  /// ignore a report that may be forged.
   bool may_report_rival(const classified_sender& sent_by) const noexcept;
   /// Whether the record gives a present member another address.
   bool has_moved(const record& incoming) const noexcept;
@@ -293,8 +295,10 @@ class admission {
   void on_verified(candidate& waiting);
   /// The index of the member whose name this record's process wants to take, or no_member.
   /// There is no such conflict if both have the same address, since the old process must then be
-  /// gone, or if both epochs belong to the same process. Evidence: the test "a process with a
-  /// duplicate name is rejected at each restart, until the original is gone".
+  /// gone, or if both epochs belong to the same process. `is_first_hand` says that the process has
+  /// contacted us itself.
+  /// Evidence: the test "a process with a duplicate name is rejected at each restart, until the
+  /// original is gone".
   member_index incumbent_of(const record& incoming, bool is_first_hand) const noexcept;
   void admit(candidate& waiting);
   void reject_candidate(candidate& waiting, rejection reason);
@@ -320,6 +324,7 @@ class admission {
   bool has_decided_ = false;
   base::time_point view_differed_at_ = shared_.now();
 
+  /// A process that is not our peer and has pinged us, possibly in order to admit us.
   struct admitter {
     std::uint64_t name_hash = 0;
     std::uint32_t salt = 0;  ///< Identifies the process; see salt_of().

@@ -40,7 +40,7 @@ void anti_entropy::digest_differs(member_index peer, std::uint64_t peer_members)
   const bool is_far_apart = 2 * peer_members <= own_members || 2 * own_members <= peer_members;
   // If we are rejected, datagrams may not reach us. Evidence: the scenario rejected-follows-view.
   if ((is_far_apart || shared_.is_rejected()) && exchange_or_introduce(peer)) return;
-  // If each mismatch reset the count, a member without UDP would never fall back to TCP.
+  // If each mismatch reset `tries_`, a member without UDP would never fall back to TCP.
   // Evidence: the scenario join-without-datagrams.
   if (awaited_peer_ == no_member) tries_ = 0;
   compare_with(peer);
@@ -81,7 +81,7 @@ void anti_entropy::compare_with(member_index peer) {
 
 base::duration anti_entropy::push_pull_period() noexcept {
   // Above 32 members the period grows with log2 of their number, as memberlist's does, so that
-  // the load that whole views put on a cluster stays bounded.
+  // the load that periodic comparisons put on a cluster stays bounded.
   const auto period = base::duration(shared_.timing.push_pull_interval);
   const std::size_t members = shared_.table.present();
   const unsigned scale = members > 32 ? base::ceil_log2(members) - 4 : 1;
@@ -135,8 +135,8 @@ void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee
 
 void anti_entropy::send_summary_to_new_member(member_index peer, std::uint64_t peer_members) {
   // We ignored any request that the peer sent before we admitted it. So we now send it an
-  // unsolicited summary of all our members, by handling a made-up request from a peer that knows
-  // nobody.
+  // unsolicited summary of all our members, by handling a made-up request from a peer with an empty
+  // member list.
   if (peer_members == 0 || 2 * peer_members > shared_.table.present()) return;
   on_compare(peer, peer_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
@@ -195,7 +195,8 @@ void anti_entropy::on_compare(member_index peer, std::uint64_t peer_members,
   }
   const auto members = members_in(differs);
   std::vector<view_summary> datagrams(1);
-  // We attach our record if the peer knows only itself, since it ignores summaries from strangers.
+  // We attach our record if the peer knows only itself, since it ignores summaries from unknown
+  // senders.
   const bool attaches_own_record = peer_members <= 1;
   std::size_t used = attaches_own_record ? size_bound(shared_.own_update()) : 0;
   const auto first = shared_.random_index(count);

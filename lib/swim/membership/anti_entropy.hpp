@@ -9,7 +9,8 @@
 //     peer -> we     view_delta     the entries that we wanted, and newer versions of ours
 //
 // A summary is sent even if nothing differs, and takes a few datagrams at most. Whole views are
-// exchanged over TCP only if many entries differ, or if the datagrams get no response.
+// exchanged over TCP if many entries differ, if the datagrams get no response, or while our peers
+// reject us.
 #pragma once
 
 #include <cstdint>

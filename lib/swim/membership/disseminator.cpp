@@ -6,7 +6,7 @@ namespace lifering::swim {
 
 void disseminator::schedule_early_round() {
   if (never_sent() == 0 || generation() == unsendable_generation_) return;
-  // Without a peer there is nobody to send to, so the updates stay queued.
+  // The updates stay queued until we have a peer.
   if (shared_.peer_count() == 0) return;
   if (next_early_round_ == base::never) {
     next_early_round_ =

@@ -33,7 +33,7 @@ class disseminator {
   /// Evidence: the test "a burst of 200 updates is gossiped about as fast as a single update".
   base::duration next_round_pause(base::duration interval) const noexcept;
 
-  /// The number of queued updates and broadcasts that have not been sent to anybody yet.
+  /// The number of queued updates and broadcasts that have not been sent to any peer yet.
   std::size_t never_sent() const noexcept {
     return shared_.gossip.never_sent() + shared_.broadcasts.never_sent();
   }

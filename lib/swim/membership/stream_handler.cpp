@@ -296,7 +296,8 @@ void stream_handler::resume_exchange(stream_state& state) {
   const bool is_rejected = peer != nullptr && peer->stage == candidate::step::rejected;
   if (is_rejected && state.kind == purpose::serve) return reject_stream(state, peer->rejection);
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
-  // A process that only shares its name with a member must not lend its age to our cluster.
+  // We adopt the cluster age that the peer reports only if this very process is a member. Sharing a
+  // member's name is not enough.
   // Evidence: the scenario duplicate-admitted-first.
   const member_index id = shared_.table.find(state.peer_name);
   const bool is_member = !is_rejected && id != shared_.self_index() && shared_.is_present(id) &&
@@ -310,6 +311,7 @@ void stream_handler::resume_exchange(stream_state& state) {
       const std::uint64_t remembered = id == no_member ? 0 : shared_.record_of(id).epoch;
       shared_.frame(state.stream).body = sync_reply{remembered, shared_.cluster_age_ms()};
       state.stage = step::receiving;
+      // The peer must raise its epoch and resend its entry before it gets our view.
       if (state.fresh && remembered > state.epoch) return;
     }
     state.stage = step::responded;
@@ -336,7 +338,7 @@ void stream_handler::reject_join(stream_state& state, const sender& from, reject
 
 void stream_handler::reject_stream(stream_state& state, rejection response) {
   packet& sent = shared_.frame(state.stream);
-  // A `name_in_use` rejection makes the peer stop permanently if it includes the record of the
+  // A `name_in_use` rejection can make the peer stop permanently if it includes the record of the
   // member with that name. So we include the record only if that member is certainly running: it
   // has just responded to a probe, or it is this member.
   const member_index incumbent = response.reason == rejection_reason::name_in_use

@@ -7,8 +7,9 @@
 // So a join succeeds only for a member that can be reached.
 //
 // If the reply names a higher epoch than a newcomer's, the newcomer raises its own and sends its
-// entry again, and only then gets the other side's entries. So whoever has been given a member list
-// is in it, and a member that leaves can wait for everybody who may route requests to it.
+// entry again, and only then gets the other side's entries. So every process that has received a
+// member list is in that list, and a leaving member can wait for all peers that may route requests
+// to it.
 #pragma once
 
 #include <cstdint>

@@ -71,7 +71,7 @@ class broadcast_queue {
   usage own_;
   usage relayed_;
   std::size_t waiting_ = 0;       ///< How many entries are still being gossiped.
-  std::size_t never_sent_ = 0;    ///< How many entries have not been sent to anybody yet.
+  std::size_t never_sent_ = 0;    ///< How many entries have not been sent to any peer yet.
   std::uint64_t generation_ = 0;  ///< Grows with each queued broadcast.
 };
 

@@ -8,7 +8,8 @@
 namespace lifering::swim {
 namespace {
 
-/// The time from `since` to `at`, which is at least 1, or 0 if `since` is later.
+/// The milliseconds from `since` to `at`, plus 1. Returns 0, which means "not begun", if `since` is
+/// later than `at`.
 std::uint64_t age_ms(base::time_point since, base::time_point at) noexcept {
   return at < since ? 0 : base::to_milliseconds(at - since) + 1;
 }
@@ -21,7 +22,7 @@ conflict_result compare_ages(base::time_point& since, std::uint64_t peer_age_ms,
                              base::rng& random) noexcept {
   if (peer_age_ms == 0 || peer_age_ms < age_ms(since, sent_at)) return conflict_result::won;
   if (peer_age_ms > age_ms(since, now)) return conflict_result::lost;
-  // The ages are too close to tell. Each side tosses a coin for whether it starts counting anew,
+  // The ages are too close to tell. Each side resets its age (`since`) with a probability of 1/2,
   // which soon breaks the tie. A slow response doesn't show a tie, only that the peer was paused.
   constexpr std::chrono::seconds max_round_trip{2};
   if (now - sent_at < max_round_trip && random.chance(1, 2)) since = now;
@@ -87,8 +88,10 @@ conflict_result seniority::compare_with_seed(rank peer, base::time_point sent_at
 name_conflict_result seniority::compare_with_duplicate(process_rank peer, base::time_point sent_at,
                                                        base::time_point now,
                                                        base::rng& random) noexcept {
+  // A process that is not serving reports the age 0, and cannot take our name.
   if (peer.age_ms == 0) return name_conflict_result::keep;
   if (!is_established()) return name_conflict_result::yield;
+  // A process that was serving before the other one's cluster existed keeps the name.
   // Evidence: the scenario duplicate-admitted-first.
   if (predates_cluster(peer, cluster_rank(now).age_ms)) return name_conflict_result::yield;
   // Evidence: the scenario duplicate-behind-a-newcomer.
@@ -98,6 +101,7 @@ name_conflict_result seniority::compare_with_duplicate(process_rank peer, base::
   if (by_age == conflict_result::undecided) return name_conflict_result::keep;
   // Evidence: the scenario replaced-in-a-pair.
   if (by_age == conflict_result::won) return name_conflict_result::keep_if_accepted;
+  // The other process is older, so it wins if a peer still accepts it as a member.
   // Evidence: the scenarios duplicate-admitted-by-newcomer and replaced-seed-resumes.
   return peer.is_accepted ? name_conflict_result::yield : name_conflict_result::keep;
 }

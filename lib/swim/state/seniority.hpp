@@ -1,7 +1,7 @@
 // Seniority is the one rule for conflicts between processes that can't be in the same cluster,
 // because their encryption keys, transports or placements differ, or because they have the same
 // name: the side that has been serving longer wins, and a process that has never served can't
-// reject anybody.
+// reject another process.
 //
 // A process passes through four stages:
 //
@@ -9,10 +9,10 @@
 //                it has lost a conflict.
 //   claiming     It is about to serve, and checks whether its seeds reject it. Of two claims the
 //                older one wins, so a cold start with mixed settings yields one cluster.
-//   established  No seed has objected, so it serves. It still yields to an older cluster, which it
+//   established  No seed has rejected it, so it serves. It still yields to an older cluster that it
 //                may have been unable to reach.
 //   confirmed    It has been in an established cluster with a peer, or has long had no seeds. No
-//                seed can reject it any more, or a stranger at a seed's address could stop it.
+//                seed can reject it any more, so a foreign process at a seed address can't stop it.
 //
 // Of two serving processes with one name, the older one wins as long as a peer accepts it as a
 // member. Otherwise it has been replaced, and the younger one wins. A process that is older than
@@ -35,7 +35,8 @@ enum class conflict_result : std::uint8_t {
   lost,
 };
 
-/// What a conflict with another process that has our name means for us.
+/// What a conflict with another process that has our name means for us. With `keep_if_accepted`, we
+/// keep the name only while a peer accepts us as a member. With `yield`, we stop.
 enum class name_conflict_result : std::uint8_t { keep, keep_if_accepted, yield };
 
 /// This process's stage, and for how long it and its cluster have been serving.
@@ -49,7 +50,7 @@ class seniority {
   /// When this process began to claim, or `never` while it waits.
   base::time_point claimed_at() const noexcept { return claimed_at_; }
 
-  // The transitions between the stages.
+  // The transitions between the stages. withdraw() returns to `waiting` and discards all seniority.
   void claim(base::time_point now) noexcept;
   void establish(base::time_point now) noexcept;
   void confirm(base::time_point now) noexcept;

@@ -83,7 +83,7 @@ struct stream_ended {
   rank peer_rank{};
 };
 
-/// The host at that address reported that nobody listens there (ICMP port unreachable).
+/// The host at that address reported that the port is closed (ICMP port unreachable).
 struct port_closed {
   endpoint address;
 };

@@ -93,7 +93,9 @@ TEST_CASE("a handshake requires compatible encryption keys and equal shard_bits"
   CHECK(!other_bits.acceptor.met_incompatible_group());
 }
 
-TEST_CASE("an accepted connection is read only if the dialer presents its node's secret") {
+TEST_CASE(
+    "an inbound connection is read only if the peer presents the secret of the node that it claims "
+    "to be") {
   two_ends genuine(nullptr, nullptr);
   // All that a stranger can learn by dialing the node is its id and its commitment.
   const credentials stolen{"shop", {}, nullptr, 1, GENERATE(commitment_to(11), std::uint64_t{11})};
@@ -110,7 +112,7 @@ TEST_CASE("an accepted connection is read only if the dialer presents its node's
   CHECK(two_ends::deliver(dialer.output(), acceptor).size() == (stolen.secret == 11 ? 1 : 0));
 }
 
-TEST_CASE("a connection's encryption becomes outdated when its key is replaced or removed") {
+TEST_CASE("a connection detects that its encryption key has been replaced or removed") {
   const auto keys = keyring_of('a');
   const two_ends ends(keys, keys);
   keys->add(std::string(64, 'b'));
@@ -183,7 +185,8 @@ constexpr std::string_view recorded_messages =
     "040506020708000205050602070800030605060105016b01017601010004070103020304016b0276760105016c"
     "010173000508010104626f647905016c010177000009070805627974657300";
 
-TEST_CASE("a connection is unresponsive once a message has waited too long for its receipt") {
+TEST_CASE(
+    "a connection counts as unresponsive once a message has gone unacknowledged for too long") {
   using namespace std::chrono_literals;
   liveness peer;
   peer.on_sent({0, pong{}});
@@ -298,7 +301,9 @@ TEST_CASE(
         "the peer's node ID is zero or the same as this node's ID; check the advertised addresses");
 }
 
-TEST_CASE("a new frame begins after 64 KB, and an empty frame is a receipt") {
+TEST_CASE(
+    "messages share a frame until it reaches 64 KB, and only an empty frame counts as an "
+    "acknowledgment") {
   for (const std::size_t size : {65'535U, 65'536U}) {
     two_ends ends(nullptr, nullptr);
     ends.dialer.send({1, response{.body = std::string(size - 9, 'x')}});
@@ -314,7 +319,8 @@ TEST_CASE("a new frame begins after 64 KB, and an empty frame is a receipt") {
   }
 }
 
-TEST_CASE("each greeting has a new nonce, and empty buffers are released") {
+TEST_CASE(
+    "each handshake uses a new nonce, and release_buffers() frees a connection's empty buffer") {
   two_ends ends(nullptr, nullptr);
   CHECK(ends.transcript != two_ends(nullptr, nullptr).transcript);
   ends.dialer.send({1, response{.body = std::string(1000, 'x')}});
@@ -324,7 +330,7 @@ TEST_CASE("each greeting has a new nonce, and empty buffers are released") {
 }
 
 // The number is from Python's hashlib.blake2b() of the view's recorded bytes.
-TEST_CASE("the digest of a view is the same in every version") {
+TEST_CASE("the checksum of a cache's member list is stable across versions") {
   CHECK(digest_of(std::get<report>(every_message()[0].body).current) == 0xd0ff2d8c5a74cc3U);
 }
 

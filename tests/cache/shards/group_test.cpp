@@ -84,7 +84,7 @@ struct lone_node final : effects {
   machine node{{settings, entries, *this, counters}, scripted_peers::record(1)};
 };
 
-TEST_CASE("reports repeat a view change until the receiver has confirmed it") {
+TEST_CASE("a node resends a membership change to a peer until that peer confirms it") {
   scripted_peers peers;
   peers.deliver_report(2, peers.change({peers.record(5)}));
   peers.deliver_report(2, peers.change({peers.record(6)}));
@@ -101,7 +101,8 @@ TEST_CASE("reports repeat a view change until the receiver has confirmed it") {
 }
 
 TEST_CASE(
-    "a view settles only when every peer has reported its digest along with the assignments") {
+    "a membership change completes only when every peer has confirmed it and sent its shard "
+    "assignments") {
   scripted_peers peers;
   peers.deliver_report(2, peers.change({}, {{4, 9, removal_state::fenced}}));
   peers.deliver_report(2, peers.agreement());
@@ -122,7 +123,8 @@ TEST_CASE(
   CHECK(peers.members.settled());
 }
 
-TEST_CASE("a peer that agrees on the members is still sent a tombstone that it lacks") {
+TEST_CASE(
+    "a peer is notified of a node removal that it missed, even if its member list matched before") {
   scripted_peers peers;
   const bool is_fenced = GENERATE(false, true);
   peers.deliver_report(
@@ -145,7 +147,9 @@ TEST_CASE("a peer that agrees on the members is still sent a tombstone that it l
   }
 }
 
-TEST_CASE("a partial report neither admits an unknown node nor resolves a split brain") {
+TEST_CASE(
+    "an incremental membership update neither admits an unknown sender nor resolves a split "
+    "brain") {
   scripted_peers peers;
   peers.members.connected(5);
   peers.deliver_report(5, peers.change({peers.record(5)}));
@@ -161,7 +165,7 @@ TEST_CASE("a partial report neither admits an unknown node nor resolves a split 
   CHECK(peers.members.must_rejoin());
 }
 
-TEST_CASE("a report has the assignments that its receiver may lack, and no others") {
+TEST_CASE("a node sends a peer only the shard assignments that the peer may lack") {
   scripted_peers peers;
   const auto shards_in = [](const report& sent) {
     std::set<shard_id> shards;
@@ -196,7 +200,9 @@ TEST_CASE("a report has the assignments that its receiver may lack, and no other
   }
 }
 
-TEST_CASE("a node's record follows gossip, and shows a leave immediately") {
+TEST_CASE(
+    "a node takes its address, weight and pins from gossip, and its weight drops to 0 as soon as "
+    "it leaves") {
   scripted_peers peers;
   gossip_view gossip{.own_address = "moved", .weight = 500};
   gossip.claims.pins = {{"tenant", 3}};
@@ -208,8 +214,8 @@ TEST_CASE("a node's record follows gossip, and shows a leave immediately") {
 }
 
 TEST_CASE(
-    "a group that meets an incompatible one dissolves unless it has a majority of the listed "
-    "nodes") {
+    "a node that finds an incompatible cache must rejoin, unless its own cache has a majority of "
+    "the nodes") {
   scripted_peers peers;
   gossip_view gossip{.addresses = {"2", "3", "4", "5", "6", "7"}, .own_address = "1"};
   const bool has_only_half = GENERATE(false, true);
@@ -219,7 +225,9 @@ TEST_CASE(
   CHECK(peers.members.must_rejoin() == has_only_half);
 }
 
-TEST_CASE("a single node yields to a separately bootstrapped group of two, even to a younger one") {
+TEST_CASE(
+    "a single node abandons its cache for a separately bootstrapped two-node cache, even a younger "
+    "one") {
   lone_node own;
   REQUIRE(own.has_group_at(std::chrono::hours{1}, {.may_bootstrap = true}));
   own.node.set_time(std::chrono::hours{2});
@@ -234,7 +242,7 @@ TEST_CASE("a single node yields to a separately bootstrapped group of two, even 
   CHECK(own.node.group().must_rejoin());
 }
 
-TEST_CASE("a node bootstraps a group exactly when its wait for other nodes ends") {
+TEST_CASE("a single node bootstraps a new cache exactly when its wait for other nodes times out") {
   using namespace std::chrono_literals;
   lone_node own;
   gossip_view gossip{.may_bootstrap = true};
@@ -258,7 +266,7 @@ TEST_CASE("a node bootstraps a group exactly when its wait for other nodes ends"
   CHECK(own.has_group_at(end, gossip));
 }
 
-TEST_CASE("a view admits at most 1024 members") {
+TEST_CASE("a cache admits at most 1024 nodes") {
   scripted_peers peers;
   std::vector<node_record> newcomers;
   for (node_id id = 5; id <= max_nodes + 1; ++id)
@@ -267,7 +275,9 @@ TEST_CASE("a view admits at most 1024 members") {
   CHECK((peers.members.contains(max_nodes) && !peers.members.contains(max_nodes + 1)));
 }
 
-TEST_CASE("beyond 1024 tombstones, the oldest is dropped even if it is not fenced") {
+TEST_CASE(
+    "a node remembers at most 1024 removed nodes, and forgets the oldest even if its lease may "
+    "still be valid") {
   scripted_peers peers;
   const removal_state oldest = GENERATE(removal_state::unreachable, removal_state::fenced);
   std::vector<tombstone> removed{{5000, 1, oldest, 1000}};
@@ -308,7 +318,9 @@ std::vector<std::size_t> costs_among(unsigned node_bits) {
   return costs;
 }
 
-TEST_CASE("the bytes that the busiest node sends for a view change grow less than quadratically") {
+TEST_CASE(
+    "the busiest node's traffic for a membership change grows less than quadratically with the "
+    "cluster size") {
   const auto few = costs_among(3);
   const auto four_times_as_many = costs_among(5);
   for (std::size_t change = 0; change < few.size(); ++change) {

@@ -102,7 +102,7 @@ class large_cache {
   void run_until_balanced() {
     const detail::instant end = now + std::chrono::minutes{1};
     do {
-      if (now >= end) throw std::logic_error("the nodes don't become balanced");
+      if (now >= end) throw std::logic_error("timed out waiting for the nodes to rebalance");
       run_for(20 * step_time);
     } while (!balanced());
   }

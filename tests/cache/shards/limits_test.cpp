@@ -160,7 +160,8 @@ TEST_CASE("an entry that expires within a microsecond is not saved, since 0 woul
   CHECK(!entries.save(0, "k").has_value());
 }
 
-TEST_CASE("a shard switches to a secret hash function when a chain exceeds 16 items") {
+TEST_CASE(
+    "a shard switches to a secret hash function when more than 16 keys collide in one bucket") {
   CHECK(key_hash()("key") != key_hash()("key"));
   lru_table table;
   std::vector<const lru_table::item*> items;
@@ -186,7 +187,7 @@ TEST_CASE("a store queues at most 16384 keys for resending to the backups") {
   CHECK(entries.keys_to_refresh().size() == 16'384);
 }
 
-TEST_CASE("one eviction gives a second chance to at most 1024 entries") {
+TEST_CASE("an eviction skips at most 1024 recently read entries") {
   register_store entries(1100 * 84);
   for (int i = 1000; i < 2100; ++i)
     entries.put(0, std::to_string(i), "");
@@ -197,7 +198,8 @@ TEST_CASE("one eviction gives a second chance to at most 1024 entries") {
   CHECK(!entries.peek(0, "2024"));
 }
 
-TEST_CASE("the coarse clock is an upper bound that follows the precise clock") {
+TEST_CASE(
+    "the coarse clock advances, and is ahead of the precise clock by at most a fixed margin") {
   for (const instant end = clock_now() + 3 * clock_bound_excess; clock_bound() < end;)
     REQUIRE(clock_now() < end + 10s);
   const instant bound = clock_bound();
@@ -259,7 +261,8 @@ TEST_CASE("batched responses are limited to 512 KB, and the reads that don't fit
   }
 }
 
-TEST_CASE("batched reads count towards the 256 requests of one iteration") {
+TEST_CASE(
+    "each read of a batch counts towards the limit of 256 requests per event loop iteration") {
   for (const std::size_t count : {255U, 256U}) {
     single_node node;
     node.world.submit_many(0, std::vector<std::string>(count, "k"));
@@ -270,7 +273,9 @@ TEST_CASE("batched reads count towards the 256 requests of one iteration") {
   }
 }
 
-TEST_CASE("a request that has timed out in its owner's queue no longer counts towards the limit") {
+TEST_CASE(
+    "a request that times out in the owner's queue stops counting towards the limit on pending "
+    "bytes") {
   shard_simulator world(1, {.shard_bits = 3}, 3, entry_source::clients);
   const std::size_t owner = world.owner_of("k");
   world.gossip_works = false;

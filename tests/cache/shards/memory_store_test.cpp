@@ -39,7 +39,7 @@ TEST_CASE("lowering the memory limit evicts immediately, and raising it makes ro
 }
 
 TEST_CASE(
-    "colliding keys are spread over the buckets, and can be found whole or as prefix and suffix") {
+    "keys that are chosen to collide are spread over the hash buckets, and can still be found") {
   using lifering::cache_detail::hashed_key;
   using lifering::cache_detail::lru_table;
   lru_table attacked;

@@ -170,8 +170,8 @@ TEST_CASE("the service ring has the same owners as the cache, and a pin on it mo
 }
 
 TEST_CASE(
-    "a single node that meets a larger group drops its entries, and erases the keys that it "
-    "wrote") {
+    "when a single node joins a larger cache, the keys that it wrote while alone are removed from "
+    "that cache") {
   service alone("alone", nullptr);
   service a("a", nullptr);
   service b("b", &a);
@@ -186,7 +186,7 @@ TEST_CASE(
   CHECK(read_key(alone.node, "other", "").or_throw() == "larger");
 }
 
-TEST_CASE("no group is bootstrapped while a connected seed has yet to respond") {
+TEST_CASE("a node doesn't bootstrap a new cache while a connected seed has yet to respond") {
   asio::io_context io;
   asio::ip::tcp::acceptor slow_seed(io, {asio::ip::address_v4::loopback(), 0});
   joined_member member("new", nullptr);
@@ -232,7 +232,7 @@ std::string framed(const std::string& body) {
   return number(body.size()) + body;
 }
 
-/// A program that is no member, but implements the nodes' protocol.
+/// A program that is not a member, but implements the nodes' protocol.
 struct stranger {
   /// Dials the node, and reads its hello, which begins with its node id and its commitment.
   explicit stranger(const service& at) {

@@ -128,7 +128,7 @@ void run_faults_then_heal(shard_simulator& world) {
   world.breaks_per_thousand = 0;
   world.run_for(1s);
   world.workload = false;
-  world.hosts[0].node->note_first_use();  // In case that the whole group has died.
+  world.hosts[0].node->note_first_use();  // In case the whole group has died.
   world.run_until_balanced();
 }
 
@@ -193,7 +193,7 @@ void outage(std::uint64_t seed) {
   world.verify(loses ? loss::allowed : loss::forbidden);
 }
 
-/// New hosts bootstrap a group of their own while the old ones are too busy to respond.
+/// New hosts bootstrap a separate group while the old ones are too busy to respond.
 void scale_out(std::uint64_t seed) {
   const std::size_t old = 1 + seed % 3;
   shard_simulator world(seed, simulated(1 + seed % 2), old);
@@ -217,7 +217,7 @@ void scale_out(std::uint64_t seed) {
 /// One host pauses for longer than the peer timeout, but gossip doesn't declare it failed.
 void short_pause(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 2 + seed % 4);
-  world.run_for(2s);  // Until gossip has announced everybody.
+  world.run_for(2s);  // Until gossip has announced all hosts.
   world.gossip_works = false;
   world.workload = true;
   world.hosts[0].weight = 3000;
@@ -248,7 +248,7 @@ void broken_link(std::uint64_t seed) {
   world.hosts[3].weight = 3000;
   world.run_for(1s);
   world.verify(loss::forbidden);
-  require(all_succeeded(world, first_call), "a request failed although a relay was at hand");
+  require(all_succeeded(world, first_call), "a request failed although a relay was available");
 }
 
 /// A firewall closes the port of a running node, whose own connections still work.
@@ -263,12 +263,12 @@ void closed_port(std::uint64_t seed) {
   require(world.hosts[healthy].node->stats().nodes == 4, "the node is not removed");
   const auto& write = world.submit(healthy, "key", "value");
   world.run_for(500ms);
-  require(write.result == outcome::done, "the others don't serve");
+  require(write.result == outcome::done, "the remaining nodes don't serve");
   closed.firewalled = false;
   world.verify(loss::forbidden);
 }
 
-/// Both sides of a long partition write, each to keys of its own.
+/// Both sides of a long partition write, each to different keys.
 void both_sides_write(std::uint64_t seed) {
   auto settings = simulated(1 + seed % 3);
   settings.partition_timeout = 2s;
@@ -280,7 +280,7 @@ void both_sides_write(std::uint64_t seed) {
   for (int i = 0; i < 20; ++i)
     world.submit(i < 10 ? 1 : 4, std::to_string(i), i % 2 == 0 ? "new" : "");
   world.run_for(500ms);
-  require(all_succeeded(world), "a side doesn't serve");
+  require(all_succeeded(world), "one side of the partition doesn't serve");
   const auto read_all = [&] {
     const std::size_t first = world.calls.size();
     for (int i = 0; i < 40; ++i)
@@ -301,7 +301,8 @@ void both_sides_write(std::uint64_t seed) {
     if (found[i] != expected[i])
       wrong += "; key " + std::to_string(i) + " is '" + found[i] + "', not '" + expected[i] + "'";
   }
-  require(wrong.empty(), ("not exactly the minority's keys were erased" + wrong).c_str());
+  require(wrong.empty(),
+          ("the erased keys differ from those that the minority wrote" + wrong).c_str());
 }
 
 /// Three of five nodes are frozen until the other two have resumed serving without them. Gossip
@@ -410,7 +411,7 @@ void few_links(std::uint64_t seed) {
                                }) &&
            world.hosts[1].node->group().settled() && world.hosts[1].node->stats().nodes < 6;
   };
-  await(world, 12 * world.settings.lease, all_served, "the others don't serve all shards");
+  await(world, 12 * world.settings.lease, all_served, "the remaining nodes don't serve all shards");
   world.heal();
   world.verify(loss::allowed);
 }
@@ -491,7 +492,8 @@ void loser_erases_changes(std::uint64_t seed) {
     const auto& read = world.submit(0, std::to_string(i));
     await(
         world, 1s, [&] { return read.result.has_value(); }, "a read takes too long");
-    require(read.seen.saw.value().empty() == (i < 10), "not exactly the changed keys were erased");
+    require(read.seen.saw.value().empty() == (i < 10),
+            "the erased keys differ from the written keys");
   }
 }
 
@@ -523,7 +525,7 @@ void removal_during_a_lease(std::uint64_t seed) {
   world.cut(1, 2);
   await(
       world, 3 * settings.lease, [&] { return first_hosts_serve_all(world, 2); },
-      "the others don't take over");
+      "the remaining nodes don't take over");
 }
 
 TEST_CASE(
@@ -538,7 +540,8 @@ TEST_CASE("crash loops and unreachable nodes never stop the healthy nodes from s
         {few_links});  // The bad node's gossip declares three of its four peers failed together.
 }
 
-TEST_CASE("new nodes bootstrap no group while they can't reach the existing members") {
+TEST_CASE(
+    "new nodes don't bootstrap a separate cache while they can't reach the existing members") {
   sweep(0, 2, {late_links});
 }
 
@@ -546,7 +549,9 @@ TEST_CASE("a rolling restart can change the number of replicas and the lease dur
   sweep(0, 2, {rolling_options});
 }
 
-TEST_CASE("a group that loses a split brain erases the keys that it wrote, and no others") {
+TEST_CASE(
+    "when a partition heals, only the keys written to the discarded cache are removed from the "
+    "remaining one") {
   sweep(0, 2, {loser_erases_changes});
 }
 
@@ -568,7 +573,7 @@ TEST_CASE("a node that has just started needs only a majority for its lease") {
 }
 
 TEST_CASE(
-    "with a loader, the last node stays available, and starts an empty cache at "
+    "in an embedded cache, the last surviving node stays available, and starts empty after "
     "partition_timeout") {
   shard_simulator world(1, simulated(3), 3, detail::entry_source::loader);
   world.take_all_when_isolated = false;
@@ -588,7 +593,8 @@ TEST_CASE(
   CHECK(world.hosts[2].entries.used().entries == 0);
 }
 
-TEST_CASE("a node bootstraps no group while an incompatible one exists, and reports why") {
+TEST_CASE(
+    "a node doesn't bootstrap a new cache while an incompatible cache exists, and reports why") {
   shard_simulator world(1, simulated(1), 0);
   world.start(0);
   for (int i = 0; i < 30; ++i) {
@@ -604,7 +610,8 @@ TEST_CASE("a node bootstraps no group while an incompatible one exists, and repo
 }
 
 TEST_CASE(
-    "a group rejoins only if an incompatible group is certain to exist and it is outnumbered") {
+    "a node abandons its cache only if it is in the minority and an incompatible cache is known to "
+    "exist") {
   shard_simulator world(1, simulated(1), 1);
   detail::machine& node = *world.hosts[0].node;
   const bool is_outnumbered = GENERATE(false, true);
@@ -615,7 +622,9 @@ TEST_CASE(
   CHECK(node.group().must_rejoin() == is_outnumbered);
 }
 
-TEST_CASE("the change log returns whole shards only for the rounds whose keys it has dropped") {
+TEST_CASE(
+    "when the log of written keys overflows, it reports old writes by shard, and recent ones still "
+    "by key") {
   detail::change_log log(4);
   for (int i = 0; i < 100'000; ++i)
     log.add(1, i == 0 ? 2 : 3, std::to_string(i));
@@ -637,7 +646,7 @@ TEST_CASE("no entry is lost in a network outage during which no node served") {
   sweep(0, 6, {outage});
 }
 
-TEST_CASE("an empty group never wins a split brain against one that has entries") {
+TEST_CASE("when an empty cache and a populated one merge after a split brain, no entry is lost") {
   sweep(0, 6, {scale_out});
 }
 
@@ -650,7 +659,8 @@ TEST_CASE("a third node relays the messages of two nodes that can't reach each o
 }
 
 TEST_CASE(
-    "a link that silently drops bytes is bypassed through a relay only if receipts are required") {
+    "if a link silently drops data, all nodes keep their caches only if messages require "
+    "acknowledgments") {
   shard_simulator world(1, simulated(1), 4);
   world.indirect_probes = world.has_sidecars = true;
   world.requires_receipts = GENERATE(true, false);
@@ -688,7 +698,7 @@ TEST_CASE("if two nodes are partitioned from each other, only the older one keep
   CHECK(!world.hosts[1].node->group().has_lease());
 }
 
-TEST_CASE("of two equal groups that were bootstrapped separately, the older one wins") {
+TEST_CASE("when two separately bootstrapped caches of equal size merge, the older one is kept") {
   shard_simulator world(GENERATE(range(1U, 9U)), simulated(1), 1);
   world.allow_two_owners = true;
   fill(world);
@@ -735,7 +745,8 @@ std::vector<std::size_t> count_pings(shard_simulator& world) {
   return counts;
 }
 
-TEST_CASE("an idle node of a large group sends one ping in a lease period, and still serves") {
+TEST_CASE(
+    "an idle node of a large cluster sends at most one ping per lease period, and still serves") {
   const large_group_rules rules;
   shard_simulator world(1, simulated(2), host_count);
   fill(world);
@@ -775,7 +786,8 @@ TEST_CASE("an idle node that is isolated stops reporting that it can serve") {
 }
 
 TEST_CASE(
-    "in a large group, only the lease delegate pings all peers, and leases survive its failure") {
+    "in a large cluster, only one node pings all peers, and the peers keep their leases if that "
+    "node freezes") {
   const large_group_rules rules;
   auto settings = simulated(2);
   settings.lease = 1s;
@@ -794,7 +806,9 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("a node that gossip reaches but its peers don't is removed after ten lease periods") {
+TEST_CASE(
+    "a node that is alive in gossip but unreachable for cache traffic is removed after ten lease "
+    "periods") {
   shard_simulator world(1, simulated(2), 4);
   world.run_for(2s);
   world.gossip_works = false;
@@ -805,7 +819,9 @@ TEST_CASE("a node that gossip reaches but its peers don't is removed after ten l
   CHECK(world.hosts[0].node->stats().nodes == 3);
 }
 
-TEST_CASE("the last node of a crashed group loses against the empty group that has replaced it") {
+TEST_CASE(
+    "a node that was frozen while all its peers crashed and restarted discards its cache in favor "
+    "of theirs") {
   std::optional<large_group_rules> rules;
   if (GENERATE(false, true)) rules.emplace();
   shard_simulator world(1, simulated(2), 5);
@@ -825,7 +841,7 @@ TEST_CASE("the last node of a crashed group loses against the empty group that h
   CHECK(world.hosts[0].counters.resets == 0);
 }
 
-TEST_CASE("a report from a node that gossip hasn't announced is ignored") {
+TEST_CASE("a membership update from a node that gossip hasn't announced is ignored") {
   shard_simulator world(1, simulated(1), 4);
   const detail::view before = world.hosts[0].node->group().current();
 
@@ -874,7 +890,8 @@ TEST_CASE("a firewalled node doesn't prevent healthy nodes from starting") {
 }
 
 TEST_CASE(
-    "a node without a group fails its first read after peer_timeout, and later ones immediately") {
+    "a node that can't join the cache fails its first read after peer_timeout, and later ones "
+    "immediately") {
   shard_simulator world(1, simulated(1), 2);
   world.hosts[2].firewalled = true;
   world.start(2);
@@ -890,8 +907,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "without a loader, an isolated node keeps its entries, but needs take_all_when_isolated to "
-    "serve") {
+    "an isolated standalone server keeps its entries, but serves them only with "
+    "take_all_when_isolated") {
   shard_simulator world(1, simulated(3), 3, detail::entry_source::clients);
   world.take_all_when_isolated = world.allow_two_owners = GENERATE(false, true);
   world.submit(0, "key", "value");
@@ -989,7 +1006,8 @@ TEST_CASE("when an owner freezes, its backup serves reads after one peer_timeout
 }
 
 TEST_CASE(
-    "a minority rejects requests until partition_timeout, and loses when the partition heals") {
+    "a minority rejects requests until partition_timeout, and its later writes are lost when the "
+    "partition heals") {
   shard_simulator world(1, simulated(1), 5);
   world.partition(0b00011);
   world.run_for(7900ms);
@@ -1026,7 +1044,8 @@ TEST_CASE(
   world.verify(has_backups ? loss::forbidden : loss::allowed);
 }
 
-TEST_CASE("a node that has crashed twice is admitted with a delay, until it has left gracefully") {
+TEST_CASE(
+    "a node's rejoin is delayed after its second crash, and a graceful leave resets the delay") {
   shard_simulator world(1, simulated(2), 3);
   const auto is_admitted_soon_after_a_restart = [&] {
     world.crash(2);
@@ -1052,7 +1071,8 @@ TEST_CASE("a drained node takes over the entries when the only other node leaves
   world.verify(loss::forbidden);
 }
 
-TEST_CASE("concurrent reads of a key share requests, but not their deadlines") {
+TEST_CASE(
+    "concurrent reads of a key share requests to the owner, but each read keeps its own timeout") {
   shard_simulator world(1, simulated(1), 2, detail::entry_source::clients);
   auto& requester = world.hosts[1 - world.owner_of("key")];
   for (int i = 0; i < 100; ++i) {

@@ -435,7 +435,7 @@ bool shard_simulator::balanced() {
 void shard_simulator::run_until_balanced() {
   const auto end = now + 30s;
   do {
-    ensure(now < end, "the nodes don't become balanced");
+    ensure(now < end, "timed out waiting for the nodes to rebalance");
     run_for(20ms);
   } while (!balanced());
 }
@@ -462,7 +462,7 @@ void shard_simulator::verify(loss rule) {
   for (const call& each : calls)
     histories[each.key].push_back(each.seen);
   for (const auto& [key, last] : last_reads) {
-    ensure(last->seen.saw.has_value(), "a key can't be read in the end");
+    ensure(last->seen.saw.has_value(), "failed to read a key at the end of the run");
     ensure(history_checker(histories[key], rule).linearizable(), "a history isn't linearizable");
     const auto shard = detail::shard_of(key, settings);
     for (host& each : hosts) {

@@ -108,7 +108,7 @@ class shard_simulator {
   void partition(std::uint64_t side);
   /// Cuts the link between two hosts in both directions.
   void cut(std::size_t one, std::size_t other);
-  /// Ends all cuts, freezes and losses of packets.
+  /// Ends all partitions, freezes and packet loss.
   void heal();
   /// A read, or with a value an exchange.
   const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
@@ -150,8 +150,8 @@ class shard_simulator {
   bool requires_receipts = true;
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
   bool indirect_probes = false;
-  /// As lifering::options::take_all_when_isolated. If false, a host that reaches nobody declares
-  /// nobody failed.
+  /// As lifering::options::take_all_when_isolated. If false, a host that reaches no peer declares
+  /// no peer failed.
   bool take_all_when_isolated = true;
   bool allow_two_owners = false;
   std::size_t bytes_per_second = 0;       ///< For each connection; 0 is unlimited.

@@ -65,8 +65,10 @@ TEST_CASE("messages are delivered in order, alternating with events", "[dispatch
   CHECK(test.dispatcher->count().message_bytes == 0);
 }
 
-TEST_CASE("a full queue drops and counts new messages, and accepts them again after delivery",
-          "[dispatcher]") {
+TEST_CASE(
+    "a full message queue drops and counts new messages, and accepts messages again once it is "
+    "emptied",
+    "[dispatcher]") {
   constexpr std::size_t each = 128 + 72;
   dispatcher_fixture test(3 * each);
   const std::string filler(72, 'x');
@@ -96,7 +98,7 @@ TEST_CASE("many queued events and messages are all delivered", "[dispatcher]") {
   CHECK(test.calls.size() == 1000);
 }
 
-TEST_CASE("without a listener, messages are rejected", "[dispatcher]") {
+TEST_CASE("the dispatcher rejects messages if it has no message listener", "[dispatcher]") {
   dispatcher_fixture test;
   test.dispatcher->remove_listener(test.message_listener);
   CHECK_FALSE(test.dispatcher->admit_message(0));
@@ -153,7 +155,8 @@ TEST_CASE("listeners are called in order, even if an earlier one throws or remov
   CHECK(test.calls == std::vector<std::string>{"e1", "once", "last", "m", "m too", "e2", "last"});
 }
 
-TEST_CASE("the event declared_failed overtakes all waiting events and messages", "[dispatcher]") {
+TEST_CASE("a declared_failed event is delivered before all queued events and messages",
+          "[dispatcher]") {
   dispatcher_fixture test;
   test.dispatcher->add_listener<lifering::event>([&](const lifering::event&) {
     if (test.calls.size() == 1) test.push_event("failed", event_kind::declared_failed);

@@ -152,7 +152,8 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
   }
 }
 
-TEST_CASE("a merged event has the kind of the whole change", "[event_queue]") {
+TEST_CASE("the kind of a merged member event reflects the change from the first state to the last",
+          "[event_queue]") {
   const auto kind_of = [](member_state before, member_state after, std::uint64_t epoch = 1) {
     auto queue = full_queue();
     queue.push({event_kind::updated, {}, make("a", before), make("a", before)});
@@ -219,7 +220,8 @@ TEST_CASE("an application that reads events too slowly still ends up with the co
 }
 
 TEST_CASE(
-    "ring events are merged only above their byte limit, and each begins with the previous ring",
+    "queued ring events are merged only above the queue's byte limit, and leave no gap in the "
+    "versions",
     "[event_queue]") {
   const bool has_room = GENERATE(true, false);
   lifering::hash_ring source{lifering::placement_options::classic()};

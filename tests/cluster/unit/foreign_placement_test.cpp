@@ -21,7 +21,7 @@ options valid() {
 
 }  // namespace
 
-TEST_CASE("a member whose name or weight is invalid for a foreign placement fails validation",
+TEST_CASE("a member whose name or weight is invalid for a compat placement fails validation",
           "[options]") {
   auto config = valid();
   compat::nginx nginx;
@@ -43,7 +43,7 @@ TEST_CASE("a member whose name or weight is invalid for a foreign placement fail
   CHECK(config.validate()->text.find("\"cache-1\" is not a valid address") != std::string::npos);
 }
 
-TEST_CASE("invalid parameters of a foreign placement fail validation", "[options]") {
+TEST_CASE("invalid parameters of a compat placement fail validation", "[options]") {
   auto config = valid();
   config.placement = compat::kafka{}.placement();
   REQUIRE(config.validate());

@@ -20,7 +20,7 @@ health_rule make_health_rule() {
 
 }  // namespace
 
-TEST_CASE("an application without reports is healthy", "[health]") {
+TEST_CASE("an application that has never reported its health counts as healthy", "[health]") {
   auto rule = make_health_rule();
   CHECK_FALSE(rule.unhealthy());
   CHECK(rule.next_deadline() == lifering::base::never);
@@ -29,7 +29,9 @@ TEST_CASE("an application without reports is healthy", "[health]") {
   CHECK(rule.next_deadline() == lifering::base::never);
 }
 
-TEST_CASE("bad reports make the member unhealthy bad_for after the first one", "[health]") {
+TEST_CASE(
+    "repeated bad health reports make a member unhealthy once bad_for has elapsed since the first",
+    "[health]") {
   auto rule = make_health_rule();
   rule.report(false, start);
   rule.report(false, start + 1s);
@@ -42,7 +44,9 @@ TEST_CASE("bad reports make the member unhealthy bad_for after the first one", "
   CHECK(rule.next_deadline() == lifering::base::never);
 }
 
-TEST_CASE("a contrary report restarts the delay, in both directions", "[health]") {
+TEST_CASE(
+    "a good health report resets the bad_for timer, and a bad report resets the good_for timer",
+    "[health]") {
   auto rule = make_health_rule();
   rule.report(false, start);
   rule.report(true, start + 2s);
@@ -61,7 +65,8 @@ TEST_CASE("a contrary report restarts the delay, in both directions", "[health]"
   CHECK_FALSE(rule.unhealthy());
 }
 
-TEST_CASE("if bad_for and good_for are 0, each report takes effect immediately", "[health]") {
+TEST_CASE("if bad_for and good_for are 0, each health report takes effect immediately",
+          "[health]") {
   lifering::health_options options;
   options.bad_for = 0ms;
   options.good_for = 0ms;

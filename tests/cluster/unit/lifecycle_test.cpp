@@ -115,7 +115,10 @@ TEST_CASE("an unresponsive seed delays readiness for ten seconds", "[lifecycle]"
   CHECK(member.lifecycle->status().may_bootstrap);
 }
 
-TEST_CASE("only a first join that begins soon after the start delays readiness", "[lifecycle]") {
+TEST_CASE(
+    "a pending join makes a member unready only if it is the first join and begins soon after "
+    "startup",
+    "[lifecycle]") {
   lone_member member;
   CHECK(member.is_ready());
   if (GENERATE(true, false)) {
@@ -167,8 +170,9 @@ TEST_CASE(
   CHECK(member.is_ready() == (end != "no name server"));
 }
 
-TEST_CASE("seeds that reject a member make it unready only if they have started before it",
-          "[lifecycle]") {
+TEST_CASE(
+    "a rejected member becomes unready only if the seeds that reject it started before it did",
+    "[lifecycle]") {
   lone_member member;
   member.lookup.addresses.push_back(endpoint::v4({10, 0, 0, 3}, 7946));
   if (GENERATE(true, false)) member.lookup.addresses.push_back(member.lifecycle->self()->address);
@@ -193,7 +197,9 @@ TEST_CASE("a join that is rejected doesn't make a long-serving member unready", 
   CHECK(member.is_ready());
 }
 
-TEST_CASE("a member that must not serve alone stays joining", "[lifecycle]") {
+TEST_CASE(
+    "with serve_alone = false, a member stays in the joining phase while its seed is unresponsive",
+    "[lifecycle]") {
   lone_member member({.seeds = {"seed"}, .serve_alone = false});
   member.run_for(1min);
   CHECK(member.lifecycle->self()->phase == member_phase::joining);
@@ -232,7 +238,10 @@ TEST_CASE("a new phase is gossiped only after the member's own ring has it", "[l
   CHECK_FALSE(member.ended.at(second_call).error);
 }
 
-TEST_CASE("a leave passes through its stages, and waits for the components", "[lifecycle]") {
+TEST_CASE(
+    "a leave waits for a component until it completes its handoff, becomes unavailable or times "
+    "out",
+    "[lifecycle]") {
   lone_member member;
   component_report& queue = member.components["queue"] = {.settled_in = member_phase::serving};
   member.publishes = false;
@@ -257,7 +266,8 @@ TEST_CASE("a leave passes through its stages, and waits for the components", "[l
   CHECK(member.ended.at(second_call).error == errc::stopped);
 }
 
-TEST_CASE("a second leave can shorten the first, but not prolong it", "[lifecycle]") {
+TEST_CASE("a second leave() can shorten the timeout of a leave in progress, but not extend it",
+          "[lifecycle]") {
   lone_member member;
   member.components["queue"] = {};
   member.lifecycle->leave(first_call, 8s, member.now);
@@ -302,8 +312,10 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
   CHECK_FALSE(compute_readiness(now, config));
 }
 
-TEST_CASE("a component's report counts as a change only if it matters to the lifecycle",
-          "[lifecycle]") {
+TEST_CASE(
+    "a component's status report counts as changed if holds_lease changes, but not if only its "
+    "summary does",
+    "[lifecycle]") {
   components attached;
   component queue;
   attached.attach(queue, "queue");

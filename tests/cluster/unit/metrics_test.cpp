@@ -1,4 +1,4 @@
-// The names of what is counted, and Prometheus' text form.
+// Metric names, and the Prometheus text format.
 #include <regex.h>
 
 #include <array>
@@ -48,7 +48,7 @@ TEST_CASE("the versions of the library and of its protocol are labels of a metri
 
 TEST_CASE("every counter and gauge of the protocol and the network is exported as a metric",
           "[metrics]") {
-  // Each counter gets another value, by its place in its struct, and each value must come out.
+  // Each counter gets a distinct value from its position, and each value must be exported.
   measurements all;
   std::uint64_t next = 1'000;
   const auto fill = [&next](auto& counters) {
@@ -161,7 +161,7 @@ TEST_CASE("every metric is valid Prometheus text, with a conventional name, type
   CHECK(all.at("lifering_queued_updates").values.at(labels + ",reason=\"failure\"") == "4");
 }
 
-TEST_CASE("line feeds, quotes and backslashes are escaped", "[metrics]") {
+TEST_CASE("line feeds, quotes and backslashes are escaped in the Prometheus output", "[metrics]") {
   const std::vector<metric> samples{
       {"odd", "One\nline \\ \"two\".", {{"reason", "a\"b\\c\nd"}}, false, 1}};
   CHECK(to_prometheus(samples) ==

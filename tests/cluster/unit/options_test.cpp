@@ -1,4 +1,4 @@
-// The checks of options: every fault is one message that names the value.
+// Validation of options: each invalid value causes one error message that includes the value.
 #include <functional>
 #include <lifering/cluster/options.hpp>
 #include <string>
@@ -164,7 +164,7 @@ TEST_CASE(
 
 TEST_CASE("each numeric option has the range that its header documents", "[options]") {
   auto config = valid();
-  // The message about a value that is far too great, without that value.
+  // The message about a value that is far too large, without that value.
   const auto range_of = [&config]<class Number>(Number& option) {
     const Number usual = std::exchange(option, Number(2'000'000'000));
     std::string text = config.validate().value().text;

@@ -48,8 +48,10 @@ TEST_CASE("saved peers are read back, but only for the same cluster", "[peers_fi
   CHECK(test.log.contains("not a peers file for this cluster"));
 }
 
-TEST_CASE("at most every second save() writes the file, and an empty list is never written",
-          "[peers_file]") {
+TEST_CASE(
+    "the save() that follows a write of the peers file is skipped, and an empty list is never "
+    "written",
+    "[peers_file]") {
   const peers_file_fixture test;
   {
     auto file = test.open();

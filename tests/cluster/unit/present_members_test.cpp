@@ -69,7 +69,8 @@ TEST_CASE("a list without changes is published without a copy", "[present_member
 }
 
 TEST_CASE(
-    "the ring changes with the serving members, their epochs, weights and zones, and nothing else",
+    "the ring changes only if a member starts or stops serving, or a serving member's epoch, "
+    "weight or zone changes",
     "[present_members]") {
   present_members present;
   auto fields = make("a");
@@ -121,8 +122,10 @@ TEST_CASE("ring_nodes() includes only members in the serving phase", "[present_m
   CHECK(nodes[1].name == "suspect");
 }
 
-TEST_CASE("the services digest changes only with offered services and the claims on their rings",
-          "[present_members]") {
+TEST_CASE(
+    "the checksum of the service rings changes with a member's services and pins, but not with "
+    "their addresses",
+    "[present_members]") {
   present_members present;
   auto fields = make("a");
   const auto changes_digest = [&] {

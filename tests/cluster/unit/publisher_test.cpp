@@ -1,4 +1,4 @@
-// What is published, in which order, and how long builds stay out of the way.
+// What is published, in which order, and how slow ring builds avoid blocking the protocol.
 #include "cluster/events/publisher.hpp"
 
 #include <pthread.h>
@@ -139,8 +139,9 @@ struct publisher_fixture {
 
 }  // namespace
 
-TEST_CASE("a batch's member events precede its ring event, and its completions see the new ring",
-          "[publisher]") {
+TEST_CASE(
+    "member events are delivered before the ring event, and completion callbacks see the new ring",
+    "[publisher]") {
   publisher_fixture test(placement_options::classic());
   auto next = test.joining({"a", "b"});
   bool seen = false;
@@ -154,8 +155,8 @@ TEST_CASE("a batch's member events precede its ring event, and its completions s
 }
 
 TEST_CASE(
-    "a long build runs on the builder thread, and changes during it are coalesced into one "
-    "publication",
+    "a slow ring build runs on the builder thread, and changes made meanwhile are published "
+    "together",
     "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;  // Two changes then make a long build.
@@ -294,8 +295,8 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "continuing changes extend coalescing to ten times the last build's duration, between 0.3 and "
-    "3 s",
+    "under constant changes, the next ring waits for ten times the last build time, limited to 0.3 "
+    "to 3 s",
     "[publisher]") {
   const auto [build, patience] =
       GENERATE(table<std::chrono::milliseconds, std::chrono::milliseconds>(
@@ -354,8 +355,10 @@ TEST_CASE(
                                                    "joined b", "suspected a", "ring of 2"});
 }
 
-TEST_CASE("a batch that completes an operation is published immediately, with the delayed changes",
-          "[publisher]") {
+TEST_CASE(
+    "a ring change that a caller is waiting for is published immediately, along with any delayed "
+    "changes",
+    "[publisher]") {
   publisher_fixture test(placement_options::classic());
   test.published->submit(test.joining({"a"}));
   test.published->submit(test.joining({"b"}));
@@ -375,8 +378,10 @@ TEST_CASE("a batch that completes an operation is published immediately, with th
   CHECK(test.published->ring().version() == 3);
 }
 
-TEST_CASE("the members that a join finds are coalesced until it completes, or for at most 0.3 s",
-          "[publisher]") {
+TEST_CASE(
+    "members discovered during a join enter the ring together when the join completes, or after "
+    "0.3 s",
+    "[publisher]") {
   const bool completes = GENERATE(true, false);
   publisher_fixture test(placement_options::classic());
   const auto begin = test.now;
@@ -427,7 +432,7 @@ TEST_CASE("the 64 service rings that were read last are cached", "[publisher]") 
   CHECK_FALSE(is_cached_after(64));
 }
 
-TEST_CASE("closing publishes the delayed changes", "[publisher]") {
+TEST_CASE("closing the ring publisher publishes the changes that it had delayed", "[publisher]") {
   publisher_fixture test(placement_options::classic());
   test.published->submit(test.joining({"a"}));
   test.published->submit(test.joining({"b"}));
@@ -438,7 +443,9 @@ TEST_CASE("closing publishes the delayed changes", "[publisher]") {
   CHECK(test.delivered.back() == "ring of 2");
 }
 
-TEST_CASE("close() waits for a running build, whose completions still run", "[publisher]") {
+TEST_CASE(
+    "closing the ring publisher waits for a running build, and the build's callbacks still run",
+    "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
   publisher_fixture test(placement);

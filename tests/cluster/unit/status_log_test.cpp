@@ -1,4 +1,4 @@
-// The log lines about lasting faults: their words and their times.
+// The text and timing of the log lines about persistent faults.
 #include "cluster/monitor/status_log.hpp"
 
 #include "net/rejection_log.hpp"
@@ -21,7 +21,8 @@ struct logged_status {
 }  // namespace
 
 TEST_CASE(
-    "a wrong_key rejection counts as seen over TCP only after a connection, and then stays so") {
+    "once a sender is rejected over TCP for a wrong encryption key, its entry stays marked as "
+    "TCP") {
   lifering::net::rejection_log rejected;
   const auto address = *lifering::endpoint::parse("10.0.0.1:7946");
   rejected.add(lifering::errc::wrong_key, address, true);
@@ -53,7 +54,7 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
       "owns no keys. Check that peers can reach its advertised address, 10.0.0.1:7946"));
 }
 
-TEST_CASE("a blocked protocol is logged immediately, and each minute while it stays blocked",
+TEST_CASE("a peer that responds over TCP but not UDP is logged immediately, and then once a minute",
           "[status_log]") {
   logged_status test;
   lifering::swim::record_fields peer;
@@ -84,7 +85,7 @@ TEST_CASE("a flood of rejected joins is logged as one line with the cause", "[st
                                 "Rejected a join request from \"b\" at 10.0.0.2:7000: the cause."});
 }
 
-TEST_CASE("the end of a join is logged with what the member does next", "[status_log]") {
+TEST_CASE("the log line for a failed join states whether the member will retry", "[status_log]") {
   using lifering::errc;
   logged_status test;
   test.status.connectivity(connectivity::alone, false, test.self, {}, test.start);
@@ -97,7 +98,7 @@ TEST_CASE("the end of a join is logged with what the member does next", "[status
             "Could not join: why.", "No seeds are configured. Waiting for the expected members."});
 }
 
-TEST_CASE("the last 32 rejected senders are kept, each once", "[status_log]") {
+TEST_CASE("the list of rejected senders keeps the last 32, without duplicates", "[status_log]") {
   lifering::net::rejection_log rejected;
   const auto sender = lifering::endpoint::v4({10, 0, 0, 1}, 7946);
   for (int i = 0; i < 40; ++i)
@@ -150,7 +151,8 @@ info This member is still alone (no live peers).
 )");
 }
 
-TEST_CASE("the log of a blocked path mentions the custom transport, and not UDP", "[status_log]") {
+TEST_CASE("with a custom transport, the firewall warning names that transport instead of UDP",
+          "[status_log]") {
   using lifering::swim::transport_protocol;
   logged_status test;
   lifering::swim::record_fields peer;
@@ -162,8 +164,10 @@ TEST_CASE("the log of a blocked path mentions the custom transport, and not UDP"
   CHECK_FALSE(test.log.contains("UDP"));
 }
 
-TEST_CASE("at most eight blocked paths are logged in a minute, if seen within 5 s",
-          "[status_log]") {
+TEST_CASE(
+    "firewall warnings are logged for at most eight peers at a time, and only for faults seen in "
+    "the last 5 s",
+    "[status_log]") {
   logged_status test;
   std::vector<lifering::swim::blocked_path> paths;
   for (char name = 'a'; name <= 'z'; ++name) {

@@ -171,7 +171,10 @@ TEST_CASE("a pinned tenant stays on its member, and the member's other tenants m
                              simulation.tenants()[0].segment) == 0);
 }
 
-TEST_CASE("draining, paused and dedicated members accept no offers", "[balancer]") {
+TEST_CASE(
+    "a member accepts no tenants from peers if it is draining or dedicated, or its balancer is "
+    "paused",
+    "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
   simulation.net.set_phase(2, member_phase::draining);
   simulation.machine(3).set_paused(true);
@@ -183,8 +186,8 @@ TEST_CASE("draining, paused and dedicated members accept no offers", "[balancer]
 }
 
 TEST_CASE(
-    "an overloaded member evacuates after minutes if may_shed is set, and stops when its load "
-    "drops",
+    "with may_shed, a member that is overloaded for two minutes sheds its small tenants until the "
+    "load drops",
     "[balancer]") {
   auto setup = small_cluster(1);
   setup.tenants = 4000;
@@ -203,7 +206,10 @@ TEST_CASE(
   CHECK(simulation.machine(assignee).load() > 0.9 * setup.rate);
 }
 
-TEST_CASE("only one member evacuates, and it is the one with the largest tenant", "[balancer]") {
+TEST_CASE(
+    "if several members are overloaded, only the one with the largest tenant sheds its small "
+    "tenants",
+    "[balancer]") {
   auto setup = small_cluster(1, GENERATE(1u, 2u));
   setup.tenants = 4000;
   setup.skew = 0;
@@ -306,7 +312,8 @@ TEST_CASE("a small cluster with large tenants rebalances after a crash, and then
         0.05);  // A member at the edge of the tolerance may act once.
 }
 
-TEST_CASE("a tenant that all members share makes none of them evacuate", "[balancer]") {
+TEST_CASE("if a hot tenant can be shared among all members, no member sheds its small tenants",
+          "[balancer]") {
   auto setup = small_cluster(8, GENERATE(range(1u, 7u)));
   setup.skew = 1.5;
   setup.drifts = true;

@@ -18,17 +18,17 @@ constexpr member_id entries_per_step = 8;
 std::string_view check_entry_order(const std::optional<precedence>& before,
                                    const std::optional<precedence>& now) noexcept {
   if (!before) return {};
-  if (!now) return is_present(before->state) ? "a present member was forgotten" : "";
-  if (now->epoch < before->epoch) return "the recorded epoch fell";
+  if (!now) return is_present(before->state) ? "the entry of a present member was removed" : "";
+  if (now->epoch < before->epoch) return "the recorded epoch decreased";
   if (now->epoch > before->epoch) return {};
-  if (now->incarnation < before->incarnation) return "the recorded incarnation fell";
+  if (now->incarnation < before->incarnation) return "the recorded incarnation decreased";
   if (before->is_final() && !now->is_final()) {
-    return "an instance that left came back";
+    return "a member that had left changed its state in the same epoch";
   }
   if (*now < *before) {
     return is_present(now->state) && !is_present(before->state)
-               ? "a gone member was revived without newer evidence"
-               : "an update was taken back without newer evidence";
+               ? "a failed member was revived without a newer incarnation"
+               : "a state change was reverted without a newer incarnation";
   }
   return {};
 }
@@ -37,10 +37,11 @@ std::string_view check_own_entry(const std::optional<precedence>& own, bool leav
                                  bool is_rejected) noexcept {
   if (!own) return "a running member doesn't list itself";
   if (is_rejected) {
-    return own->state == member_state::failed ? "" : "a rejected member lists itself alive";
+    return own->state == member_state::failed ? ""
+                                              : "a rejected member does not list itself as failed";
   }
   if (own->state == member_state::left && leaving) return {};
-  if (!is_present(own->state)) return "a running member lists itself dead";
+  if (!is_present(own->state)) return "a running member lists itself as failed or left";
   return {};
 }
 
@@ -48,16 +49,16 @@ std::string_view check_limits(const table_sizes& sizes, const swim::config& limi
   if (sizes.present > limits.limits.members) return "more members than the limit";
   if (sizes.tombstones > limits.limits.tombstones) return "more tombstones than the limit";
   if (sizes.queued > sizes.present + sizes.tombstones + 1)
-    return "more updates queued than subjects";
+    return "more queued updates than member entries";
   if (sizes.suspicions > sizes.present) return "more suspicions than members";
-  if (sizes.health > limits.max_local_health) return "local health beyond its scale";
+  if (sizes.health > limits.max_local_health) return "the local health score exceeds its maximum";
   return {};
 }
 
 std::string_view check_view_sums(const views::sums& from_events, const views::sums& held) noexcept {
   if (from_events.present != held.present)
-    return "events told of other members than the view holds";
-  if (from_events.share != held.share) return "the ring isn't the function of the members";
+    return "the member list rebuilt from events differs from the member table";
+  if (from_events.share != held.share) return "the ring does not match the member table";
   if (from_events.content != held.content) return "a member changed without an event";
   return {};
 }
@@ -151,7 +152,7 @@ void checkers::check_sizes(member_id at) {
 }
 
 void checkers::check_view(member_id at) {
-  // A leaving member lists itself as left before its process ends.
+  // A leaving member lists itself as left before its process exits.
   if (cluster_.at(at).stopping()) return;
   const views::sums from_events{from_events_.content(at), from_events_.share(at),
                                 from_events_.present(at)};

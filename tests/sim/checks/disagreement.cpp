@@ -72,7 +72,7 @@ disagreement::ring_pointer disagreement::ring_of(member_id at) {
   }
   const auto [entry, is_new] = by_fingerprint_.try_emplace(result->fingerprint, set);
   if (!is_new && entry->second != set) {
-    cluster_.broken.add(at, "two sets of members have one ring fingerprint");
+    cluster_.broken.add(at, "two different member sets have the same ring checksum");
   }
   if (known_.size() >= rings_kept) {
     std::erase_if(known_, [](const auto& item) { return item.second.use_count() == 1; });

@@ -142,7 +142,7 @@ expectation_result expectations::evaluate_agreement(const expectation& item) con
         result.detail = "agreed only after " + to_string(agreement_change.at - moment(item.moment));
         return result;
       }
-    result.detail = "not agreed to the end; distinct views now: " +
+    result.detail = "no agreement by the end; distinct views now: " +
                     std::to_string(run_.from_events.distinct_views());
   }
   return result;
@@ -174,7 +174,7 @@ expectation_result expectations::evaluate_failures(const expectation& item) cons
   const auto broken = [](member_id target, member_id by, time_point at) {
     const std::string when = to_string(at - world_begin);
     return expectation_result{
-        0, {}, false, about(by) + " had " + about(target) + " failed at " + when};
+        0, {}, false, about(by) + " declared " + about(target) + " failed at " + when};
   };
   for (const auto& one : run_.history.noted()) {
     if (one.kind == event_kind::failed && one.at >= after && item.targets.contains(one.target) &&
@@ -264,8 +264,8 @@ expectation_result expectations::evaluate_isolation(const expectation& item) con
       return {0,
               {},
               false,
-              about(member) + (at ? " said so at " + to_string(*at - world_begin)
-                                  : std::string(" never said so"))};
+              about(member) + (at ? " reported isolation at " + to_string(*at - world_begin)
+                                  : std::string(" never reported isolation"))};
     }
   }
   return {0, {}, true, {}};
@@ -320,9 +320,9 @@ std::string expectations::missing(const expectation& item, member_id at, member_
   if (!run_.world.running(target)) return "doesn't run";
   const auto& own = run_.world.pool.intern(run_.world.at(target).machine().self());
   if (!view_entry || !view_entry->present()) return "is " + state;
-  if (view_entry->record->value->epoch != own.value->epoch) return "is known in an older instance";
+  if (view_entry->record->value->epoch != own.value->epoch) return "is listed with an older epoch";
   if (item.what == wanted::known_everywhere && view_entry->record->content != own.content) {
-    return "is known with older data";
+    return "is listed with outdated data";
   }
   const member_phase phase = view_entry->record->value->phase;
   if ((item.what == wanted::drained_everywhere && phase != member_phase::draining) ||
@@ -342,7 +342,8 @@ expectation_result expectations::evaluate_deliveries(item_id which) const {
     if (origin.contains(at) || !counts_view_of(at, moment(item.moment))) continue;
     const std::uint32_t times = found == run_.history.deliveries().end() ? 0 : found->second[at];
     if (times != 1) {
-      return {0, {}, false, about(at) + " heard it " + std::to_string(times) + " times"};
+      return {
+          0, {}, false, about(at) + " received the broadcast " + std::to_string(times) + " times"};
     }
   }
   return {0, {}, true, {}};

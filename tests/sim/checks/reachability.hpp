@@ -8,7 +8,7 @@
 namespace lifering::sim {
 
 /// Follows the strongly connected components of the network. A member that is paused or blocked is
-/// connected to nobody. Clusters of more than `max_members` always count as connected, because an
+/// connected to no peer. Clusters of more than `max_members` always count as connected, because an
 /// update takes cubic time.
 class reachability {
  public:

@@ -17,7 +17,7 @@ namespace lifering::sim {
 
 class trace {
  public:
-  /// Receives each line without its end.
+  /// Receives each line without its newline.
   using sink = std::function<void(std::string_view)>;
 
   explicit trace(const world& clock) : clock_(clock) {}

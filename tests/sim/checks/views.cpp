@@ -29,18 +29,18 @@ std::string_view misplaced_event(event_kind kind, std::optional<member_state> be
     case event_kind::failed:
       if (before == member_state::left) return "failed, though it had left";
       if (!was_present) return "failed, though it wasn't present";
-      if (after != member_state::failed) return "failed, though its state is another";
+      if (after != member_state::failed) return "failed, though its new state isn't 'failed'";
       return {};
     case event_kind::left:
       if (!was_present) return "left, though it wasn't present";
-      if (after != member_state::left) return "left, though its state is another";
+      if (after != member_state::left) return "left, though its new state isn't 'left'";
       return {};
     case event_kind::superseded:  // Whether it was right to stop is a matter of Safe joins.
     case event_kind::isolated:
     case event_kind::declared_failed:
       return {};
   }
-  return "an event of no known kind";
+  return "unknown event kind";
 }
 
 views::views(cluster& of)
@@ -107,7 +107,7 @@ void views::on_event(member_id at, const swim::member_changed& what) {
   const pooled_record& known = cluster_.pool.intern(what.record);
   if (known.member == 0 || known.member > cluster_.size()) {
     cluster_.broken.add(
-        at, "an event about \"" + std::string(what.record->name()) + "\", which nobody started");
+        at, "an event about \"" + std::string(what.record->name()) + "\", which was never started");
     return;
   }
   const auto before = of(at, known.member);

@@ -20,7 +20,7 @@ line_reader::line_reader(std::string_view scenario_name, int number, std::string
       ++i;
     } else if (c == '"') {
       const auto close = line.find('"', i + 1);
-      if (close == std::string_view::npos) fail("a quoted text has no end");
+      if (close == std::string_view::npos) fail("missing closing quote");
       words_.push_back({std::string(line.substr(i + 1, close - i - 1)), true});
       i = close + 1;
     } else {
@@ -45,7 +45,7 @@ void line_reader::expect(std::string_view text) {
 }
 
 void line_reader::finish() {
-  if (!empty()) fail("\"" + words_[next_].text + "\" is one word too many");
+  if (!empty()) fail("\"" + words_[next_].text + "\" is unexpected at the end of the line");
 }
 
 const line_reader::word& line_reader::take(std::string_view what) {
@@ -67,7 +67,8 @@ base::duration line_reader::take_duration(std::string_view what) {
   const word& found = take(what);
   const auto value = parse_duration(found.text);
   if (!value) {
-    fail("\"" + found.text + "\" is no " + std::string(what) + "; 10s, 0.5s and 200ms would be");
+    fail("\"" + found.text + "\" is not a valid " + std::string(what) +
+         "; expected a value such as 10s, 0.5s or 200ms");
   }
   if (*value > longest) fail("\"" + found.text + "\" is longer than a year");
   return *value;
@@ -76,14 +77,17 @@ base::duration line_reader::take_duration(std::string_view what) {
 ppm line_reader::take_probability(std::string_view what) {
   const word& found = take(what);
   const auto value = parse_probability(found.text);
-  if (!value) fail("\"" + found.text + "\" is no " + std::string(what) + "; 0 to 1 would be");
+  if (!value)
+    fail("\"" + found.text + "\" is not a valid " + std::string(what) + "; expected 0 to 1");
   return *value;
 }
 
 member_set line_reader::take_members() {
   const word& found = take("members");
   const auto value = member_set::parse(found.text);
-  if (!value) fail("\"" + found.text + "\" names no members; 3, 1-10, 1-10,14 and * would");
+  if (!value)
+    fail("\"" + found.text +
+         "\" is not a valid member set; expected a value such as 3, 1-10, 1-10,14 or *");
   return *value;
 }
 
@@ -94,8 +98,8 @@ std::uint64_t line_reader::take_number(std::string_view what, std::uint64_t min,
   const char* end = found.text.data() + found.text.size();
   const auto [stop, error] = std::from_chars(found.text.data(), end, value);
   if (error != std::errc{} || stop != end || value < min || value > max) {
-    fail("\"" + found.text + "\" is no " + std::string(what) + "; " + std::to_string(min) + " to " +
-         std::to_string(max) + " would be");
+    fail("\"" + found.text + "\" is not a valid " + std::string(what) + "; expected a value in [" +
+         std::to_string(min) + ", " + std::to_string(max) + "]");
   }
   return value;
 }
@@ -103,7 +107,7 @@ std::uint64_t line_reader::take_number(std::string_view what, std::uint64_t min,
 lifering::weight line_reader::take_weight() {
   const word& found = take("a weight");
   const auto value = weight::parse(found.text);
-  if (!value) fail("\"" + found.text + "\" is no weight; 0 and 0.01 to 1000000 would be");
+  if (!value) fail("\"" + found.text + "\" is not a valid weight; expected 0, or 0.01 to 1000000");
   return *value;
 }
 

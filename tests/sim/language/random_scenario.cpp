@@ -240,7 +240,7 @@ class scenario_generator {
         action(powers_off ? kind::power_off : kind::crash, at, targets));
   }
 
-  /// One member or several stop without leaving, and nobody restarts them for a while.
+  /// One member or several stop without leaving, and are not restarted for a while.
   void draw_outage(base::duration at) {
     const std::uint64_t pattern = random_.below(7);
     draw_stop(at, pattern == 0  ? all_but(draw_member())
@@ -360,7 +360,7 @@ class scenario_generator {
     if (random_.chance(1, 4)) draw_overlapping_event(at + draw_gap(length), affected);
   }
 
-  /// Members fail again and again, and then one is isolated or the others go away.
+  /// Members fail repeatedly, and then one is isolated or the others go away.
   void draw_flapping() {
     const member_id faulty = draw_member();
     const member_set flapping = random_.chance(1, 4) ? draw_some() : member_set(faulty);

@@ -28,7 +28,7 @@ struct scenario_action {
     loss_out,
     loss_in,
     pause,
-    stutter,   ///< Paused again and again: awake for `awake`, asleep for `asleep`.
+    stutter,   ///< Paused repeatedly: awake for `awake`, asleep for `asleep`.
     throttle,  ///< Runs for at most `awake` in each period of `awake` + `asleep`.
     link,      ///< Puts `link` between `targets` and `other`.
     block,
@@ -123,7 +123,7 @@ struct scenario {
   member_id member_count = 0;
   bool formed = false;
   base::duration start_apart{};
-  member_set absent;  ///< These members don't start by themselves.
+  member_set absent;  ///< These members don't start automatically.
   /// After each start, these members own nothing until they get the command `uncordon`.
   member_set joining;
   /// These members start in the phase `joining`, and call serve_when_joined().

@@ -42,7 +42,7 @@ void read_loss(line_reader& line, scenario_action& to) {
   to.targets = line.take_members();
   const std::string direction = line.take_word("in or out");
   if (direction != "in" && direction != "out")
-    line.fail("a member loses in or out, not \"" + direction + "\"");
+    line.fail("the loss direction must be in or out, not \"" + direction + "\"");
   to.what = direction == "in" ? kind::loss_in : kind::loss_out;
   to.loss = line.take_probability("probability");
   read_length(line, to, false);
@@ -55,7 +55,8 @@ void read_latency(line_reader& line, base::duration& shortest, base::duration& l
   const auto max =
       dots == std::string::npos ? min : parse_duration(std::string_view(word).substr(dots + 2));
   if (!min || !max || *min > *max) {
-    line.fail("\"" + word + "\" is no latency; 1ms and 0.2ms..2ms would be");
+    line.fail("\"" + word +
+              "\" is not a valid latency; expected a value such as 1ms or 0.2ms..2ms");
   }
   shortest = *min;
   longest = *max;
@@ -86,7 +87,7 @@ void read_throttle(line_reader& line, scenario_action& to) {
   to.asleep = line.take_duration("period") - to.awake;
   read_length(line, to, true);
   if (std::min(to.awake, to.asleep) <= base::duration::zero())
-    line.fail("a quota lies between zero and its period");
+    line.fail("the quota must be positive and shorter than its period");
 }
 
 /// Literal bytes, or a given number of filler bytes that depend on that number.
@@ -95,7 +96,7 @@ void read_metadata(line_reader& line, scenario_action& to) {
     to.text = line.take_quoted("metadata");
     if (to.text.size() > swim::max_metadata) {
       line.fail("the metadata has " + std::to_string(to.text.size()) + " bytes; at most " +
-                std::to_string(swim::max_metadata) + " would do");
+                std::to_string(swim::max_metadata) + " are allowed");
     }
     return;
   }
@@ -140,7 +141,8 @@ scenario_action read_action(line_reader& line) {
     line.expect("asleep");
     result.asleep = line.take_duration("duration");
     read_length(line, result, true);
-    if (result.awake + result.asleep <= base::duration::zero()) line.fail("that takes no time");
+    if (result.awake + result.asleep <= base::duration::zero())
+      line.fail("the stutter period must be positive");
   } else if (verb == "throttle") {
     read_throttle(line, result);
   } else if (verb == "link") {
@@ -179,7 +181,7 @@ scenario_action read_action(line_reader& line) {
     line.expect("by");
     result.other = line.take_members();
   } else {
-    line.fail("\"" + verb + "\" is nothing that can happen");
+    line.fail("\"" + verb + "\" is not a known fault or command");
   }
   return result;
 }
@@ -208,9 +210,9 @@ void read_at_most(line_reader& line, expectation& to) {
   const bool is_number =
       !amount.empty() && amount.size() <= 9 &&
       std::all_of(amount.begin(), amount.end(), [](char c) { return c >= '0' && c <= '9'; });
-  if (!is_number) line.fail("\"" + amount + "\" is no amount");
+  if (!is_number) line.fail("\"" + amount + "\" is not a valid amount");
   to.limit = std::stoull(amount);
-  const std::string what = line.take_word("what there may be");
+  const std::string what = line.take_word("a metric");
   if (what == "entries") {
     to.what = wanted::entries_at_most;
     return;
@@ -241,7 +243,7 @@ void read_at_most(line_reader& line, expectation& to) {
     to.targets = line.take_members();
     line.expect("everywhere");
   } else {
-    line.fail("\"" + what + "\" can't be bounded");
+    line.fail("\"" + what + "\" is not a known metric");
   }
   read_after(line, to, false);
 }
@@ -277,7 +279,7 @@ void read_everywhere(line_reader& line, const std::string& word, expectation& to
   } else if (word == "known") {
     to.what = wanted::known_everywhere;
   } else {
-    line.fail("\"" + word + "\" can't be expected");
+    line.fail("\"" + word + "\" is not a known expectation");
   }
   to.targets = line.take_members();
   line.expect("everywhere");
@@ -287,7 +289,7 @@ void read_everywhere(line_reader& line, const std::string& word, expectation& to
 expectation read_expectation(line_reader& line) {
   expectation result;
   result.line = line.number();
-  const std::string word = line.take_word("what is expected");
+  const std::string word = line.take_word("an expectation");
   if (word == "agree") {
     result.what = wanted::agree;
     read_window(line, result);
@@ -330,18 +332,19 @@ void read_random(line_reader& line, scenario& to) {
   const auto min = member_set::parse(word.substr(0, dots));
   const auto max = dots == std::string::npos ? min : member_set::parse(word.substr(dots + 2));
   if (!min || !max || min->greatest() < 2 || min->greatest() > max->greatest()) {
-    line.fail("\"" + word + "\" is no range of sizes; 2..40 would be");
+    line.fail("\"" + word + "\" is not a valid range of sizes; expected a range such as 2..40");
   }
   random.min_members = min->greatest();
   random.max_members = max->greatest();
   line.expect("for");
   random.length = line.take_duration("duration");
-  if (random.length <= base::duration::zero()) line.fail("faults take some time");
+  if (random.length <= base::duration::zero())
+    line.fail("the duration of the faults must be positive");
   if (line.accept("mask")) {
     while (!line.empty())
       random.masked.push_back(line.take_word("a fault"));
     if (const auto unknown = unknown_fault(random.masked); !unknown.empty()) {
-      line.fail("\"" + unknown + "\" is no fault that is drawn");
+      line.fail("\"" + unknown + "\" is not a maskable fault");
     }
   }
   to.random = random;
@@ -386,18 +389,18 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
     const std::string name = line.take_word("a parameter");
     const std::string value = line.take_word("a value");
     if (!set_parameter(to.profile.machine, name, value)) {
-      line.fail("\"" + name + " " + value + "\" sets no parameter");
+      line.fail("\"" + name + " " + value + "\" has an unknown parameter or an invalid value");
     }
     to.adjustments.push_back("set " + name + " " + value);
   } else if (word == "until") {
     to.until = line.take_duration("time");
-    if (to.until <= base::duration::zero()) line.fail("a scenario takes some time");
+    if (to.until <= base::duration::zero()) line.fail("the scenario's duration must be positive");
     to.ends_when_settled = line.accept("or");
     if (to.ends_when_settled) line.expect("settled");
   } else if (word == "random") {
     read_random(line, to);
   } else {
-    line.fail("\"" + word + "\" begins no line of a scenario");
+    line.fail("\"" + word + "\" is not a known keyword");
   }
 }
 
@@ -410,7 +413,7 @@ void read_profiles(const std::vector<std::string_view>& lines, scenario& to) {
     to.profile_name = line.take_word("a profile");
     const auto found = find_profile(to.profile_name);
     if (!found) {
-      line.fail("\"" + to.profile_name + "\" is no profile; lan, wan and local are");
+      line.fail("\"" + to.profile_name + "\" is not a valid profile; expected lan, wan or local");
     }
     to.profile = *found;
     line.finish();
@@ -427,7 +430,8 @@ struct lines_seen {
     if (word == "set") return;  // Each `set` line sets another parameter.
     const auto [before, first] = settings.emplace(word, line.number());
     if (!first) {
-      line.fail("\"" + word + "\" was said in line " + std::to_string(before->second) + " already");
+      line.fail("\"" + word + "\" is a duplicate (first set on line " +
+                std::to_string(before->second) + ")");
     }
   }
 };
@@ -456,10 +460,10 @@ void check_random(const scenario& given, const lines_seen& seen) {
 /// The checks that need the whole scenario.
 void check_whole(const scenario& given, const lines_seen& seen) {
   if (given.member_count == 0 && !given.random) {
-    throw scenario_error(given.name, 1, "a scenario needs a line `nodes N`");
+    throw scenario_error(given.name, 1, "missing required line `nodes N`");
   }
   if (given.until <= base::duration::zero() && !given.random) {
-    throw scenario_error(given.name, 1, "a scenario needs a line `until T`");
+    throw scenario_error(given.name, 1, "missing required line `until T`");
   }
   if (given.random) return check_random(given, seen);
   for (std::size_t i = 0; i < given.actions.size(); ++i) {
@@ -469,7 +473,8 @@ void check_whole(const scenario& given, const lines_seen& seen) {
                            "there are only " + std::to_string(given.member_count) + " members");
     }
     if (item.at > given.until) {
-      throw scenario_error(given.name, seen.actions[i], "this is after the scenario's end");
+      throw scenario_error(given.name, seen.actions[i],
+                           "the action is scheduled after the scenario ends");
     }
   }
   for (const auto& [word, targets] : {std::pair{"absent", &given.absent},
@@ -488,7 +493,8 @@ void check_whole(const scenario& given, const lines_seen& seen) {
                            "there are only " + std::to_string(given.member_count) + " members");
     }
     if (item.moment + item.within > given.until) {
-      throw scenario_error(given.name, item.line, "the scenario ends before that is decided");
+      throw scenario_error(given.name, item.line,
+                           "the scenario ends before the expectation's deadline");
     }
   }
 }

@@ -28,8 +28,8 @@ std::string_view record_rule(precedence before, precedence now) {
 }  // namespace
 
 TEST_CASE("the checker reports an entry whose incarnation decreases", "[sim][checkers]") {
-  CHECK(record_rule({1, 5, alive}, {1, 4, alive}) == "the recorded incarnation fell");
-  CHECK(record_rule({1, 5, failed}, {1, 4, failed}) == "the recorded incarnation fell");
+  CHECK(record_rule({1, 5, alive}, {1, 4, alive}) == "the recorded incarnation decreased");
+  CHECK(record_rule({1, 5, failed}, {1, 4, failed}) == "the recorded incarnation decreased");
   CHECK(record_rule({1, 5, alive}, {1, 5, alive}).empty());
   CHECK(record_rule({1, 5, alive}, {1, 6, alive}).empty());
   // A new epoch counts incarnations from 1.
@@ -37,8 +37,8 @@ TEST_CASE("the checker reports an entry whose incarnation decreases", "[sim][che
 }
 
 TEST_CASE("the checker reports an entry whose epoch decreases", "[sim][checkers]") {
-  CHECK(record_rule({2, 1, alive}, {1, 9, alive}) == "the recorded epoch fell");
-  CHECK(record_rule({2, 1, left}, {1, 9, alive}) == "the recorded epoch fell");
+  CHECK(record_rule({2, 1, alive}, {1, 9, alive}) == "the recorded epoch decreased");
+  CHECK(record_rule({2, 1, left}, {1, 9, alive}) == "the recorded epoch decreased");
 }
 
 TEST_CASE(
@@ -93,8 +93,10 @@ TEST_CASE("the checker reports tables and queues that exceed their limits", "[si
   CHECK_FALSE(check_limits({10, 16, 0, 0, 9}, limits).empty());
 }
 
-TEST_CASE("the checker reports a view or ring from events that differs from the member table",
-          "[sim][checkers]") {
+TEST_CASE(
+    "the checker reports a mismatch between the member table and the member list or ring rebuilt "
+    "from events",
+    "[sim][checkers]") {
   CHECK(check_view_sums({1, 2, 3}, {1, 2, 3}).empty());
   CHECK_FALSE(check_view_sums({1, 2, 3}, {1, 9, 3}).empty());
   CHECK_FALSE(check_view_sums({1, 2, 3}, {9, 2, 3}).empty());
@@ -125,8 +127,10 @@ TEST_CASE("the checker reports an event that can't follow the member's previous 
   CHECK_FALSE(misplaced_event(k::left, left, left).empty());
 }
 
-TEST_CASE("the checker allows superseded and isolated events about a present member",
-          "[sim][checkers]") {
+TEST_CASE(
+    "the event-order checker accepts a 'superseded' or 'isolated' event about a member that is "
+    "alive",
+    "[sim][checkers]") {
   CHECK(misplaced_event(event_kind::superseded, alive, alive).empty());
   CHECK(misplaced_event(event_kind::isolated, alive, alive).empty());
 }
@@ -156,7 +160,10 @@ TEST_CASE("the record pool reports two different records with the same incarnati
   CHECK(conflicts == 1);
 }
 
-TEST_CASE("a record's hashes depend on its weight and phase, but not on its incarnation", "[sim]") {
+TEST_CASE(
+    "the simulator's hashes of a member record depend on the weight and phase, but not on the "
+    "incarnation",
+    "[sim]") {
   record_pool pool([](const swim::record&, const swim::record&) {});
   swim::record_fields one;
   one.name = "node-1";

@@ -164,7 +164,7 @@ TEST_CASE("a leave that ends before peers have updated their rings violates Grac
 
 TEST_CASE("a leave that is reported as a failure violates Graceful changes", "[guarantees]") {
   check_detected(
-      "nodes 4\nat 5s leave 2\nuntil 8s", "node-2 has left, but is failed here",
+      "nodes 4\nat 5s leave 2\nuntil 8s", "node-2 left gracefully, but was declared failed",
       [](sim::cluster& all) {
         all.world.at(world_begin + 7s, [&all] {
           swim::view_entry left;
@@ -201,9 +201,10 @@ TEST_CASE("a member that becomes unready after a misconfigured peer starts viola
                  });
 }
 
-TEST_CASE("a member that stops for a newcomer with its name violates Safe joins", "[guarantees]") {
+TEST_CASE("a serving member that stops because a new process uses its name violates Safe joins",
+          "[guarantees]") {
   check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 15s start 2 as 1\nuntil 40s",
-                 "it has stopped for a newcomer with its name", [](sim::cluster& all) {
+                 "it stopped because a newcomer uses its name", [](sim::cluster& all) {
                    all.world.at(world_begin + 20s, [&all] {
                      const swim::record_ptr self = all.at(1).machine().self();
                      all.event(1, {event_kind::superseded, self, 1, member_state::alive});
@@ -211,7 +212,7 @@ TEST_CASE("a member that stops for a newcomer with its name violates Safe joins"
                  });
 }
 
-TEST_CASE("two processes that stop for each other violate Safe joins", "[guarantees]") {
+TEST_CASE("a name conflict in which both processes stop violates Safe joins", "[guarantees]") {
   check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 0s cut 1 | 2\nat 1s start 2 as 1\nuntil 30s",
                  "both processes with its name have stopped", [](sim::cluster& all) {
                    all.world.at(world_begin + 20s, [&all] {

@@ -127,8 +127,10 @@ TEST_CASE("an application that never responds receives a bounded number of queri
   CHECK(all.deliveries[3] == 300);
 }
 
-TEST_CASE("an inspection reports which protocol is blocked, and in which direction",
-          "[sim][inspection]") {
+TEST_CASE(
+    "a connectivity check of a peer reports whether UDP or TCP is blocked, and in which direction "
+    "for UDP",
+    "[sim][inspection]") {
   queried_cluster all(7);
   all.cut(1, 3, protocol::datagrams);
   all.cut(4, 1, protocol::datagrams);

@@ -81,9 +81,11 @@ TEST_CASE("the replay command masks the same faults as its run", "[sim][simulati
   CHECK(replay_line(simulation(drawn, 4).run()) == "lifering-sim run x --seed 4 --mask cut");
 }
 
-TEST_CASE("an agree expectation holds only if the agreement lasts until the next disturbance",
-          "[sim][simulation]") {
-  // Everyone agrees before and after, but from 5.0 s on node 3 is gone and not yet noticed.
+TEST_CASE(
+    "a scenario's 'expect agree' passes only if the members agree by its deadline, and ignores "
+    "later faults",
+    "[sim][simulation]") {
+  // All members agree before and after, but from 5.0 s on node 3 is gone and not yet noticed.
   const std::string text = "nodes 10 formed\nat 5s power-off 3\nuntil 60s\n";
   CHECK(run(text + "expect agree within 1s of 0s\n").passed());
   CHECK(run(text + "expect agree within 50s of 5s\n").passed());

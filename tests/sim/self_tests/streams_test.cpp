@@ -184,7 +184,7 @@ TEST_CASE("a stream to a paused process opens, and the process receives it when 
   CHECK(pair.take_log() == "2 accepted\n2 a\n");
 }
 
-TEST_CASE("an accepted stream times out at the accepting side's separate deadline",
+TEST_CASE("the accepting side of a simulated stream times out 10 s after it accepted the stream",
           "[sim][streams]") {
   stream_pair pair;
   pair.open();

@@ -36,9 +36,9 @@ TEST_CASE("virtual time doesn't begin at zero", "[sim]") {
   CHECK(world().elapsed() == 0s);
 }
 
-TEST_CASE("an action that is scheduled for the time never is discarded", "[sim]") {
+TEST_CASE("the simulated clock discards an action that is scheduled for base::never", "[sim]") {
   world clock;
-  clock.at(base::never, [] { FAIL("never came"); });
+  clock.at(base::never, [] { FAIL("the discarded action ran"); });
   CHECK(clock.pending() == 0);
 }
 
@@ -271,8 +271,10 @@ TEST_CASE("datagrams that were queued for a process are not delivered after its 
   CHECK(pair.received.empty());
 }
 
-TEST_CASE("a declared failure doesn't count as false until 30 s after a related fault has ended",
-          "[sim][faults]") {
+TEST_CASE(
+    "the simulator counts a declared failure as a false positive only if no fault in the last 30 s "
+    "explains it",
+    "[sim][faults]") {
   faults state(3);
   const time_point begin = world_begin;
   CHECK_FALSE(state.excuses(begin, 1, 2));

@@ -33,7 +33,7 @@ base::rng derived(std::uint64_t seed, std::uint64_t purpose, std::uint64_t a = 0
   return base::rng(ring_detail::hash64(seed).add(purpose).add(a).add(b).value());
 }
 
-/// A keyring with one key, which is another for each number.
+/// A keyring with one key, which differs for each number.
 std::shared_ptr<keyring> keyring_of(member_id number) {
   auto keys = std::make_shared<keyring>();
   keys->add(std::string(59, 'a') + std::to_string(10'000 + number));
@@ -50,7 +50,7 @@ cluster::cluster(const cluster_options& options)
       pool([this](const swim::record& first, const swim::record&) {
         broken.add(id_of_name(first.name()), "two different records of incarnation " +
                                                  std::to_string(first.incarnation) +
-                                                 " of one instance");
+                                                 " in the same epoch");
       }),
       options_(options),
       random_(derived(options.seed, for_cluster)),
@@ -80,7 +80,7 @@ cluster::cluster(const cluster_options& options)
 cluster::~cluster() = default;
 
 void cluster::start_formed() {
-  // Everyone's epoch is given, as views are exchanged before anybody could choose one.
+  // All epochs are preset, because views are exchanged before a member could choose its epoch.
   auto view = std::make_shared<record_list>();
   view->reserve(options_.member_count);
   for (member_id which = 1; which <= options_.member_count; ++which) {

@@ -69,7 +69,7 @@ class cluster final : private stream_user {
 
   // What scenarios do.
 
-  /// Every member starts with a full view; nobody joins.
+  /// Every member starts with a full view, without joining.
   void start_formed();
   /// Starts a process, which joins the seeds. A restart is a new process with the same name.
   void start(member_id which, bool moved = false, misconfiguration misconfig = {});
@@ -87,7 +87,7 @@ class cluster final : private stream_user {
   void serve_when_joined(member_id which);
 
   void pause(member_id which, duration time);
-  /// Pauses the member again and again, as an overloaded machine would.
+  /// Pauses the member repeatedly, as an overloaded machine would.
   void stutter(member_id which, duration awake, duration asleep, duration time);
   /// Puts the member under a CPU limit that busy threads of its container exhaust: for that `time`,
   /// it runs for at most `quota` at the start of each `period`.

@@ -46,7 +46,7 @@ class hosts {
 
   /// A process starts. `moved`: at a new address; the old host stays as it is.
   void start(member_id member, bool moved);
-  /// The process ends; what was queued for it is gone.
+  /// Terminates the process, and discards its queued inputs.
   void stop(member_id member, presence leaves);
   bool running(member_id member) const noexcept { return table_[member].now == presence::running; }
   /// Its host gets another address while it runs; the old one becomes unreachable.

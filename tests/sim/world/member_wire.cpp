@@ -34,8 +34,7 @@ void member_wire::check_size(const swim::packet& content, std::size_t limit) {
 }
 
 void member_wire::report(wire::decode_error error) {
-  cluster_.broken.add(id_,
-                      "a packet can't be read back: decode_error " + std::to_string(int(error)));
+  cluster_.broken.add(id_, "failed to decode a packet: decode_error " + std::to_string(int(error)));
 }
 
 // Datagrams.

@@ -31,7 +31,7 @@ class observer {
 
   /// The member's published() has changed.
   virtual void on_published(member_id) {}
-  /// Its leave has ended, and its process is about to.
+  /// Its leave has completed, and its process is about to exit.
   virtual void on_left(member_id, const cluster_detail::outcome&) {}
 
   virtual void on_completed(member_id, const swim::completed&) {}

@@ -9,7 +9,7 @@
 namespace lifering::sim {
 namespace {
 
-/// A state machine that wants to be woken this often at one moment would spin for ever.
+/// A state machine that requests this many wake-ups at the same instant is in a busy loop.
 constexpr unsigned max_wakes_without_progress = 1000;
 
 template <class... Handlers>
@@ -96,7 +96,7 @@ void simulated_member::wake() {
   wakes_without_progress_ = last_wake_ == clock() ? wakes_without_progress_ + 1 : 0;
   last_wake_ = clock();
   if (wakes_without_progress_ > max_wakes_without_progress) {
-    cluster_.broken.add(id_, "a machine asks to be woken again and again at one moment");
+    cluster_.broken.add(id_, "busy loop: a state machine keeps requesting an immediate wake-up");
     return cluster_.stop(id_, presence::port_closed);
   }
   if (machine().next_deadline() <= clock()) {

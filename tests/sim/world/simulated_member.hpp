@@ -76,7 +76,7 @@ class simulated_member {
   /// Calls and commands are numbered by the member. This gives the next number.
   swim::command_id next_command() noexcept { return swim::command_id{++commands_}; }
 
-  /// Whether the member is announcing its leave, after which its process ends.
+  /// Whether the member is announcing its leave, after which its process exits.
   bool stopping() const noexcept { return lifecycle().stage() >= lifecycle_stage::announcing; }
 
  private:

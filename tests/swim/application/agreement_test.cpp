@@ -106,7 +106,10 @@ TEST_CASE("a wait for agreement ignores a crashed peer, and can be canceled", "[
   CHECK_FALSE(cluster.at(0).completions.back().error);
 }
 
-TEST_CASE("peers confirm the local record even if their rings never match", "[swim]") {
+TEST_CASE(
+    "a wait for peers to confirm a member's drain succeeds even if their ring checksums never "
+    "match",
+    "[swim]") {
   const bool udp_blocked = GENERATE(false, true);
   test_cluster cluster(5);
   cluster.form();
@@ -127,8 +130,10 @@ TEST_CASE("peers confirm the local record even if their rings never match", "[sw
   CHECK((done[2].command == command_id{51} && done[2].error == errc::timed_out));
 }
 
-TEST_CASE("a wait for agreement continues while the peers' rings contain an older local record",
-          "[swim]") {
+TEST_CASE(
+    "a wait for ring agreement continues while the peers' rings have an outdated record of the "
+    "waiting member",
+    "[swim]") {
   const auto wanted = GENERATE(confirmation::own_record, confirmation::same_rings);
   // The rings of all peers have this record of m1. Their checksums are equal to ours throughout.
   record_ptr in_rings;
@@ -214,8 +219,10 @@ TEST_CASE("a paused member learns once that it was declared failed, before any p
     CHECK(cluster.last(4, event_kind::declared_failed) < cluster.last(peer, event_kind::joined));
 }
 
-TEST_CASE("a refuted suspicion raises no event, and a probe command only pings a known peer once",
-          "[swim]") {
+TEST_CASE(
+    "probe commands ping a known peer only once, and ignore an unknown name and the member's own "
+    "name",
+    "[swim]") {
   fixture tested(5);
   tested.receive(1, tested.suspect(0, 1));
   for (const char* name : {"m3", "m3", "m0", "unknown"})
@@ -226,8 +233,10 @@ TEST_CASE("a refuted suspicion raises no event, and a probe command only pings a
   CHECK(tested.events.empty());
 }
 
-TEST_CASE("a draining member briefly delays confirmation if a peer's view differs from its own",
-          "[swim]") {
+TEST_CASE(
+    "a drain is confirmed about two probe intervals later if the confirming peer has a different "
+    "member list",
+    "[swim]") {
   fixture tested(1);
   tested.handle(drain());
   tested.completions.clear();

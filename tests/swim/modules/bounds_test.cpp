@@ -152,7 +152,8 @@ TEST_CASE("a member that restarts repeatedly never reuses an epoch", "[swim][bou
   CHECK(epochs.size() == 10'000);
 }
 
-TEST_CASE("a comparison whose bucket count isn't a power of two is ignored", "[swim][bounds]") {
+TEST_CASE("a request to compare member lists is ignored if its number of hash buckets is invalid",
+          "[swim][bounds]") {
   fixture tested(9);
   tested.run_for(3s);
   for (const std::size_t count : {0u, 3u, 127u, 256u}) {

@@ -167,7 +167,10 @@ TEST_CASE("the update sent least often goes first, and among equals the newest",
   CHECK(names(take(queue, two, 9)).front() == "4");
 }
 
-TEST_CASE("no update falls behind another of its class by more than one transmission", "[swim]") {
+TEST_CASE(
+    "the transmit counts of gossip updates of one kind that were queued together differ by at most "
+    "one",
+    "[swim]") {
   gossip_queue queue;
   std::map<std::string, int> sent;
   for (member_index id = 0; id < 50; ++id) {
@@ -183,7 +186,10 @@ TEST_CASE("no update falls behind another of its class by more than one transmis
   }
 }
 
-TEST_CASE("a flood of one class leaves every other class its share of each packet", "[swim]") {
+TEST_CASE(
+    "a flood of one kind of gossip update does not take the packet space reserved for the other "
+    "kinds",
+    "[swim]") {
   constexpr std::size_t budget = 1200;
   const std::size_t size = size_bound(make_update(1000, 1));
   const std::map<gossip_class, std::size_t> percent{
@@ -207,7 +213,9 @@ TEST_CASE("a flood of one class leaves every other class its share of each packe
   }
 }
 
-TEST_CASE("the unused share of a gossip class goes to the most urgent other classes", "[swim]") {
+TEST_CASE(
+    "packet space that one kind of gossip update does not use goes to the most urgent other kind",
+    "[swim]") {
   gossip_queue queue;
   for (member_index id = 0; id < 100; ++id) {
     queue.put(id, gossip_class::metadata, make_update(id, 1));

@@ -12,7 +12,8 @@ using namespace lifering::swim;
 using namespace std::chrono_literals;
 
 TEST_CASE(
-    "the local health score increases by the fault count, decreases by one, and stays in range",
+    "the local health score rises with each fault, falls with each success, and stays within its "
+    "limits",
     "[swim]") {
   // After memberlist's awareness_test.go: each step changes the score that the previous one left.
   struct health_step {

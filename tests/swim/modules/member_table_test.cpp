@@ -149,8 +149,10 @@ TEST_CASE("under random operations the table equals its reference model", "[swim
   }
 }
 
-TEST_CASE("the digest depends on processes and incarnations, not on order, states or tombstones",
-          "[swim]") {
+TEST_CASE(
+    "the member table's hash changes with a newer record, but ignores order, suspicions and "
+    "tombstones",
+    "[swim]") {
   base::rng random(1);
   member_table one, two;
   const member_index a = one.insert(make("a"), 1, member_state::alive, true, start, random);
@@ -232,7 +234,8 @@ TEST_CASE("every member is probed within 2n - 1 probes, even while members join 
     }
     const member_index probed = table.next_in_round(random);
     for (auto& [id, t] : waiting) {
-      if (++t.waited > 2 * t.seen - 1) FAIL(id << " waits since " << t.waited << " probes");
+      if (++t.waited > 2 * t.seen - 1)
+        FAIL(id << " has been waiting for " << t.waited << " probes");
     }
     longest = std::max(longest, waiting[probed].waited);
     waiting[probed] = {0, table.others().size()};
@@ -332,7 +335,10 @@ TEST_CASE("random_failed() chooses among the newest tombstones, and never a memb
   CHECK(drawn.size() == 6);
 }
 
-TEST_CASE("a new epoch resets a member's ever_heard flag and ring checksum", "[swim]") {
+TEST_CASE(
+    "when a peer restarts, the member table clears its ring checksum and marks it as never heard "
+    "from",
+    "[swim]") {
   base::rng random(14);
   member_table table = table_with(1, random);
   const member_index id = table.find("n0");

@@ -23,7 +23,9 @@ struct throttled_member {
   lifering::swim::overload load{now, 500ms};
 };
 
-TEST_CASE_METHOD(throttled_member, "a mass start ends twelve probe intervals after the last joins",
+TEST_CASE_METHOD(throttled_member,
+                 "a member that is overloaded by mass joins returns to normal timing 12 probe "
+                 "intervals after the last join",
                  "[swim][overload]") {
   run(20s, 100);
   CHECK(load.slowdown_factor(now) == 4);
@@ -35,10 +37,10 @@ TEST_CASE_METHOD(throttled_member, "a mass start ends twelve probe intervals aft
   CHECK(load.slowdown_factor(now) == 1);
 }
 
-TEST_CASE_METHOD(
-    throttled_member,
-    "a mass start requires many joins, a large cluster, a recent start and a late event loop",
-    "[swim][overload]") {
+TEST_CASE_METHOD(throttled_member,
+                 "a member detects a mass start only if it is new, its event loop lags and many "
+                 "members join a large cluster",
+                 "[swim][overload]") {
   SECTION("a trickle of joins") {
     run(20s, 1);
   }
@@ -48,7 +50,7 @@ TEST_CASE_METHOD(
   SECTION("a member that has run for two minutes") {
     run(2min, 100);
   }
-  SECTION("a member that was frozen just after its join") {
+  SECTION("a member that was paused just after its join") {
     load.on_joins(now, 1000);
     load.on_late(now += 30s, 30s, true);
   }

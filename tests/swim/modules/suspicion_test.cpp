@@ -112,8 +112,10 @@ TEST_CASE("an accuser's later report of a closed port is recorded, and is never 
   CHECK(running.port_closed_count() == 1);
 }
 
-TEST_CASE("a host counts as unreachable if three accusers report that, and no accuser disagrees",
-          "[swim]") {
+TEST_CASE(
+    "a suspect's host counts as unreachable if at least three members suspect it and all report it "
+    "unreachable",
+    "[swim]") {
   suspicion running;
   running.add({.name = "a", .unreachable = true});
   running.add({.name = "b", .unreachable = true});

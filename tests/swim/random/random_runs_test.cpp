@@ -8,7 +8,7 @@
 
 using namespace lifering::swim::test;
 
-TEST_CASE("random runs complete each command once", "[swim]") {
+TEST_CASE("under random faults and commands, every command completes exactly once", "[swim]") {
   for (std::uint64_t seed = 1; seed <= (lifering_test::is_sanitized ? 200 : 1600); ++seed) {
     random_run run(seed);
     lifering_test::report_trace(run.play(), seed);

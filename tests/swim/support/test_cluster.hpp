@@ -86,7 +86,7 @@ class test_cluster {
   /// Delivers a packet to a member as if it had come from `from`.
   void inject(std::size_t to, const endpoint& from, const packet& content);
 
-  /// Delivers an input to a member after that delay, or when it thaws if it is frozen then.
+  /// Delivers an input to a member after that delay, or when it resumes if it is paused then.
   void deliver_after(base::duration delay, std::size_t to, any_input input);
   /// Delivers a datagram in the same way, whatever paths are cut.
   void deliver_after(base::duration delay, std::size_t to, const endpoint& from, packet content,
