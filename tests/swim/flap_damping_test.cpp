@@ -135,7 +135,7 @@ TEST_CASE("a resume command ends flap damping, and clears the failure history", 
   fixture tested(5);
   stall_and_fail(tested);
   stall_and_fail(tested);
-  tested.handle(resume_command{command_id{1}});
+  tested.handle(uncordon_command{command_id{1}});
   CHECK_FALSE(tested.machine.is_damped());
   stall_and_fail(tested);
   CHECK_FALSE(tested.machine.is_damped());

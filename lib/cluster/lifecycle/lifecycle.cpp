@@ -123,8 +123,8 @@ void lifecycle::set_phase(swim::command_id call, member_phase phase) {
   role_.request(phase);
   if (phase == member_phase::serving && (protocol_->is_damped() || seed_rejection_) &&
       !is_leaving()) {
-    send(swim::resume_command{call});
-    return resuming_calls_.push_back(call);
+    send(swim::uncordon_command{call});
+    return uncordon_calls_.push_back(call);
   }
   if (phase == member_phase::draining)
     end_serving_calls(
@@ -341,7 +341,7 @@ void lifecycle::on_member_changed(const swim::member_changed& change) {
 
 void lifecycle::on_completed(const swim::completed& done) {
   if (const auto join = joins_.extract(done.command)) return on_join_completed(done, join.mapped());
-  if (std::erase(resuming_calls_, done.command) > 0) return end_call(done.command);
+  if (std::erase(uncordon_calls_, done.command) > 0) return end_call(done.command);
   if (done.command == leave_.command && stage_ == lifecycle_stage::awaiting_peers) {
     leave_.handoff.lagging = done.names;
     stage_ = lifecycle_stage::handing_off;

@@ -277,8 +277,8 @@ class lifecycle {
   std::optional<std::uint64_t> established_publication_;
   bool has_recently_failed_peers_ = false;
 
-  /// The calls of set_phase() that wait for a resume_command.
-  std::vector<swim::command_id> resuming_calls_;
+  /// The calls of set_phase() that wait for an uncordon_command.
+  std::vector<swim::command_id> uncordon_calls_;
   std::vector<agreement> agreements_;
   leave_progress leave_;
 };

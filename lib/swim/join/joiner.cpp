@@ -80,7 +80,7 @@ void joiner::try_more_addresses() {
 
 void joiner::conclude() {
   join_attempt& join = *attempt_;
-  if (join.balancer.was_admitted()) return finish({}, 1);
+  if (join.backends.was_admitted()) return finish({}, 1);
   if (join.rejection) return finish(join.rejection, 0);
   if (!join.resolving.empty() || !join.lookup_errors.empty() || !join.configured.empty())
     return finish(errc::no_seed_responded, 0);
@@ -129,7 +129,7 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
   std::erase(join.targets.in_progress, address);
   const std::error_code error = outcome.error;
   if (seeds_.may_be_balancer(address, outcome) && !bootstrapper_.has_serving_peer() &&
-      join.balancer.should_retry(!error)) {
+      join.backends.should_retry(!error)) {
     join.targets.queued.push_back(address);
     return try_more_addresses();
   }
@@ -180,7 +180,7 @@ bool joiner::awaits_response_from(const endpoint& address) const noexcept {
 }
 
 bool joiner::is_searching_behind_balancer() const noexcept {
-  return attempt_ && attempt_->balancer.is_running() && !bootstrapper_.has_serving_peer();
+  return attempt_ && attempt_->backends.is_running() && !bootstrapper_.has_serving_peer();
 }
 
 void joiner::on_agreement(const endpoint& peer) {

@@ -27,7 +27,7 @@
 namespace lifering::swim {
 
 /// One join's search for a serving member behind an address that may be a load balancer's.
-class balancer_search {
+class backend_search {
  public:
   /// If half of the load balancer's backends are members, this many retries miss them all less than
   /// once in a million times.
@@ -71,7 +71,7 @@ struct join_attempt {
   base::time_point retry_at{};  ///< When the targets that are backing off are queued again.
   unsigned retries = 0;  ///< How often `retry_at` was set; the pause before it grows with this.
   udp_fallback udp;
-  balancer_search balancer;
+  backend_search backends;
 
   /// Why a seed has rejected us. It becomes the join's error if no other seed admits us.
   std::error_code rejection;

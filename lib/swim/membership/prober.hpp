@@ -152,7 +152,7 @@ class prober {
   /// Ends a probe that got no ack by UDP.
   void end_without_ack(probe& pending);
   /// Decides from the nacks of a failed probe whether we are unhealthy or more members have failed.
-  void explain_missing_nacks(const probe& ended);
+  void handle_missing_nacks(const probe& ended);
   /// Takes the probe out of `probes_` and returns it.
   probe remove(probe& pending) noexcept;
   /// Whether the probe's target is still alive or suspect, and has not restarted since the probe

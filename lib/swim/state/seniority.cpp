@@ -85,9 +85,9 @@ conflict_result seniority::compare_with_seed(rank peer, base::time_point sent_at
   return result == conflict_result::lost && peer.is_starting ? conflict_result::undecided : result;
 }
 
-name_conflict_result seniority::compare_with_duplicate(process_rank peer, base::time_point sent_at,
-                                                       base::time_point now,
-                                                       base::rng& random) noexcept {
+name_conflict_result seniority::compare_with_rival(process_rank peer, base::time_point sent_at,
+                                                   base::time_point now,
+                                                   base::rng& random) noexcept {
   // A process that is not serving reports the age 0, and cannot take our name.
   if (peer.age_ms == 0) return name_conflict_result::keep;
   if (!is_established()) return name_conflict_result::yield;

@@ -71,8 +71,8 @@ class seniority {
   conflict_result compare_with_seed(rank peer, base::time_point sent_at, base::time_point now,
                                     base::rng& random) noexcept;
   /// Decides a conflict with a process that has our name and has responded with its own_rank().
-  name_conflict_result compare_with_duplicate(process_rank peer, base::time_point sent_at,
-                                              base::time_point now, base::rng& random) noexcept;
+  name_conflict_result compare_with_rival(process_rank peer, base::time_point sent_at,
+                                          base::time_point now, base::rng& random) noexcept;
 
  private:
   enum class stage : std::uint8_t { waiting, claiming, established, confirmed };

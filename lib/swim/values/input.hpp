@@ -166,7 +166,7 @@ struct force_leave_command {
 
 /// Overrules the safeguards that keep this member from serving: flap damping, and the rejection of
 /// a seed that no longer responds.
-struct resume_command {
+struct uncordon_command {
   command_id id;
 };
 
@@ -205,7 +205,7 @@ using any_input =
     std::variant<packet_received, packet_undecryptable, stream_opened, stream_accepted,
                  stream_received, stream_ended, port_closed, seed_resolved, join_command,
                  leave_command, agree_command, probe_command, cancel_command, update_command,
-                 force_leave_command, resume_command, send_command, query_command, respond_command,
-                 inspect_command>;
+                 force_leave_command, uncordon_command, send_command, query_command,
+                 respond_command, inspect_command>;
 
 }  // namespace lifering::swim
