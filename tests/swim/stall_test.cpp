@@ -152,19 +152,18 @@ TEST_CASE("after a late wake-up, expired timers wait until buffered packets are 
   CHECK(tested.count(event_kind::failed) == 0);
 }
 
-TEST_CASE(
-    "a member whose event loop wakes up after a suspicion has timed out still declares the suspect "
-    "failed",
-    "[swim][stall]") {
+TEST_CASE("if a suspicion times out while the event loop is paused, the failure is postponed",
+          "[swim][stall]") {
+  const bool is_paused = GENERATE(false, true);
   fixture tested(5);
   const auto start = tested.now();
   tested.unresponsive.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
     tested.receive(by, tested.suspect(5, by));
   tested.run_to(start + 4900ms);
-  tested.skip_to(start + 5800ms);
-  tested.run_to(start + 5s + 500ms);
-  CHECK(tested.state(5) == member_state::suspect);
+  if (is_paused) tested.skip_to(start + 5800ms);
+  tested.run_to(start + 5810ms);
+  CHECK(tested.state(5) == (is_paused ? member_state::suspect : member_state::failed));
   tested.run_to(start + 8s);
   CHECK(tested.state(5) == member_state::failed);
 }

@@ -44,6 +44,7 @@ fixture::fixture(std::size_t peers, config settings, std::uint64_t seed)
 }
 
 void fixture::run_for(base::duration time) {
+  LIFERING_CHECK(time >= base::duration::zero());
   const base::time_point end = now_ + time;
   for (;;) {
     const base::time_point next_input =
