@@ -153,7 +153,7 @@ class protocol {
   /// Whether a seed may still tell us of a running cluster.
   bool awaits_seed() const noexcept { return bootstrapper_.awaits_seed(); }
   /// Whether this member is about to found a cluster, and is checking whether a seed rejects it.
-  bool is_claiming() const noexcept { return shared_.seniority.is_claiming(); }
+  bool is_proposing() const noexcept { return shared_.seniority.is_proposing(); }
 
   /// Whether a member that we don't know yet, such as a seed, may have admitted us.
   bool is_being_admitted() const noexcept { return admission_.is_being_admitted(); }

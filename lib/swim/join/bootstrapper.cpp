@@ -30,7 +30,7 @@ bool is_rejection(const stream_outcome& outcome) noexcept {
 bootstrapper::bootstrapper(shared_state& shared, const local_member& local, stream_handler& streams)
     : shared_(shared), local_(local), streams_(streams) {
   if (awaits_bootstrap()) return;
-  shared_.seniority.claim(shared_.now());
+  shared_.seniority.propose(shared_.now());
   deadline_ = shared_.now() + max_wait;
   if (!expects_join_) shared_.seniority.establish(shared_.now());
 }
@@ -45,7 +45,7 @@ void bootstrapper::on_join(const std::vector<std::string>& seeds) {
   deadline_ = shared_.now() + max_wait;
   // A process that has long served without seeds is a cluster of its own. Evidence: the test "a
   // join that is rejected doesn't make a long-serving member unready".
-  if (shared_.now() - own.claimed_at() >= max_wait) own.confirm(shared_.now());
+  if (shared_.now() - own.proposed_at() >= max_wait) own.confirm(shared_.now());
 }
 
 void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
@@ -141,7 +141,7 @@ bool bootstrapper::awaits_seed() const noexcept {
 }
 
 bool bootstrapper::is_awaited(const seed_state& seed) const noexcept {
-  return seed.cleared_at < shared_.seniority.claimed_at() &&
+  return seed.cleared_at < shared_.seniority.proposed_at() &&
          shared_.table.find_address(seed.address) == no_member;
 }
 
@@ -183,18 +183,18 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
   }
   if (own.is_waiting() && !rejection_.error &&
       (!awaits_bootstrap() || may_own_keys(is_searching))) {
-    own.claim(shared_.now());
+    own.propose(shared_.now());
     deadline_ = std::min(deadline_, shared_.now() + max_wait);
     next_request_ = shared_.now();
   }
-  if (own.is_claiming()) advance_claim(is_joining);
+  if (own.is_proposing()) advance_proposal(is_joining);
   // A confirmed member may still lack the members that `bootstrap_expect` requires.
   const bool may_serve = own.is_confirmed() ? may_own_keys(is_searching) : own.is_established();
   if (may_serve && !has_lost_contact() && !std::exchange(is_bootstrapped_, true))
     shared_.emit(bootstrapped{!has_serving_peer()});
 }
 
-void bootstrapper::advance_claim(bool is_joining) {
+void bootstrapper::advance_proposal(bool is_joining) {
   const bool is_overdue = shared_.now() >= deadline_;
   if (is_joining && !is_overdue) {  // The joiner is contacting the seeds.
     next_request_ = deadline_;
@@ -226,7 +226,7 @@ void bootstrapper::advance_claim(bool is_joining) {
 }
 
 base::time_point bootstrapper::next_deadline() const noexcept {
-  if (!shared_.seniority.is_claiming() || !shared_.running()) return base::never;
+  if (!shared_.seniority.is_proposing() || !shared_.running()) return base::never;
   return next_request_;
 }
 

@@ -3,14 +3,14 @@
 //
 // A process that joins an established cluster serves immediately. Any other process is about to
 // found (bootstrap) a cluster, which is harmful if one is running already. So it first makes a
-// *claim*: it reports that it intends to serve, and since when. (This is unrelated to the
-// balancer's claims.) It does so when one of these conditions holds:
+// *proposal*: it reports that it intends to serve, and since when.
+// It does so when one of these conditions holds:
 //
 //   - `serve_alone` is set, and `bootstrap_expect` is not.
 //   - With `bootstrap_expect`: that many members with a weight are present.
 //   - Without it: we have met another member, or the joiner has found that we are the only seed.
 //
-// It then contacts every seed that is not a peer. The claim succeeds unless a seed with more
+// It then contacts every seed that is not a peer. The proposal succeeds unless a seed with more
 // seniority rejects it. A seed that is unresponsive for `max_wait` is ignored. A process that has
 // peers also waits until one of them has accepted it within the last probe interval.
 #pragma once
@@ -33,7 +33,7 @@ bool is_rejection(const stream_outcome& outcome) noexcept;
 
 class bootstrapper {
  public:
-  /// How long a claim waits for unresponsive seeds.
+  /// How long a proposal waits for unresponsive seeds.
   static constexpr base::duration max_wait = std::chrono::seconds(10);
 
   bootstrapper(shared_state& shared, const local_member& local, stream_handler& streams);
@@ -82,11 +82,11 @@ class bootstrapper {
   void overrule_rejection() noexcept;
 
  private:
-  /// A seed address that must get a chance to reject us before our claim succeeds.
+  /// A seed address that must get a chance to reject us before our proposal succeeds.
   struct seed_state {
     endpoint address;
-    /// When we sent the latest request whose result showed that this seed does not block our claim.
-    /// `never` (later than any claim) if the address leads to this process.
+    /// When we sent the latest request whose result showed that this seed does not block our
+    /// proposal. `never` (later than any proposal) if the address leads to this process.
     base::time_point cleared_at = base::time_point::min();
     bool is_contested = false;  ///< Our conflict with this seed is still undecided.
   };
@@ -100,7 +100,7 @@ class bootstrapper {
     base::time_point gone_since = base::never;
   };
 
-  /// Whether this seed is not a peer, and has not responded since our claim.
+  /// Whether this seed is not a peer, and has not responded since our proposal.
   bool is_awaited(const seed_state& seed) const noexcept;
   /// Whether the options allow this member to own keys; see the top of this file.
   bool may_own_keys(bool is_searching) const noexcept;
@@ -110,7 +110,7 @@ class bootstrapper {
   /// Establishes this member if no seed can reject it any more, and otherwise contacts the seeds
   /// again.
   /// Evidence: the scenario two-bad-newcomers.
-  void advance_claim(bool is_joining);
+  void advance_proposal(bool is_joining);
   /// Notes that the rejecting seed is gone or not serving. Clears the rejection once that has
   /// lasted for `seed_restart_time`.
   void on_rejecting_seed_gone() noexcept;
@@ -126,14 +126,14 @@ class bootstrapper {
   bool is_only_seed_ = false;
   bool is_overruled_ = false;     ///< An operator has told us to serve without our seeds.
   bool is_bootstrapped_ = false;  ///< We have emitted `bootstrapped`.
-  /// Until when our claim waits for unresponsive seeds. `never` before it has a deadline.
+  /// Until when our proposal waits for unresponsive seeds. `never` before it has a deadline.
   base::time_point deadline_ = base::never;
-  /// When we next contact the seeds that have not responded to our claim.
+  /// When we next contact the seeds that have not responded to our proposal.
   base::time_point next_request_{};
-  bool needs_evaluation_ = false;  ///< Something has happened that may decide our claim.
+  bool needs_evaluation_ = false;  ///< Something has happened that may decide our proposal.
   seed_rejection rejection_;
 
-  /// The most seed addresses that a claim waits for. Further addresses are ignored.
+  /// The most seed addresses that a proposal waits for. Further addresses are ignored.
   static constexpr std::size_t max_seeds = 32;
   /// How long a rejecting seed may take to serve again. It covers the first two restart delays of
   /// Kubernetes, which are 10 s and 20 s.

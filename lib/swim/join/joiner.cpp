@@ -140,8 +140,8 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
   }
   if (is_rejection(outcome) && result != conflict_result::lost &&
       !shared_.seniority.is_established()) {
-    // The seed has not begun to serve either. If its claim may be older than ours, we retry until
-    // that conflict is decided. Otherwise we ignore this seed.
+    // The seed has not begun to serve either. If it may have proposed to serve before we did, we
+    // retry until that conflict is decided. Otherwise we ignore this seed.
     if (result == conflict_result::undecided) return retry_later(address);
     append(join.address_errors, address.to_string() + ": " + outcome.why());
     std::erase(join.configured, address);

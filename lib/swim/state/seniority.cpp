@@ -39,23 +39,23 @@ bool predates_cluster(process_rank process, std::uint64_t cluster_age_ms) noexce
 
 }  // namespace
 
-void seniority::claim(base::time_point now) noexcept {
+void seniority::propose(base::time_point now) noexcept {
   LIFERING_CHECK(is_waiting());
-  stage_ = stage::claiming;
-  claimed_at_ = now;
+  stage_ = stage::proposing;
+  proposed_at_ = now;
 }
 
 void seniority::establish(base::time_point now) noexcept {
-  LIFERING_CHECK(is_claiming());
+  LIFERING_CHECK(is_proposing());
   stage_ = stage::established;
   established_at_ = now;
 }
 
 void seniority::confirm(base::time_point now) noexcept {
-  // A claim that no seed had accepted must not make us senior to the members that we join.
-  if (!is_established()) claimed_at_ = established_at_ = now;
+  // A proposal that no seed had accepted must not make us senior to the members that we join.
+  if (!is_established()) proposed_at_ = established_at_ = now;
   stage_ = stage::confirmed;
-  cluster_claimed_at_ = std::min(cluster_claimed_at_, claimed_at_);
+  cluster_proposed_at_ = std::min(cluster_proposed_at_, proposed_at_);
 }
 
 void seniority::on_peer(rank peer, base::time_point now) noexcept {
@@ -63,12 +63,12 @@ void seniority::on_peer(rank peer, base::time_point now) noexcept {
   has_met_established_peer_ = true;
   constexpr std::uint64_t max_age_ms = std::uint64_t{1} << 40;  // 35 years; more could overflow.
   const std::chrono::milliseconds age(static_cast<std::int64_t>(std::min(peer.age_ms, max_age_ms)));
-  cluster_claimed_at_ = std::min(cluster_claimed_at_, now - age);
+  cluster_proposed_at_ = std::min(cluster_proposed_at_, now - age);
 }
 
 rank seniority::cluster_rank(base::time_point now) const noexcept {
-  if (!is_confirmed()) return {!is_established(), age_ms(claimed_at_, now)};
-  return {false, base::to_milliseconds(now - cluster_claimed_at_) + 1};
+  if (!is_confirmed()) return {!is_established(), age_ms(proposed_at_, now)};
+  return {false, base::to_milliseconds(now - cluster_proposed_at_) + 1};
 }
 
 process_rank seniority::own_rank(base::time_point now, bool is_accepted) const noexcept {
@@ -80,8 +80,8 @@ conflict_result seniority::compare_with_seed(rank peer, base::time_point sent_at
                                              base::time_point now, base::rng& random) noexcept {
   if (is_confirmed() || (is_established() && peer.is_starting)) return conflict_result::won;
   if (!is_established() && !peer.is_starting) return conflict_result::lost;
-  const conflict_result result = compare_ages(claimed_at_, peer.age_ms, sent_at, now, random);
-  // An older claim may itself lose to a third one, so we only wait for its outcome.
+  const conflict_result result = compare_ages(proposed_at_, peer.age_ms, sent_at, now, random);
+  // An older proposal may itself lose to a third one, so we only wait for its outcome.
   return result == conflict_result::lost && peer.is_starting ? conflict_result::undecided : result;
 }
 

@@ -7,7 +7,7 @@
 //
 //   waiting      It may not serve yet, because of `serve_alone` or `bootstrap_expect`, or because
 //                it has lost a conflict.
-//   claiming     It is about to serve, and checks whether its seeds reject it. Of two claims the
+//   proposing    It is about to serve, and checks whether its seeds reject it. Of two proposals the
 //                older one wins, so a cold start with mixed settings yields one cluster.
 //   established  No seed has rejected it, so it serves. It still yields to an older cluster that it
 //                may have been unable to reach.
@@ -43,15 +43,15 @@ enum class name_conflict_result : std::uint8_t { keep, keep_if_accepted, yield }
 class seniority {
  public:
   bool is_waiting() const noexcept { return stage_ == stage::waiting; }
-  bool is_claiming() const noexcept { return stage_ == stage::claiming; }
+  bool is_proposing() const noexcept { return stage_ == stage::proposing; }
   /// Whether this process is established or confirmed.
   bool is_established() const noexcept { return stage_ >= stage::established; }
   bool is_confirmed() const noexcept { return stage_ == stage::confirmed; }
-  /// When this process began to claim, or `never` while it waits.
-  base::time_point claimed_at() const noexcept { return claimed_at_; }
+  /// When this process made its proposal to serve, or `never` while it waits.
+  base::time_point proposed_at() const noexcept { return proposed_at_; }
 
   // The transitions between the stages. withdraw() returns to `waiting` and discards all seniority.
-  void claim(base::time_point now) noexcept;
+  void propose(base::time_point now) noexcept;
   void establish(base::time_point now) noexcept;
   void confirm(base::time_point now) noexcept;
   void withdraw() noexcept { *this = {}; }
@@ -75,13 +75,13 @@ class seniority {
                                           base::time_point now, base::rng& random) noexcept;
 
  private:
-  enum class stage : std::uint8_t { waiting, claiming, established, confirmed };
+  enum class stage : std::uint8_t { waiting, proposing, established, confirmed };
 
   stage stage_ = stage::waiting;
   bool has_met_established_peer_ = false;
-  base::time_point claimed_at_ = base::never;
+  base::time_point proposed_at_ = base::never;
   base::time_point established_at_ = base::never;
-  base::time_point cluster_claimed_at_ = base::never;  ///< The earliest claim in our cluster.
+  base::time_point cluster_proposed_at_ = base::never;  ///< The earliest proposal in our cluster.
 };
 
 }  // namespace lifering::swim
