@@ -170,8 +170,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void update_greeting();
   /// Handles a datagram. `via` is the stream on which it came, or null.
   void receive_datagram(const endpoint& from, wire::bytes_view bytes, stream* via);
-  /// Lifts the limits for unknown senders from `via` if the datagram that has just arrived on it
-  /// was made with our encryption key or, if none is required, comes from a member.
+  /// Lifts the limits for unknown senders from `via` if this datagram is from a member at its own
+  /// address, or from a newcomer with our encryption key. Such a datagram also reveals a sidecar.
   void keep_if_trusted(stream& via, const swim::packet& received);
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
   void peer_port_closed(const endpoint& peer, std::optional<wire::bytes_view> quote) override;

@@ -368,8 +368,10 @@ TEST_CASE(
   CHECK(config.validate().value().code == errc::invalid_placement);
 }
 
-TEST_CASE("pins and claims that don't fit into the member's record are rejected",
-          "[cluster][routing]") {
+TEST_CASE(
+    "a pin that doesn't fit into the member's record is rejected, as is a claim of an invalid "
+    "segment",
+    "[cluster][routing]") {
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));

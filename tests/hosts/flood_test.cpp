@@ -203,7 +203,7 @@ TEST_CASE("a flood of packets from another cluster is dropped without disrupting
 }
 
 TEST_CASE("an encrypted cluster drops a flood of unencrypted packets about fake members",
-          "[flood][invented-encryptioned]") {
+          "[flood][invented-encrypted]") {
   const key_file keys;
   CHECK(run_flood("invented", with_profile(keys.required()), "dropped_not_encrypted") < 8);
 }

@@ -289,7 +289,7 @@ TEST_CASE("a join can be canceled, and a concurrent join fails as busy", "[swim]
   CHECK(tested.completions.back().error == errc::canceled);
 }
 
-TEST_CASE("a member whose only seed is itself starts alone", "[swim]") {
+TEST_CASE("a join skips a seed that is the member's own NAT address", "[swim]") {
   const bool has_another = GENERATE(false, true);
   test_cluster cluster(2);
   const std::string alias = "192.0.2.7:7946";  // As behind a router that translates addresses.

@@ -321,7 +321,8 @@ TEST_CASE(
   CHECK(at.loads == loads);
 }
 
-TEST_CASE("a retry gets the first response, even in the same batch or without the is_retry hint") {
+TEST_CASE(
+    "a retried write is applied once, and its original response is available until it expires") {
   holder_fixture at;
   const request first = at.change("a");
   CHECK(at.run({first, first, at.change("b", "k"), at.change("b", "k")})[3].text == "2");

@@ -55,7 +55,7 @@ item_store::item_store(std::size_t max_bytes)
 
 std::string item_store::read(shard_id shard, std::string_view key, std::string_view body) {
   const command request = take_command(body);
-  if (request.meta) return meta_get(shard, key, request, false);
+  if (request.meta) return meta_get(shard, key, request, /*may_write=*/false);
   const auto found = find(shard, key);
   if (!found) return failure(outcome::not_found);
   const std::size_t size = decode_result(found->value).data.size();
@@ -68,7 +68,7 @@ std::string item_store::write(shard_id shard, std::string_view key, std::string_
   command request = take_command(data);
   request.key = key;
   if (request.name == verb::gat) {
-    if (request.meta) return meta_get(shard, key, request, true);
+    if (request.meta) return meta_get(shard, key, request, /*may_write=*/true);
     std::string encoded = read(shard, key, body);
     if (decode_result(encoded).result == outcome::done) {
       put(shard, key, encoded, deadline_of(request.expiry));

@@ -163,7 +163,9 @@ TEST_CASE("a sweep counts its failed runs and sums their counters", "[sim][sweep
   CHECK(run_sweep(read, {1, 3, 2, false}).failed == 3);
 }
 
-TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]") {
+TEST_CASE(
+    "the simulator lists the enabled faults, events and guarantees that no random run exercised",
+    "[sim][sweep]") {
   random_options drawn;
   CHECK(unseen({}, drawn).find("datagrams_lost, datagrams_duplicated") == 0);
   CHECK(unseen({}, drawn).find("guarantee_no_takeover") != std::string::npos);
