@@ -137,7 +137,7 @@ void add_shard(shard_map& shards, lifering::hash_ring& ring, const std::string& 
 
 int main() try {
   // Use only 2^10 segments, because each hash range that moves requires separate SQL queries.
-  lifering::hash_ring ring({.segments = 10});
+  lifering::hash_ring ring({.segment_bits = 10});
   shard_map shards;
   for (const char* name : {"shard-1", "shard-2", "shard-3", "shard-4"}) {
     ring.add({name});

@@ -342,7 +342,7 @@ class RingClient:
     Args:
         members: The control addresses of some members, as HOST:PORT.
         token: The read-only bearer token, if the members require one.
-        ring: The name of a service ring. If empty, the members' default ring is used.
+        ring: The name of a service ring. If empty, the cluster ring is used.
         cluster: The expected cluster ID. If empty, the ID of the first accepted table is used.
         heartbeat: How long a member may block a request while the table is unchanged, in seconds.
         timeout: How long to wait for a connection or for an overdue response, in seconds.
@@ -552,7 +552,7 @@ def parse_arguments():
         "members", nargs="+", metavar="HOST:PORT", help="control addresses of members"
     )
     parser.add_argument(
-        "--ring", default="", help="name of a service ring (default: the members' default ring)"
+        "--ring", default="", help="name of a service ring (default: the cluster ring)"
     )
     parser.add_argument(
         "--cluster", default="", help="expected cluster ID (default: the ID of the first table)"

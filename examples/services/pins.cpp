@@ -1,4 +1,4 @@
-// Creates a separate ring for each role, and pins tenants to members. guide/balancer.md explains
+// Creates a service ring for each role, and pins tenants to members. guide/balancer.md explains
 // it.
 #include <csignal>
 #include <iostream>
@@ -10,10 +10,10 @@
 
 int main() try {
   lifering::options options = lifering::options_from_environment(default_addresses());
-  options.services = {{variable("ROLE"), options.service}};  // Each role has a separate ring.
+  options.services = {{variable("ROLE"), options.service}};  // Each role has a service ring.
   options.pins_file = options.name + ".pins";                // Persists `lifering pin` changes.
   if (const std::string tenant = variable("DEDICATED_TO", ""); !tenant.empty()) {
-    options.pins = {{tenant}};
+    options.pins = {tenant};
     options.dedicated = true;
   }
   static lifering::cluster cluster(options);

@@ -5,6 +5,8 @@
 //     if (const auto user = users.get(id)) show(user.value);
 //
 // Guarantees:
+//   - Once nothing moves, a key is cached on the member that cluster::owner() returns for it, if
+//     that member has a cache_node. A hit on that member sends no message.
 //   - The cache never makes its member unready. As long as the local loader works and
 //     `max_requests` isn't reached, get() never fails because of another member. After half of its
 //     timeout, get() also loads the key locally, without storing the value. Set the timeout to at
@@ -55,8 +57,9 @@ class LIFERING_API cache_node {
   /// Opens a TCP port. The cluster must be started, and must outlive this object. If the cluster
   /// has no `options::seeds`, call cluster::join() before the first get().
   ///
-  /// Throws errc::invalid_option, invalid_address, address_in_use, not_started, or name_in_use if
-  /// the member already has a service with the same name.
+  /// Throws errc::invalid_option, invalid_address, address_in_use or not_started; invalid_placement
+  /// (see placement_options::segment_bits); or name_in_use if the member already has a service with
+  /// the same name.
   explicit cache_node(cluster& members, cache_node_options settings = {});
 
   /// Destroy this node's `cache` objects first. To hand off the entries to other members, call

@@ -251,10 +251,9 @@ class LIFERING_API cluster {
   /// holds concurrently. Release the view before you destroy the cluster object.
   ring_view ring() const noexcept;
 
-  /// A *service ring*: the ring of the serving members that have this name in member::services. A
-  /// service ring uses the same placement as the cluster ring, unless a component such as the cache
-  /// sets its own number of segments. An empty name returns the cluster ring. An unknown name
-  /// returns an empty ring.
+  /// A *service ring*: the cluster ring without the members that lack this name in
+  /// member::services. If a key's owner offers the service, it also owns the key on this ring. An
+  /// empty name returns the cluster ring. An unknown name returns an empty ring.
   ///
   /// The first call for a name takes a lock and builds the ring; later calls are about as cheap as
   /// ring(). At most 64 different names are allowed, and further names throw too_many_rings.

@@ -95,7 +95,7 @@ enum class errc {
 
   // Pins, claims and service rings.
   invalid_claim,    ///< A pinned key's length or a claimed segment's number is out of range.
-  too_many_claims,  ///< The member has no room for more pins or claims; see claim_map.
+  too_many_claims,  ///< The member has no room for more pins or claims; see ring_claims.
   pin_conflict,     ///< The key, or one in the same slice of the ring, is pinned elsewhere.
   too_many_rings,   ///< The limit of service rings is reached; see cluster::ring().
 

@@ -154,8 +154,8 @@ class LIFERING_API ring_table {
   const ring_node* route(std::string_view key,
                          std::uint64_t request_number) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// Returns the key's segment: the top `placement().segments` bits of its hash. Aborts unless the
-  /// placement is `slots`.
+  /// Returns the key's segment: the top `placement().segment_bits` bits of its hash. Aborts unless
+  /// the placement is `slots`.
   std::uint32_t segment(std::string_view key) const noexcept;
 
   /// The segments (slices of the ring) whose owner was set by an operator's pin or the balancer's

@@ -93,8 +93,7 @@ struct LIFERING_API ring_client_options {
   /// your requests go.
   std::string token{};
 
-  /// The service ring to follow. If empty, the members' default ring is used; see
-  /// `options::control_ring`.
+  /// The service ring to follow. If empty, the client follows the cluster ring.
   std::string ring{};
 
   /// Only members with this `options::cluster` are trusted. Set it, because an address can be

@@ -142,8 +142,8 @@ std::unique_ptr<tenant> make_tenant(const std::string& /*key*/, std::string_view
   return std::make_unique<Tenant>(stored);
 }
 
-/// The options of a `tenants` object. All members must have the same `name`, `shard_bits` and
-/// stores. A rollout may change the other options. Sizes are in bytes, from 1 KiB to 256 MiB.
+/// The options of a `tenants` object. All members must have the same `name` and stores. A rollout
+/// may change the other options. Sizes are in bytes, from 1 KiB to 256 MiB.
 struct LIFERING_API tenants_options {
   /// The `IP:PORT` for TCP connections from other members, to which `options::allow` applies too.
   /// Port 0 lets the system choose.
@@ -169,12 +169,10 @@ struct LIFERING_API tenants_options {
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
   /// UTF-8. Services that share a state store need different names. Each `tenants` object adds
-  /// entries to member::services, which count against its size limit: about 180 bytes plus five
+  /// entries to member::services, which count against its size limit: about 160 bytes plus four
   /// times the length of the name.
   std::string name = "tenants";
-  unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
-  bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
   /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
   /// If the loaded tenants use more than this many bytes, the least recently used tenants are

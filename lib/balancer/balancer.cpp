@@ -42,7 +42,6 @@ class balancer::balancer_driver : component {
         interval_(options.interval),
         query_timeout_(
             balancer_detail::query_timeout(monitor(member).settings().protocol.probe_timeout)),
-        max_fan_out_(options.max_width),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(base::random_seed())) {
     extension(member).attach(*this);
@@ -74,7 +73,7 @@ class balancer::balancer_driver : component {
     // Give back the segments that we have taken from peers. That fails only if the member has
     // stopped, and then it no longer matters.
     if (published_claims_ != balancer_detail::wanted_claims{})
-      static_cast<void>(extension(cluster_).claim(ring_name_, {}));
+      static_cast<void>(extension(cluster_).claim({}));
   }
 
   const base::fork_detector process{};
@@ -133,7 +132,6 @@ class balancer::balancer_driver : component {
       const auto now = clock::now();
       const std::chrono::duration<double> elapsed = now - std::exchange(round_start, now);
       auto counted = counter_.collect(elapsed.count());
-      if (follow_default_ring()) continue;
       update_hottest_tenants(counted);
       update_pause();
       machine_.set_warming_up(extension(cluster_).warming_up());
@@ -152,28 +150,7 @@ class balancer::balancer_driver : component {
     }
   }
 
-  ring_snapshot ring() const LIFERING_REQUIRES(mutex_) {
-    return routing(cluster_, ring_name_).snapshot();
-  }
-
-  /// If the application now routes its keys by a different ring, resets the balancer to work on
-  /// that ring, and returns true. Besides the cluster's ring, only the ring of lifering::ownership
-  /// can have that role. There only one member at a time may serve a key, so segments are never
-  /// shared.
-  bool follow_default_ring() LIFERING_REQUIRES(mutex_) {
-    const std::string name = extension(cluster_).default_ring();
-    const placement_options placement = routing(cluster_, name).snapshot().placement();
-    if (name == ring_name_ && counter_.uses_placement(placement)) return false;
-    // Give back the segments that we took over on the old ring. That fails only if the member has
-    // stopped, and then it no longer matters.
-    static_cast<void>(extension(cluster_).claim(ring_name_, {}));
-    published_claims_ = {};
-    hottest_tenants_.clear();
-    ring_name_ = name;
-    counter_.change_placement(placement);
-    machine_.change_ring(name.empty() ? max_fan_out_ : 1);
-    return true;
-  }
+  ring_snapshot ring() const { return routing(cluster_).snapshot(); }
 
   /// Pauses balancing if the application requests it, or if the lease store of lifering::ownership
   /// is slow. With a slow store the leases can't follow the segments that we move, so clients would
@@ -181,9 +158,10 @@ class balancer::balancer_driver : component {
   /// accepted load wouldn't arrive.
   void update_pause() LIFERING_REQUIRES(mutex_) {
     const auto reports = extension(cluster_).component_reports();
-    const auto found = reports.find(ring_name_);
-    machine_.set_paused(is_paused_by_application_ ||
-                        (found != reports.end() && found->second.moves_are_slow));
+    const auto is_slow = [](const auto& each) { return each.second.moves_are_slow; };
+    machine_.set_paused(is_paused_by_application_ || std::ranges::any_of(reports, is_slow));
+    const auto declines_keys = [](const auto& each) { return each.second.declines_keys; };
+    machine_.set_declines_keys(std::ranges::any_of(reports, declines_keys));
   }
 
   void handle_query(const incoming_query& query) {
@@ -231,7 +209,7 @@ class balancer::balancer_driver : component {
   bool publish_claims() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
     if (wanted == published_claims_) return true;
-    if (!extension(cluster_).claim(ring_name_, wanted.segments, wanted.claims_only)) return false;
+    if (!extension(cluster_).claim(wanted.segments, wanted.claims_only)) return false;
     published_claims_ = std::move(wanted);
     return true;
   }
@@ -310,12 +288,10 @@ class balancer::balancer_driver : component {
   const std::string name_;
   const std::chrono::milliseconds interval_;
   const std::chrono::milliseconds query_timeout_;
-  const std::uint32_t max_fan_out_;
   balancer_detail::counter counter_;
 
   base::mutex mutex_;
   balancer_detail::machine machine_ LIFERING_GUARDED_BY(mutex_);
-  std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the cluster ring.
   balancer_detail::wanted_claims published_claims_ LIFERING_GUARDED_BY(mutex_);
   std::vector<tenant> hottest_tenants_ LIFERING_GUARDED_BY(mutex_);  ///< Sorted by falling load.
   bool is_paused_by_application_ LIFERING_GUARDED_BY(mutex_) = false;

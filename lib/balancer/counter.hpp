@@ -19,7 +19,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <lifering/ring.hpp>
-#include <lifering/ring/hash.hpp>
 #include <map>
 #include <string>
 #include <string_view>
@@ -37,28 +36,14 @@ class counter {
 
   explicit counter(const placement_options& placement)
       : empty_ring_(hash_ring(placement).snapshot()),
-        sums_(std::size_t{1} << std::max(placement.segments, max_named_ring_bits)) {}
-
-  /// Drops all counts, and from now on counts by the segments of another ring. Its placement must
-  /// be the one given to the constructor, or `slots` with the default hash function.
-  void change_placement(const placement_options& placement) {
-    service_ring_bits_ = placement == empty_ring_.placement() ? 0 : placement.segments;
-    collect(1);
-  }
-  /// Whether the counter maps keys to the segments of this placement, so that change_placement() is
-  /// not needed.
-  bool uses_placement(const placement_options& placement) const {
-    return service_ring_bits_ == (placement == empty_ring_.placement() ? 0 : placement.segments);
-  }
+        sums_(std::size_t{1} << placement.segment_bits) {}
 
   void add(std::string_view key, std::uint64_t cost) noexcept {
     const std::uint64_t step = step_.load(std::memory_order_relaxed);
     const std::uint64_t random = random_bits();
     if ((random & (step - 1)) >= cost) return;
     cost = std::max(cost, step);
-    const unsigned bits = service_ring_bits_.load(std::memory_order_relaxed);
-    const std::uint32_t segment =
-        bits == 0 ? empty_ring_.segment(key) : mix32(crc32(key)) >> (32 - bits);
+    const std::uint32_t segment = empty_ring_.segment(key);
     sums_[segment].fetch_add(cost, std::memory_order_relaxed);
     remember_name(segment, key);
 
@@ -89,9 +74,7 @@ class counter {
       // Pairs with the acquire in remember_name(), which may now overwrite the key.
       each.state.store(slot_state::vacant, std::memory_order_release);
     }
-    const unsigned bits =
-        service_ring_bits_ != 0 ? service_ring_bits_.load() : empty_ring_.placement().segments;
-    for (std::uint32_t segment = 0; segment < 1U << bits; ++segment) {
+    for (std::uint32_t segment = 0; segment < sums_.size(); ++segment) {
       if (sums_[segment].load(std::memory_order_relaxed) == 0) continue;
       const std::uint64_t cost = sums_[segment].exchange(0, std::memory_order_relaxed);
       result.loads.push_back({segment, static_cast<double>(cost) / seconds});
@@ -143,9 +126,6 @@ class counter {
   /// of the cluster's current ring for each request.
   const ring_snapshot empty_ring_;
   std::vector<std::atomic<std::uint64_t>> sums_;  ///< The counted cost of each segment.
-  /// 0 while we count by the segments of the cluster's main ring. While we count by those of
-  /// another ring, the base-2 logarithm of that ring's number of segments.
-  std::atomic<unsigned> service_ring_bits_ = 0;
   /// Costs below this power of two are sampled at random; the others are always counted.
   std::atomic<std::uint64_t> step_ = 1;
   /// An estimate of this round's total cost. It is written often, so it has its own cache line.

@@ -107,7 +107,7 @@ assignment assignment_of(const ring_table& ring, std::string_view name, std::uin
     }
     return {};
   }
-  const ring_node* owner = ring.owner_at(segment << (32 - ring.placement().segments));
+  const ring_node* owner = ring.owner_at(segment << (32 - ring.placement().segment_bits));
   return {owner != nullptr && owner->name == name ? 1u : 0u};
 }
 
@@ -137,15 +137,6 @@ machine::machine(std::string name, const balancer_options& options, base::rng ra
       random_(random),
       cache_wait_rounds_(min_cache_wait_rounds),
       evacuation_wait_rounds_(min_evacuation_wait_rounds) {}
-
-void machine::change_ring(std::uint32_t max_fan_out) {
-  options_.max_width = max_fan_out;
-  machine fresh(name_, options_, random_);
-  fresh.is_paused_locally_ = is_paused_locally_;
-  fresh.pause_ = pause_;
-  fresh.accepted_offers_ = accepted_offers_;
-  *this = std::move(fresh);
-}
 
 wanted_claims machine::claims() const {
   wanted_claims result{{}, evacuated_load_.has_value()};
@@ -919,7 +910,7 @@ bool machine::accepts_offers() const {
   // Each segment that we accept must be listed (claimed) in our member record, which has room for
   // `max_claimed_segments`. While we await a peer's response to our own offer, we keep one
   // entry free as a precaution, since sharing one of our segments needs an entry too.
-  return has_measured() && !is_paused() && backoff_.rejecting_rounds() == 0 &&
+  return has_measured() && !is_paused() && !declines_keys_ && backoff_.rejecting_rounds() == 0 &&
          claims().segments.size() + (offer_target_ ? 1U : 0U) < max_claimed_segments;
 }
 
@@ -970,7 +961,8 @@ std::string machine::make_reply(double load, bool has_accepted) const {
   // While we reject segments because their requests did not reach us, we may be broken and have
   // almost no load. Peers must then leave our load out of their average, or they would all consider
   // themselves overloaded.
-  const bool is_representative = has_measured() && backoff_.rejecting_rounds() == 0;
+  const bool is_representative =
+      has_measured() && !declines_keys_ && backoff_.rejecting_rounds() == 0;
   return encode(reply_message{load, is_representative, accepts_offers(), has_accepted, large_load(),
                               pause_, move_cost_, is_warming_up_});
 }

@@ -101,10 +101,6 @@ class machine {
   /// Whether we are waiting for the ring to show that a peer has taken over one of our segments.
   bool awaits_ring() const { return !handed_off_.empty(); }
 
-  /// Forgets all measurements and decisions, in order to balance a different ring. A pause stays in
-  /// effect. `max_fan_out` is the most members that may share one segment of that ring.
-  void change_ring(std::uint32_t max_fan_out);
-
   /// Pauses or resumes only this member.
   void set_paused(bool is_paused) { is_paused_locally_ = is_paused; }
   /// Pauses or resumes balancing in the whole cluster, on the operator's command. Peers learn of it
@@ -112,6 +108,9 @@ class machine {
   void set_cluster_paused(bool is_paused) { pause_ = {pause_.generation + 1, is_paused}; }
   /// Tells whether this member has just started, and its weight is still being ramped up.
   void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
+  /// Tells whether this member's keys are served elsewhere for now, although it is in the ring. Its
+  /// load then says nothing about its capacity.
+  void set_declines_keys(bool declines_keys) { declines_keys_ = declines_keys; }
 
   /// The segments that we currently claim, for publishing in our member record.
   wanted_claims claims() const;
@@ -333,6 +332,7 @@ class machine {
   bool is_paused_locally_ = false;
   pause_command pause_;         ///< The operator's newest command to pause or resume all balancers.
   bool is_warming_up_ = false;  ///< Our weight is still being ramped up after our start.
+  bool declines_keys_ = false;
 
   // Our own measurements.
   /// The number of balancing rounds since we began to serve requests, or since traffic returned

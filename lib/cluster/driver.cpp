@@ -26,7 +26,7 @@ using std::chrono::system_clock;
 std::string describe(const placement_options& placement) {
   std::string text = placement.text();
   if (placement.kind == placement_kind::slots)
-    text += ", 2^" + std::to_string(placement.segments) + " segments";
+    text += ", 2^" + std::to_string(placement.segment_bits) + " segments";
   if (placement.vnodes != 0) text += ", " + std::to_string(placement.vnodes) + " vnodes";
   if (placement.label != placement_options().label) text += ", label " + placement.label;
   if (placement.hash != nullptr) text += ", hash " + std::to_string(placement.hash_id);
@@ -507,7 +507,7 @@ void cluster_driver::update(swim::command_id id, const member_update& change) {
 
 void cluster_driver::change_claims(const claim_change& change, std::function<void(outcome)> done) {
   auto changed = swim::fields_of(*network_->protocol().self());
-  const claim_map before = changed.claims;
+  const ring_claims before = changed.claims;
   if (const auto found = apply_claim_change(options_, change, changed))
     return done({found->code, found->text});
   const auto when_published = [this, done](const swim::completed& ended) {

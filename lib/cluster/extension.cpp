@@ -15,45 +15,27 @@ namespace {
 /// Appends a gauge for each key that is pinned to the member, and for each ring segment that the
 /// balancer has assigned to it. A further gauge reports if the member takes no other keys.
 void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
-  for (const auto& [ring_name, claims] : subject.claims) {
-    const std::string& ring = ring_name;  // Clang 14 can't capture a structured binding.
-    const auto add = [&](const char* name, const char* help, decltype(metric::labels) labels) {
-      labels.insert(labels.end(), {{"member", subject.name}, {"ring", ring}});
-      metrics.push_back({name, help, labels, false, subject.takes_keys(ring) ? 1.0 : 0.0});
-    };
-    for (const auto& [key, generation] : claims.pins)
-      add("routing_pin",
-          "Whether the member that a key is pinned to is available to own keys (1) or not (0). "
-          "There is one series per pinned key.",
-          {{"key", key}});
-    for (const std::uint32_t segment : claims.segments) {
-      add("routing_claim",
-          "Whether the member that claimed a hash ring segment is available to own keys (1) or not "
-          "(0). There is one series per claim.",
-          {{"segment", std::to_string(segment)}});
-    }
-    if (claims.dedicated || claims.claims_only)
-      add("routing_dedicated",
-          "Whether a dedicated member is available to own keys (1) or not (0). A dedicated member "
-          "serves only the keys that are explicitly assigned to it.",
-          {});
-  }
-}
-
-/// Changes which keys and segments of a ring are explicitly assigned to this member (its claims),
-/// and waits until this member's own rings show the change.
-result<> change_own_claims(cluster_driver& driver, std::string_view ring,
-                           std::function<void(ring_claims&)> edit) {
-  const cluster_detail::claim_change change{std::string(ring), std::move(edit)};
-  const auto step = [change](cluster_driver& self, swim::command_id id) {
-    self.change_claims(change,
-                       [&self, id](cluster_detail::outcome done) { self.complete(id, done); });
+  const ring_claims& claims = subject.claims;
+  const auto add = [&](const char* name, const char* help, decltype(metric::labels) labels) {
+    labels.emplace_back("member", subject.name);
+    metrics.push_back({name, help, labels, false, subject.takes_keys() ? 1.0 : 0.0});
   };
-  result<> changed = make_request(driver, step).wait();
-  const bool is_expected_error = changed.error == errc::too_many_claims ||
-                                 changed.error == errc::stopped || changed.error == errc::canceled;
-  if (!is_expected_error) changed.or_throw();
-  return changed;
+  for (const auto& [key, generation] : claims.pins)
+    add("routing_pin",
+        "Whether the member that a key is pinned to is available to own keys (1) or not (0). "
+        "There is one series per pinned key.",
+        {{"key", key}});
+  for (const std::uint32_t segment : claims.segments) {
+    add("routing_claim",
+        "Whether the member that claimed a hash ring segment is available to own keys (1) or not "
+        "(0). There is one series per claim.",
+        {{"segment", std::to_string(segment)}});
+  }
+  if (claims.dedicated || claims.claims_only)
+    add("routing_dedicated",
+        "Whether a dedicated member is available to own keys (1) or not (0). A dedicated member "
+        "serves only the keys that are explicitly assigned to it.",
+        {});
 }
 
 cluster_detail::request<result<inspection>> inspect_request(cluster_driver& driver,
@@ -84,20 +66,19 @@ bool extension::warming_up() const noexcept {
   return !driver.is_forked_child() && driver.state().lifecycle.is_warming_up;
 }
 
-std::string extension::default_ring() const {
-  std::map<std::string_view, std::size_t> votes;
-  std::size_t voters = 0;
-  const member_list members = cluster_->members();
-  for (const member& each : members) {
-    if (!each.takes_keys()) continue;
-    ++voters;
-    const auto vote = each.services.find(default_ring_service);
-    if (vote != each.services.end()) ++votes[vote->second];
+unsigned extension::shard_bits(std::string_view user) const {
+  const placement_options& placement = cluster_driver::of(*cluster_).options().placement;
+  const auto reject = [user](const std::string& expected, const std::string& found) {
+    throw_if(problem{errc::invalid_placement, std::string(user) + " requires " + expected +
+                                                  ", but the cluster uses " + found});
+  };
+  if (placement.kind != placement_kind::slots) reject("the slots placement", placement.text());
+  if (placement.hash != nullptr) reject("the default hash function", "a custom placement.hash");
+  if (placement.segment_bits > max_shard_bits) {
+    reject("a placement.segment_bits of at most " + std::to_string(max_shard_bits),
+           std::to_string(placement.segment_bits));
   }
-  for (const auto& [ring, count] : votes) {
-    if (2 * count >= voters) return std::string(ring);
-  }
-  return {};
+  return placement.segment_bits;
 }
 
 const std::shared_ptr<base::callback_thread>& extension::callbacks() const noexcept {
@@ -200,31 +181,22 @@ void extension::log(log_level level, std::string_view line) const {
   cluster_driver::of(*cluster_).log()(level, line);
 }
 
-result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segments,
-                          bool claims_only) const {
+result<> extension::claim(std::vector<std::uint32_t> segments, bool claims_only) const {
   auto& driver = cluster_driver::of(*cluster_);
   std::ranges::sort(segments);
   segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
   const ring_node self{.name = driver.options().name,
                        .claims = {.segments = segments, .claims_only = claims_only}};
-  throw_if(ring_detail::check_claims(driver.publisher().snapshot(ring).placement(), self));
-  return change_own_claims(driver, ring, [=](ring_claims& claims) {
+  throw_if(ring_detail::check_claims(driver.options().placement, self));
+  const cluster_detail::claim_change change = [=](ring_claims& claims) {
     claims.segments = segments;
     claims.claims_only = claims_only;
-  });
-}
-
-result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const {
-  if (ring.empty() || bits > max_named_ring_bits) {
-    throw_if(problem{errc::invalid_claim,
-                     ring.empty()
-                         ? std::string("invalid service ring name: the name must not be empty")
-                         : "too many segments for service ring " + base::quoted(ring) + ": 2^" +
-                               std::to_string(bits) + " requested, but the limit is 2^" +
-                               std::to_string(max_named_ring_bits)});
-  }
-  return change_own_claims(cluster_driver::of(*cluster_), ring,
-                           [bits](ring_claims& claims) { claims.segment_bits = bits; });
+  };
+  const auto step = [change](cluster_driver& running, swim::command_id id) {
+    running.change_claims(
+        change, [&running, id](cluster_detail::outcome done) { running.complete(id, done); });
+  };
+  return make_request(driver, step).wait();
 }
 
 }  // namespace lifering

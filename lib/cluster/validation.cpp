@@ -38,15 +38,8 @@ std::size_t datagram_needed(const options& config, swim::record_fields record) {
 
 /// Validates the keys and ring segments that are explicitly assigned to this member (its claims).
 std::optional<problem> check_own_claims(const options& config, const swim::record_fields& record) {
-  for (const auto& [ring, claims] : record.claims) {
-    auto found = check_size(errc::invalid_claim, "ring name", ring.size(), swim::max_service);
-    // Check the claimed segments against the size of the ring. The size of a service's ring isn't
-    // known here, so we assume the largest possible one, with 2^22 segments.
-    const auto placement = ring.empty() ? config.placement : placement_options::slots(22);
-    if (!found)
-      found = ring_detail::check_claims(placement, {.name = config.name, .claims = claims});
-    if (found) return found;
-  }
+  const ring_node self{.name = config.name, .claims = record.claims};
+  if (auto found = ring_detail::check_claims(config.placement, self)) return found;
   const std::size_t size = swim::encoded_claims_size(record.claims);
   return check_size(errc::too_many_claims, "list of pins and claims", size, swim::max_claims);
 }
@@ -64,9 +57,9 @@ swim::record_fields initial_record(const options& config) {
   record.services = config.services;
   record.metadata = config.metadata;
   record.version = detail::build_version();
-  for (const pinned_key& pin : config.pins)
-    record.claims[pin.ring].pins[pin.key] = 0;
-  if (config.dedicated) record.claims[""].dedicated = true;
+  for (const std::string& key : config.pins)
+    record.claims.pins[key] = 0;
+  record.claims.dedicated = config.dedicated;
   return record;
 }
 
@@ -112,8 +105,7 @@ std::optional<problem> apply_update(const options& config, const member_update& 
 
 std::optional<problem> apply_claim_change(const options& config, const claim_change& change,
                                           swim::record_fields& record) {
-  change.edit(record.claims[change.ring]);
-  if (record.claims[change.ring] == ring_claims{}) record.claims.erase(change.ring);
+  change(record.claims);
   return check_record(config, record, errc::too_many_claims);
 }
 

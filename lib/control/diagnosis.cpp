@@ -270,11 +270,9 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
 }
 
 /// Explains why a serving member nevertheless owns no keys on the ring.
-std::string reason_for_no_keys(const member& serving, const std::string& ring) {
+std::string reason_for_no_keys(const member& serving) {
   if (serving.weight.owns_nothing()) return "its weight is 0";
-  if (!serving.takes_keys(ring)) return "it is not on the ring " + base::quoted(ring);
-  const ring_claims claims = serving.claims_on(ring);
-  if (claims.dedicated || claims.claims_only)
+  if (serving.claims.dedicated || serving.claims.claims_only)
     return "it is reserved for pinned keys, and no key is pinned to it";
   return "the ring has too few segments to assign one to a member with this weight";
 }
@@ -334,8 +332,7 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
       (evidence.target_to_us ? "in both directions." : "from this member to that address.");
   if (is_unheard) text += " The member has not reported its health.";
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)
-    text += " The member owns no keys, because " +
-            reason_for_no_keys(subject, evidence.health.ring) + '.';
+    text += " The member owns no keys, because " + reason_for_no_keys(subject) + '.';
   if (!evidence.health.faults.empty())
     text += " However, the cluster is unhealthy: " + evidence.health.faults.front().text + '.';
   return {"none", "", text};

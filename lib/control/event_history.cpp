@@ -15,8 +15,7 @@ constexpr const char* changeable_fields[] = {"phase",    "weight", "service",
 
 std::vector<std::size_t> hash_fields(const member& subject) {
   json fields = subject;
-  for (const auto& [ring, claims] : subject.claims)
-    fields["claims"].push_back({ring, claims.pins, claims.segments, claims.dedicated});
+  fields["claims"] = {subject.claims.pins, subject.claims.segments, subject.claims.dedicated};
   std::vector<std::size_t> hashes;
   for (const char* name : changeable_fields)
     hashes.push_back(std::hash<std::string>()(serialize(fields[name])));

@@ -11,38 +11,45 @@
 namespace lifering::control {
 namespace {
 
-/// Returns a sentence of advice for each ring that has far too few segments for its members. That
-/// doesn't count as a fault, because it only makes the members' shares of the keys uneven, and the
-/// number of segments can't be changed while the members run.
-std::vector<std::string> advise_on_rings(const placement_options& placement,
-                                         const member_list& members) {
-  std::vector<std::string> sentences;
-  const auto advise = [&sentences](const std::string& ring, const std::string& unit, unsigned bits,
-                                   std::size_t count, const char* option, unsigned better_bits) {
-    if (better_bits <= bits) return;
-    sentences.push_back(ring + " has " + std::to_string(1u << bits) + ' ' + unit + " for " +
-                        std::to_string(count) + " members, so keys are distributed unevenly. Set " +
-                        option + " = " + std::to_string(better_bits) +
-                        " for this cluster size; see \"Large clusters\" in the guide.");
-  };
+/// Returns a sentence of advice if the ring has far too few segments for its members. That doesn't
+/// count as a fault, because it only makes the members' shares of the keys uneven, and the number
+/// of segments can't be changed while the members run.
+std::vector<std::string> advise_on_ring(const placement_options& placement,
+                                        const member_list& members) {
+  constexpr std::size_t min_segments_per_member = 50;
+  constexpr std::size_t advised_segments_per_member = 100;
+  constexpr unsigned max_segment_bits = 22;
   std::size_t serving = 0;
-  std::map<std::pair<std::string, unsigned>, std::size_t> group_sizes;
+  bool has_shards = false;
   for (const member& each : members) {
     if (each.takes_keys()) ++serving;
-    for (const auto& [ring, claims] : each.claims)
-      if (claims.segment_bits != 0 && each.takes_keys(ring))
-        ++group_sizes[{ring, claims.segment_bits}];
+    for (const auto& [name, address] : each.services)
+      has_shards = has_shards || address == component_ring_marker;
   }
-  if (placement.kind == placement_kind::slots && (1u << placement.segments) < 100 * serving) {
-    advise("The ring", "segments", placement.segments, serving, "placement.segments",
-           std::min(base::ceil_log2(250 * serving), 22u));
+  const std::size_t segments = std::size_t{1} << placement.segment_bits;
+  if (placement.kind != placement_kind::slots || segments >= min_segments_per_member * serving)
+    return {};
+  const unsigned advised_bits = std::min(base::ceil_log2(advised_segments_per_member * serving),
+                                         has_shards ? max_shard_bits : max_segment_bits);
+  if (advised_bits <= placement.segment_bits) return {};
+  return {"The ring has " + std::to_string(segments) + " segments for " + std::to_string(serving) +
+          " members, so keys are distributed unevenly. Set placement.segment_bits = " +
+          std::to_string(advised_bits) +
+          " for this cluster size; see \"Large clusters\" in the guide."};
+}
+
+/// The ownership groups in which no member may hold keys.
+std::set<std::string> groups_without_holder(const member_list& members) {
+  constexpr std::string_view prefix = lease_service_prefix;
+  std::set<std::string> groups;
+  for (const member& each : members) {
+    for (const auto& [name, lease] : each.services)
+      if (name.starts_with(prefix)) groups.insert(name.substr(prefix.size()));
   }
-  for (const auto& [group, count] : group_sizes) {
-    if ((1u << group.second) >= 10 * count) continue;
-    advise("The group " + base::quoted(group.first), "shards", group.second, count, "shard_bits",
-           std::min(base::ceil_log2(100 * count), 16u));
-  }
-  return sentences;
+  for (const member& each : members)
+    for (const auto& [name, address] : each.services)
+      if (each.takes_keys()) groups.erase(name);
+  return groups;
 }
 
 /// The failed and left members that we or any peer still expect back, grouped by their state. Our
@@ -221,9 +228,8 @@ void write_summary(health_report& health, const health_query_result& results) {
     text = "Warning (" + count + " members present): " + health.warning + '.';
   } else {
     health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
-    text = "Healthy: all " + count + " members respond and agree on the ring";
-    if (!health.ring.empty()) text += " of " + base::quoted(health.ring);
-    text += " (checksum " + health.fingerprint + ").";
+    text = "Healthy: all " + count + " members respond and agree on the ring (checksum " +
+           health.fingerprint + ").";
   }
   std::map<member_phase, member_names> not_serving;
   for (const member& each : health.members)
@@ -243,10 +249,9 @@ health_report evaluate_health(cluster& local, const health_query_result& results
   const options& settings = monitor(local).settings();
   health_report health;
   health.members = members;
-  health.ring = default_ring_of(local);
-  const ring_snapshot ring = routing(local, health.ring).snapshot();
+  const ring_snapshot ring = routing(local).snapshot();
   health.fingerprint = fingerprint_text(ring.fingerprint());
-  health.advice = advise_on_rings(settings.placement, members);
+  health.advice = advise_on_ring(settings.placement, members);
 
   add_split(health, local, results);
   const std::string isolation = extension(local).reason_to_distrust_ring();
@@ -289,7 +294,12 @@ health_report evaluate_health(cluster& local, const health_query_result& results
                   std::to_string(settings.bootstrap_expect) +
                   " members required by bootstrap_expect are present");
   }
-  if (ring.size() == 0) add_fault(health, "no_owners", {}, "no member owns keys");
+  if (ring.size() == 0) {
+    add_fault(health, "no_owners", {}, "no member owns keys");
+  } else {
+    for (const std::string& group : groups_without_holder(members))
+      add_fault(health, "no_owners", {}, "no member holds the keys of " + base::quoted(group));
+  }
   if (health.faults.empty() && results.members.empty())
     add_fault(health, "unasked", {}, "waiting for the first health reports from members");
   for (const member& each : members) {

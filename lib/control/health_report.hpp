@@ -35,8 +35,7 @@ struct health_report {
   /// queried, have joined or restarted since, or have a version that can't report it.
   member_names unheard;
   member_names left;        ///< The members that have left recently and have not been replaced.
-  std::string ring;         ///< The name of the default ring.
-  std::string fingerprint;  ///< The checksum of that ring.
+  std::string fingerprint;  ///< The checksum of the ring.
   std::vector<std::string> advice;  ///< Suggestions for better settings. They are not faults.
   /// The report of a member whose component has a warning, or empty. It is not a fault.
   std::string warning;

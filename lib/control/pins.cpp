@@ -14,7 +14,7 @@ response respond_when_confirmed(cluster& local, const request& req, const member
   for (const std::string& name : changed)
     if (problem.empty()) problem = await_confirmation(local, name, timeout_parameter(req));
   if (body.contains("key")) {
-    const auto owner = routing(local, body.value("ring", "")).owner(body.value("key", ""));
+    const auto owner = local.owner(body.value("key", ""));
     body["owner"] = owner ? json(owner->name) : json();
   }
   if (problem.empty()) return json_response(body);
@@ -40,14 +40,9 @@ std::set<std::string> offered_services(const cluster& local) {
   return names;
 }
 
-std::string default_ring_of(const cluster& member) {
-  const std::string& configured = monitor(member).settings().control_ring;
-  return configured.empty() ? extension(member).default_ring() : configured;
-}
-
 std::string ring_parameter(const context& shared, const request& req) {
   const std::string ring = optional_parameter(req, "ring");
-  if (ring.empty()) return default_ring_of(shared.cluster);
+  if (ring.empty()) return ring;
   const auto offered = offered_services(shared.cluster);
   if (offered.contains(ring)) return ring;
   const auto names = base::name_list(member_names(offered.begin(), offered.end()));
@@ -59,29 +54,21 @@ std::string ring_parameter(const context& shared, const request& req) {
 
 std::string address_for_clients(const member& server, const std::string& ring) {
   const auto named = server.services.find(ring);
-  if (named == server.services.end()) return server.service;
-  return server.claims_on(ring).segment_bits == 0 ? named->second : server.service;
+  const bool is_address = named != server.services.end() && named->second != component_ring_marker;
+  return is_address ? named->second : server.service;
 }
 
-response get_pins(context& shared, const request& req) {
-  std::set<std::string> rings{ring_parameter(shared, req)};
+response get_pins(context& shared, const request&) {
   member_names dedicated;
   for (const member& each : shared.cluster.members()) {
-    if (each.claims_on().dedicated) dedicated.push_back(each.name);
-    for (const auto& [ring, claims] : each.claims) {
-      const bool is_listed = !req.query.contains("ring") && each.services.contains(ring);
-      if (is_listed && !claims.pins.empty()) rings.insert(ring);
-    }
+    if (each.claims.dedicated) dedicated.push_back(each.name);
   }
   auto rows = json::array();
-  for (const std::string& ring : rings) {
-    for (const pin_status& pin : routing(shared.cluster, ring).pins()) {
-      rows.push_back({{"key", readable_key(pin.key)},
-                      {"ring", ring},
-                      {"member", pin.member},
-                      {"segment", pin.segment},
-                      {"owner", pin.owner.empty() ? json() : json(pin.owner)}});
-    }
+  for (const pin_status& pin : routing(shared.cluster).pins()) {
+    rows.push_back({{"key", readable_key(pin.key)},
+                    {"member", pin.member},
+                    {"segment", pin.segment},
+                    {"owner", pin.owner.empty() ? json() : json(pin.owner)}});
   }
   return json_response({{"pins", std::move(rows)}, {"dedicated", dedicated}});
 }
@@ -107,25 +94,23 @@ response get_held(context& shared, const request& req) {
 }
 
 response post_pin(context& shared, const request& req) {
-  accept_only(req, {"key", "member", "ring", "timeout_ms"});
-  const auto ring = ring_parameter(shared, req);
+  accept_only(req, {"key", "member", "timeout_ms"});
   const auto& key = parameter(req, "key");
   const auto& name = parameter(req, "member");
-  routing(shared.cluster, ring).pin(key, name, timeout_parameter(req)).or_throw();
-  return respond_when_confirmed(shared.cluster, req, {name}, {{"key", key}, {"ring", ring}});
+  routing(shared.cluster).pin(key, name, timeout_parameter(req)).or_throw();
+  return respond_when_confirmed(shared.cluster, req, {name}, {{"key", key}});
 }
 
 response post_unpin(context& shared, const request& req) {
-  accept_only(req, {"key", "ring", "timeout_ms"});
-  const auto ring = ring_parameter(shared, req);
+  accept_only(req, {"key", "timeout_ms"});
   const auto& key = parameter(req, "key");
-  const routing pins(shared.cluster, ring);
+  const routing pins(shared.cluster);
   member_names pinned_to;
   for (const pin_status& pin : pins.pins())
     if (pin.key == key) pinned_to.push_back(pin.member);
   pins.unpin(key, timeout_parameter(req)).or_throw();
   return respond_when_confirmed(shared.cluster, req, pinned_to,
-                                {{"key", key}, {"ring", ring}, {"was_pinned", !pinned_to.empty()}});
+                                {{"key", key}, {"was_pinned", !pinned_to.empty()}});
 }
 
 /// POST /dedicate: lets a member take only the keys that are pinned to it, or undoes that.

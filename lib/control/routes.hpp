@@ -82,17 +82,13 @@ void accept_only(const request& req, std::initializer_list<std::string_view> nam
 /// The names of all services that present members offer. Each has a service ring.
 std::set<std::string> offered_services(const cluster& local);
 
-/// The ring that a request means if it names none: `options::control_ring`, or else the cluster's
-/// default ring.
-std::string default_ring_of(const cluster& member);
-
-/// The value of the parameter `ring`, or else default_ring_of(). Throws status 404 if no
-/// member offers the service that the parameter names.
+/// The value of the parameter `ring`, or "" for the cluster ring. Throws status 404 if no member
+/// offers the service that the parameter names.
 std::string ring_parameter(const context& shared, const request& req);
 
 /// The address to which clients send their requests for the keys that `server` owns on `ring`.
 /// Normally that is the address of the service that the ring is named after. Components such as the
-/// cache use that address only between members, so for their rings `member::service` is returned.
+/// cache have no address for clients, so for their rings `member::service` is returned.
 std::string address_for_clients(const member& server, const std::string& ring);
 
 /// Waits until all members have applied the named member's latest change to their rings. Returns an

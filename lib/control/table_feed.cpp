@@ -47,7 +47,7 @@ using node_numbers = std::unordered_map<const ring_node*, std::uint16_t>;
 std::string encode_common_fields(const ring_table& ring, const node_numbers& numbers,
                                  const member_list& members) {
   std::string bytes;
-  base::append_big_endian(bytes, ring.placement().segments, 1);
+  base::append_big_endian(bytes, ring.placement().segment_bits, 1);
   base::append_big_endian(bytes, ring.size(), 2);
   for (const ring_node* node : ring.nodes()) {
     const member& each = *members.find(node->name);
@@ -131,7 +131,6 @@ table_request table_feed::parse_request(const request& req) const {
   table_request result{.ring = optional_parameter(req, "ring"),
                        .accepts_delta = bool_parameter(req, "changes"),
                        .deadline = std::chrono::steady_clock::now() + timeout};
-  if (result.ring.empty()) result.ring = default_ring_of(cluster_);
   const auto after = optional_parameter(req, "after");
   const auto* const end = after.data() + after.size();
   if (after.empty() ||
@@ -239,7 +238,7 @@ void cached_table::encode(const cached_table& previous, std::string_view cluster
     return resp;
   };
 
-  const auto bits = ring.placement().segments;
+  const auto bits = ring.placement().segment_bits;
   const std::size_t number_size = ring.size() > 255 ? 2 : 1;
   std::string all_owners;
   for (std::uint32_t segment = 0; segment >> bits == 0; ++segment) {

@@ -77,7 +77,7 @@ class table_feed {
 
   cluster& cluster_;
   const ring_snapshot empty_ring_ =
-      hash_ring({.kind = placement_kind::slots, .segments = 10}).snapshot();
+      hash_ring({.kind = placement_kind::slots, .segment_bits = 10}).snapshot();
   base::mutex mutex_;
   /// By the name of the ring.
   std::map<std::string, cached_table> cache_ LIFERING_GUARDED_BY(mutex_);

@@ -98,7 +98,7 @@ ring_shares shares_of(context& shared, const std::string& name) {
   ring_shares shares{routing(shared.cluster, name).snapshot(), listed_members(shared, false)};
   std::vector<ring_node> nodes;
   for (const member& each : shares.members) {
-    nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
+    nodes.push_back({each.name, each.weight, each.zone, 0, each.claims});
     if (!is_on_ring(each, name)) nodes.back() = {each.name, 0};
   }
 
@@ -109,8 +109,7 @@ ring_shares shares_of(context& shared, const std::string& name) {
   if (std::ranges::all_of(nodes, serves)) return shares;
   const base::unique_lock lock(shared.full_ring_mutex);
   auto& full = shared.full_ring;
-  if (!full || full->snapshot().placement() != shares.ring.placement())
-    full.emplace(shares.ring.placement());
+  if (!full) full.emplace(shares.ring.placement());
   try {
     full->assign(nodes);
     shares.if_all_served = shares_in(full->snapshot());

@@ -224,7 +224,7 @@ class investigation {
   }
 
   void add_healthy(const process_evidence& evidence) {
-    const auto ring = routing(cluster_, evidence.health.ring).snapshot();
+    const auto ring = routing(cluster_).snapshot();
     findings_.push_back(healthy_finding(evidence, ring));
   }
 

@@ -95,13 +95,14 @@ ownership_driver::ownership_driver(cluster& members, std::shared_ptr<lease_store
       settings_(settings),
       member_(monitor(members).settings().name),
       group_(store_group(monitor(members).settings().cluster, settings.name)),
-      topic_("lifering.leases." + settings.name),
+      topic_(lease_service_prefix + settings.name),
       leases_({.member = member_,
                .lease = settings.lease,
-               .shard_bits = settings.shard_bits,
+               .shard_bits = extension(members).shard_bits("the ownership group " +
+                                                           base::quoted(settings.name)),
                .partition_timeout = partition_timeout_for(monitor(members).settings().protocol)},
               base::rng(base::random_seed()), base::wall_clock_ms()),
-      keys_({settings.shard_bits, settings.lease, settings.release_timeout,
+      keys_({leases_.sessions().shard_bits(), settings.lease, settings.release_timeout,
              settings.handler_timeout, settings.idle_timeout, settings.max_threads},
             leases_, base::rng(base::random_seed())),
       log_(base::logger(
@@ -178,17 +179,11 @@ void ownership_driver::start() {
   base::unique_lock lock(mutex_);
   service_map entries{{topic_, encode(leases_.announced(boot_time()))}};
   lock.unlock();
-  if (settings_.is_default_ring && !self.services.contains(default_ring_service))
-    entries.emplace(default_ring_service, settings_.name);
   host.attach(*this, settings_.name);
   host.report(*this, component_report{.available = false});
   try {
     cluster_.update({.services = entries});
     published_ = std::move(entries);
-    // Throw only the error too_many_claims. Any other error means that the cluster has already
-    // stopped, and read_view() below handles that by leaving the group.
-    const result<> claimed = host.set_segment_bits(settings_.name, settings_.shard_bits);
-    if (claimed.error == errc::too_many_claims) claimed.or_throw();
     const auto handle_query = [this](const incoming_query& query) {
       bool holds = false;
       drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
@@ -474,9 +469,7 @@ void ownership_driver::run_gossip() {
     report(now);
     service_map entries = published_;
     entries[topic_] = encode(leases_.announced(now));
-    // This entry puts us into the group's service ring. Its value is only a marker: clients reach
-    // us at the address in member::service.
-    entries[settings_.name] = "holder";
+    entries[settings_.name] = component_ring_marker;
     if (!leases_.is_in_ring()) entries.erase(settings_.name);
     const std::vector<std::string> to_query = std::exchange(leases_.out().to_query, {});
     const milliseconds timeout = 2 * leases_.timeout();
@@ -523,7 +516,7 @@ void ownership_driver::read_view(time_point now) {
     if (each.name == member_) {
       phase_ = each.phase;
       if (each.phase == member_phase::serving && !abstains_) view.weight = each.weight;
-      view.claims = each.claims_on(settings_.name);
+      view.claims = each.claims;
     } else if (const auto entry = each.services.find(topic_); entry != each.services.end()) {
       if (const auto announced = decode_announcement(entry->second)) {
         view.peers.push_back({std::make_shared<const member>(each), *announced,
@@ -564,7 +557,8 @@ void ownership_driver::report(time_point now) {
                  std::to_string(state.shards_moving) + " shards moving",
       .degraded = leases_.is_degraded() || !keys_.error_message(now).empty(),
       .holds_lease = state.serving && state.shards > 0,
-      .moves_are_slow = leases_.is_store_slow()};
+      .moves_are_slow = leases_.is_store_slow(),
+      .declines_keys = !leases_.is_in_ring()};
   if (!state.error_message.empty()) made.summary += ", " + state.error_message;
 
   const bool is_stable = leases_.is_leaving() ? leases_.has_left()

@@ -73,7 +73,6 @@ std::optional<problem> ownership_options::validate() const {
   using namespace std::chrono_literals;
   base::option_checks check;
   check.range("the length of the name", name.size(), 1, 64);
-  check.range("shard_bits", shard_bits, 1, ownership_detail::max_shard_bits);
   check.range("lease", lease, 100ms, ownership_detail::max_lease);
   check.range("release_timeout", release_timeout, 1ms, 1h);
   check.range("handler_timeout", handler_timeout, 1ms, 1h);
@@ -83,8 +82,7 @@ std::optional<problem> ownership_options::validate() const {
 }
 
 std::string to_string(const ownership_options& settings) {
-  return base::quoted(settings.name) + " with 2^" + std::to_string(settings.shard_bits) +
-         " shards and a lease of " + base::to_text(settings.lease);
+  return base::quoted(settings.name) + " with a lease of " + base::to_text(settings.lease);
 }
 
 std::string to_string(const ownership_status& state) {

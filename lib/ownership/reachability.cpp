@@ -89,10 +89,9 @@ std::string reachability::find_conflict(const session_table& sessions,
            " is still using a lease from the previous store";
   }
   if (group->shard_bits != sessions.shard_bits() && sessions.has_session_with(group->shard_bits)) {
-    return "shard_bits is " + std::to_string(sessions.shard_bits()) +
-           ", but the existing members use " + std::to_string(group->shard_bits) +
-           "; set shard_bits to " + std::to_string(group->shard_bits) +
-           ", or stop all members before changing it";
+    return "placement.segment_bits is " + std::to_string(sessions.shard_bits()) +
+           ", but the existing members use " + std::to_string(group->shard_bits) + "; set it to " +
+           std::to_string(group->shard_bits) + ", or stop all members before changing it";
   }
   return {};
 }
@@ -194,7 +193,6 @@ bool reachability::is_partitioned(time_point now) const {
 offer reachability::offered(duration age, time_point now, wall_time wall) const {
   if (view_.weight.owns_nothing()) return {};
   offer result{view_.weight, view_.claims};
-  result.claims.segment_bits = 0;
   result.is_partitioned = is_partitioned(now);
   result.is_on_probation = crashes_ && crashes_->is_recent(wall) &&
                            age < std::min(2 * crashes_->longest_uptime, max_probation);

@@ -13,14 +13,11 @@ namespace lifering::ownership_detail {
 
 using shard_id = std::uint32_t;
 
-inline constexpr unsigned max_shard_bits = 16;
-
 inline std::uint32_t hash_of(std::string_view key) noexcept {
   return mix32(crc32(key));
 }
 
-/// The key's shard, which is given by the top `bits` bits of its hash. It doesn't depend on how the
-/// cluster's ring is configured, so all members that share a store agree on it.
+/// The key's shard, which is its segment of the cluster ring: the top `bits` bits of its hash.
 inline shard_id shard_of(std::string_view key, unsigned bits) noexcept {
   return hash_of(key) >> (32 - bits);
 }

@@ -83,10 +83,10 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
   if (std::ranges::adjacent_find(segments, std::greater_equal{}) != segments.end())
     return invalid(
         "has an invalid list of claimed segments: expected unique segments in ascending order");
-  if (!segments.empty() && segments.back() >> placement.segments != 0) {
+  if (!segments.empty() && segments.back() >> placement.segment_bits != 0) {
     return invalid("claims segment " + to_string(segments.back()) +
                    ", but the highest segment number is " +
-                   to_string((1U << placement.segments) - 1));
+                   to_string((1U << placement.segment_bits) - 1));
   }
   return std::nullopt;
 }
@@ -150,7 +150,8 @@ std::shared_ptr<const owner_table> table_with_overrides(
     node_span nodes, const claim_list& claims) {
   const auto build_with = [&]<class Number>(Number) -> std::shared_ptr<const owner_table> {
     return std::make_shared<table_with_lookups<overridden_table<Number>, key_hasher<true>>>(
-        key_hasher<true>{placement}, placement.segments, std::move(placement_table), nodes, claims);
+        key_hasher<true>{placement}, placement.segment_bits, std::move(placement_table), nodes,
+        claims);
   };
   return nodes.size() <= 0xffff ? build_with(std::uint16_t{}) : build_with(std::uint32_t{});
 }
@@ -161,10 +162,6 @@ std::string to_string(const ring_claims& claims) {
   return std::to_string(claims.pins.size()) + " pins and " +
          std::to_string(claims.segments.size()) + " claimed segments" +
          (claims.dedicated ? ", dedicated" : "") + (claims.claims_only ? ", claims only" : "");
-}
-
-std::string to_string(const pinned_key& pin) {
-  return base::quoted(pin.key) + (pin.ring.empty() ? "" : " on the ring " + base::quoted(pin.ring));
 }
 
 std::string to_string(const claimed_segment& claimed) {

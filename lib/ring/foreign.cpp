@@ -58,7 +58,7 @@ class foreign_adapter final : public placement_rule {
     }
     if (options != placement_options{.kind = options.kind, .foreign = options.foreign}) {
       return invalid_placement(
-          "the vnodes, label, segments and hash options are not supported by placement " +
+          "the vnodes, label, segment_bits and hash options are not supported by placement " +
           options.text() + "; leave them at their defaults");
     }
     return options.foreign.rule()->validate();

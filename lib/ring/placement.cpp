@@ -75,7 +75,7 @@ placement_options placement_options::slots() {
 }
 
 placement_options placement_options::slots(std::uint32_t bits) {
-  return {.segments = bits};
+  return {.segment_bits = bits};
 }
 
 std::optional<problem> placement_options::validate() const {

@@ -42,7 +42,7 @@ const ring_node* ring_table::route(std::string_view key,
 
 std::uint32_t ring_table::segment(std::string_view key) const noexcept {
   LIFERING_CHECK(placement().kind == placement_kind::slots);
-  return token(key) >> (32 - placement().segments);
+  return token(key) >> (32 - placement().segment_bits);
 }
 
 std::span<const claimed_segment> ring_table::claims() const noexcept {

@@ -260,8 +260,8 @@ class slots_placement final : public placement_rule {
  public:
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
-    if (options.segments < 1 || options.segments > max_segment_bits) {
-      return invalid_placement("invalid segments value " + to_string(options.segments) +
+    if (options.segment_bits < 1 || options.segment_bits > max_segment_bits) {
+      return invalid_placement("invalid segment_bits value " + to_string(options.segment_bits) +
                                ": expected 1 to " + to_string(max_segment_bits) +
                                " (the base-2 logarithm of the segment count)");
     }
@@ -272,8 +272,9 @@ class slots_placement final : public placement_rule {
     if (options.label != defaults.label)
       unused = "label option (set to " + base::quoted(options.label) + ')';
     if (unused.empty()) return std::nullopt;
-    return invalid_placement("the slots placement does not support the " + unused +
-                             "; use segments instead, or switch to the classic or mixed placement");
+    return invalid_placement(
+        "the slots placement does not support the " + unused +
+        "; use segment_bits instead, or switch to the classic or mixed placement");
   }
 
   std::optional<problem> validate(const placement_options&, node_span) const override {
@@ -290,7 +291,7 @@ class slots_placement final : public placement_rule {
       total += node->weight.thousandths();
     const auto surely_wins_a_segment = [&](const auto& node) {
       const std::uint64_t thousandths = node->weight.thousandths();
-      return thousandths == 0 || (thousandths << options.segments) / 64 >= total;
+      return thousandths == 0 || (thousandths << options.segment_bits) / 64 >= total;
     };
     if (std::ranges::all_of(nodes, surely_wins_a_segment)) return {};
     const auto table = build(options, nodes, nullptr, {}).table;
@@ -306,13 +307,13 @@ class slots_placement final : public placement_rule {
     return {base::name_list(keyless) + " will receive no keys because the ring has only " +
             std::to_string(table->size()) + " segments (2^" +
             std::to_string(std::bit_width(table->size()) - 1) +
-            "); increase the segments option, or make the node weights more even"};
+            "); increase the segment_bits option, or make the node weights more even"};
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
     // The 0 stands for a parameter that no longer exists. Leaving it out would change the
     // placement's id, and members with different ids reject each other.
-    id.add(options.segments).add(std::uint64_t{0});
+    id.add(options.segment_bits).add(std::uint64_t{0});
   }
 
   built_table build(const placement_options& options, node_span nodes, const owner_table* previous,
@@ -320,7 +321,7 @@ class slots_placement final : public placement_rule {
     const auto build_with = [&]<class Number>(Number) -> built_table {
       const auto table =
           std::make_shared<table_with_lookups<segment_table<Number>, key_hasher<true>>>(
-              key_hasher<true>{options}, std::max(options.segments, min_table_bits), nodes,
+              key_hasher<true>{options}, std::max(options.segment_bits, min_table_bits), nodes,
               previous, changes);
       return {table, table->moved()};
     };
@@ -333,7 +334,7 @@ class slots_placement final : public placement_rule {
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {
-    return (1 + (nodes <= few_nodes ? nodes : 2 * changes)) << options.segments;
+    return (1 + (nodes <= few_nodes ? nodes : 2 * changes)) << options.segment_bits;
   }
 };
 

@@ -96,7 +96,7 @@ std::vector<const ring_node*> snapshot::placed_nodes(std::deque<ring_node>& copi
 /// Corrects `moved_`, the number of hashes that have changed their owner. The placement counted
 /// them without knowing of pins and claims.
 void snapshot::count_moves_of_overrides(const snapshot& previous, const node_changes& changes) {
-  const unsigned shift = 32 - placement_.segments;
+  const unsigned shift = 32 - placement_.segment_bits;
   const auto moved = [&](const owner_table& before, const owner_table& after,
                          std::uint32_t segment) {
     const std::uint32_t hash = segment << shift;
@@ -105,7 +105,7 @@ void snapshot::count_moves_of_overrides(const snapshot& previous, const node_cha
   };
   // The placement's table always has at least 2^min_table_bits segments. If the ring has fewer,
   // that table's count of moved hashes is wrong for it, so we count again, segment by segment.
-  if (placement_.segments < min_table_bits) {
+  if (placement_.segment_bits < min_table_bits) {
     moved_ = 0;
     for (std::uint32_t segment = 0; segment < table_->size(); ++segment)
       moved_ += moved(*previous.table_, *table_, segment);
@@ -125,8 +125,8 @@ void snapshot::count_moves_of_overrides(const snapshot& previous, const node_cha
 void snapshot::set_table(built_table built) {
   LIFERING_CHECK(built.table != nullptr && built.moved <= std::uint64_t{1} << 32);
   table_ = placement_table_ = std::move(built.table);
-  claims_ = claim_list(nodes(), *placement_table_, placement_.segments);
-  if (!claims_.all().empty() || placement_.segments < min_table_bits)
+  claims_ = claim_list(nodes(), *placement_table_, placement_.segment_bits);
+  if (!claims_.all().empty() || placement_.segment_bits < min_table_bits)
     table_ = table_with_overrides(placement_, placement_table_, nodes(), claims_);
   moved_ = built.moved;
   std::unordered_map<std::string_view, std::size_t> zone_sizes;

@@ -42,7 +42,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The nodes to which this hash's segment is explicitly assigned (by a pin or by the balancer),
   /// or null if the normal placement decides.
   const claimed_segment* claim_at(std::uint32_t hash) const noexcept {
-    return claims_.all().empty() ? nullptr : claims_.find(hash >> (32 - placement_.segments));
+    return claims_.all().empty() ? nullptr : claims_.find(hash >> (32 - placement_.segment_bits));
   }
 
   /// Whether the placement may give this node segments. A node can opt out, and then serves only

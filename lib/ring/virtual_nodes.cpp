@@ -107,10 +107,10 @@ class virtual_nodes_rule final : public placement_rule {
       return invalid_placement("invalid label " + base::quoted(options.label) +
                                ": expected exactly one {node} and one {i}");
     }
-    if (options.segments != placement_options{}.segments) {
+    if (options.segment_bits != placement_options{}.segment_bits) {
       return invalid_placement("the " + options.text() +
-                               " placement does not support the segments option (set to " +
-                               to_string(options.segments) +
+                               " placement does not support the segment_bits option (set to " +
+                               to_string(options.segment_bits) +
                                "); use vnodes and label instead, or switch to the slots placement");
     }
     return std::nullopt;

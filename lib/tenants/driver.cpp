@@ -215,12 +215,10 @@ void tenants_driver::start(std::shared_ptr<lease_store> leases) {
   // ownership needs no handlers, and a move waits only for the running requests.
   const auto shared = std::make_shared<shared_leases>(
       std::move(leases), monitor(cluster_).settings().cluster, options_.name);
-  keys_.emplace(cluster_, shared, ownership_handlers{},
-                ownership_options{.name = options_.name,
-                                  .shard_bits = options_.shard_bits,
-                                  .lease = options_.lease,
-                                  .idle_timeout = options_.idle_timeout,
-                                  .is_default_ring = options_.is_default_ring});
+  keys_.emplace(
+      cluster_, shared, ownership_handlers{},
+      ownership_options{
+          .name = options_.name, .lease = options_.lease, .idle_timeout = options_.idle_timeout});
   try {
     keys_extension_.emplace(*keys_);
     keys_->abstain(true);

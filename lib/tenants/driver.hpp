@@ -106,7 +106,7 @@ class tenants_driver final : public std::enable_shared_from_this<tenants_driver>
   const tenant_factory factory_;
   const std::shared_ptr<state_store> states_;
   /// The entry of member::services that has the address of a member's port for these tenants.
-  const std::string port_service_ = "lifering.port." + options_.name;
+  const std::string port_service_ = port_service_prefix + options_.name;
   const std::shared_ptr<base::callback_thread> callbacks_;
   const base::fork_detector fork_detector_;
   const std::uint64_t id_ = base::random_seed() | 1;  ///< See clock_reading::member.

@@ -84,7 +84,7 @@ std::optional<problem> tenants_options::validate() const {
                   return "advertise is " + base::quoted(advertise) +
                          "; expected an IP:PORT that other members can reach";
                 });
-  check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
+  check.merge(ownership_options{.name = name, .lease = lease}.validate());
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
   check.range("max_request_size", max_request_size, 1 << 10, 256 << 20);

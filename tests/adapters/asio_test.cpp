@@ -42,7 +42,7 @@ lifering::options member_options(std::string name) {
   options.bind = "127.0.0.1:0";
   options.level = lifering::log_level::off;
   options.protocol.tolerated_outage = 10s;  // A busy machine must not cause a failure.
-  options.placement.segments = 12;
+  options.placement.segment_bits = 12;
   return options;
 }
 
@@ -55,7 +55,7 @@ struct slow_cache {
   std::mutex mutex;
   std::vector<lifering::pending_load> loads;
   cluster member{member_options("a")};
-  lifering::cache_node node{member.start(), {.shard_bits = 4, .request_timeout = patience}};
+  lifering::cache_node node{member.start(), {.request_timeout = patience}};
   lifering::cache values{node,
                          "values",
                          lifering::async_loader{[this](lifering::pending_load load) {

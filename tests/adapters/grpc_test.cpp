@@ -246,7 +246,7 @@ struct node {
     cluster.start();
     if (given.leases) {
       app.keys = &keys.emplace(cluster, given.leases, lifering::ownership_handlers{},
-                               lifering::ownership_options{.shard_bits = 4, .release_timeout = 1s});
+                               lifering::ownership_options{.release_timeout = 1s});
     }
     if (given.kind == api::callback) service = std::make_unique<callback_service>(app);
     if (given.kind == api::blocking) service = std::make_unique<blocking_service>(app);
@@ -319,7 +319,7 @@ struct three_members {
 
   lifering::options options(std::string name) {
     auto result = network.options(std::move(name));
-    result.placement.segments = 12;
+    result.placement.segment_bits = 12;
     result.protocol.tolerated_outage = 3s;  // A busy machine must not cause a failure.
     return result;
   }

@@ -34,8 +34,8 @@ struct stalled_service {
     events.more(0ms);
     network.partition({"b"});
     store->stop();
-    keys.emplace(a, store, ownership_handlers{}, ownership_options{.shard_bits = 2, .lease = 2s});
-    node.emplace(a, cache_node_options{.shard_bits = 2});
+    keys.emplace(a, store, ownership_handlers{}, ownership_options{.lease = 2s});
+    node.emplace(a);
     values.emplace(*node, "values", [recovered = has_recovered](const std::string&) {
       recovered.wait();
       return "value";
@@ -53,7 +53,7 @@ struct stalled_service {
     options result = network.options(name);
     result.protocol.tolerated_outage = 1min;
     result.protocol.suspicion_multiplier = 100;
-    result.placement.segments = 10;
+    result.placement.segment_bits = 10;
     if (name == "late") result.control = control_address;
     return result;
   }

@@ -24,7 +24,7 @@ using namespace std::chrono_literals;
 using lifering_test::thrown_by;
 
 options with_few_segments(options given) {
-  given.placement.segments = 10;
+  given.placement.segment_bits = 10;
   return given;
 }
 
@@ -264,12 +264,10 @@ TEST_CASE_METHOD(two_members, "the balancer is paused while the lease store is s
   CHECK(testing::eventually([&] { return send_command("status", "a").empty(); }, 120s));
 }
 
-TEST_CASE_METHOD(
-    two_members,
-    "with ownership, the balancer moves tenants on the ownership ring and never shares one",
-    "[balancer][long]") {
+TEST_CASE_METHOD(two_members, "with ownership, a key that the balancer moves gets a new holder",
+                 "[balancer][long]") {
   const auto store = std::make_shared<testing::memory_lease_store>();
-  const balancer_options settings{.max_width = 2, .interval = 200ms};
+  const balancer_options settings{.interval = 200ms};
   balancer balancer_a(a, settings), balancer_b(b, settings);
   ownership keys_of_a(a, store, {}), keys_of_b(b, store, {});
   REQUIRE(testing::eventually([&] { return a.ring("ownership").size() == 2; }, 120s));
@@ -286,18 +284,24 @@ TEST_CASE_METHOD(
           balancer_b.count(tenant, 1000);
           ++moved;
         }
-        return moved >= 2 && keys_of_a.status().released > 0 &&
-               !b.self().claims_on("ownership").segments.empty();
+        return moved >= 2 && keys_of_a.status().released > 0 && !b.self().claims.segments.empty();
       },
       120s));
-  CHECK(b.self().claims_on().segments.empty());
-  for (const std::string& tenant : tenants) {
-    const std::uint32_t segment = a.ring("ownership").segment(tenant);
-    const std::string half = encode(balancer_detail::offer_message{segment, 2, 1, 1e9});
-    const question req{std::string(balancer_detail::topic), half, {"b"}};
-    const std::string reply = messenger(a).query(req, 120s).value.responses.at("b");
-    CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_accepted);
-  }
+}
+
+TEST_CASE_METHOD(two_members, "a member that may not hold keys accepts no tenants",
+                 "[balancer][long]") {
+  ownership keys(b, std::make_shared<testing::memory_lease_store>(), {}, {.lease = 2s});
+  const balancer loads(b, {.interval = 50ms});
+  const auto takes_part = [&](bool expected) {
+    const question req{std::string(balancer_detail::topic), "", {"b"}};
+    const query_result replies = messenger(a).query(req, 120s).or_throw();
+    const auto reply = balancer_detail::decode_reply(replies.responses.at("b")).value();
+    return reply.accepts_offers == expected && reply.is_representative == expected;
+  };
+  CHECK(testing::eventually([&] { return takes_part(true); }, 120s));
+  keys.abstain(true);
+  CHECK(testing::eventually([&] { return takes_part(false); }, 120s));
 }
 #endif
 

@@ -231,19 +231,6 @@ TEST_CASE("the number of claims is limited, and claims that never appear in the 
   CHECK(a.balancer.claims().segments.empty());
 }
 
-TEST_CASE("a balancer that switches rings drops its claims, but stays paused if it was paused",
-          "[balancer]") {
-  measured_member a;
-  REQUIRE(a.accepts_load(a.segment_of("b"), 100));
-  const bool is_cluster_wide = GENERATE(false, true);
-  is_cluster_wide ? a.balancer.set_cluster_paused(true) : a.balancer.set_paused(true);
-  a.balancer.change_ring(1);
-  CHECK(a.balancer.claims().segments.empty());
-  CHECK(a.balancer.is_paused());
-  CHECK(a.balancer.is_cluster_paused() == is_cluster_wide);
-  CHECK(a.balancer.accepted_offers() == 1);
-}
-
 TEST_CASE(
     "a new balancer asks eight random peers whether balancing is paused, and adopts the newest "
     "command",

@@ -127,8 +127,6 @@ class random_cluster {
         traffic_end_ = end;
         return;
       case 8:
-        return victim.balancer->change_ring(static_cast<std::uint32_t>(1 + random_.below(3)));
-      case 9:
         victim.node.claims.pins[chosen.key] = 0;
         [[fallthrough]];
       default:

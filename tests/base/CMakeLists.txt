@@ -13,6 +13,7 @@ lifering_test(base
     rng_test.cpp
     scratch_test.cpp
     slot_index_test.cpp
+    small_vector_test.cpp
     sockets_test.cpp
     text_test.cpp
     thread_test.cpp

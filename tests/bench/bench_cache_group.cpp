@@ -74,7 +74,7 @@ int main(int argc, char** argv) {
   const auto argument = [&](int index, std::size_t usual) -> std::size_t {
     return index < argc ? std::stoul(argv[index]) : usual;
   };
-  large_cache world(argument(2, 1), {.shard_bits = static_cast<unsigned>(argument(3, 10))});
+  large_cache world(argument(2, 1), {{}, /*shard_bits=*/static_cast<unsigned>(argument(3, 14))});
   const std::size_t replacements = argument(4, 10);
 
   std::puts("            seconds   kB, mean   kB, most   processor ms   heap MiB");

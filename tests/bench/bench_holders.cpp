@@ -35,7 +35,7 @@ void report(const char* phase, const simulator& world, const large_group& group,
 
 int main(int argc, char** argv) try {
   std::map<std::string, int> given{
-      {"members", 300},   {"shard_bits", 10},
+      {"members", 300},   {"shard_bits", 14},
       {"rollout", 600},    // The seconds in which all members would be replaced.
       {"seconds", 60},     // For how much of that the simulation runs.
       {"batch", 1},        // How many members are replaced at one moment.

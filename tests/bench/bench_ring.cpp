@@ -54,7 +54,7 @@ placement_options options_of(std::int64_t which) {
                               : which == mixed ? placement_options::mixed()
                                                : placement_options::slots();
   if (which == slots_22) {
-    options.segments = 22;
+    options.segment_bits = 22;
   }
   return options;
 }

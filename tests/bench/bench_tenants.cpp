@@ -82,7 +82,7 @@ int main(int argc, char** argv) {
                              lifering::postgres_state_store(argv[1]),
                              lifering::make_tenant<counter>);
   const auto is_settled = [](const lifering::ownership_status& now) {
-    return now.balanced && now.members == 3 && now.shards > 0 && now.shards < 450;
+    return now.balanced && now.members == 3 && now.shards > 0 && now.shards < 7200;
   };
   while (!is_settled(counters.status().ownership))
     std::this_thread::sleep_for(std::chrono::milliseconds(100));

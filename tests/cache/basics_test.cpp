@@ -46,7 +46,6 @@ TEST_CASE(
   const std::chrono::years decade{10};
   check_range("memory", &cache_node_options::memory, 64 << 10, SIZE_MAX);
   check_range("replicas", &cache_node_options::replicas, 1, 8);
-  check_range("shard_bits", &cache_node_options::shard_bits, 1, 16);
   check_range("request_timeout", &cache_node_options::request_timeout, 1ms, 1h);
   check_range("peer_timeout", &cache_node_options::peer_timeout, 10ms, 1h);
   check_range("lease", &cache_node_options::lease, 100ms, 1min);
@@ -67,7 +66,7 @@ TEST_CASE(
   std::atomic<int> loads = 0;
   const std::string bind = lifering_test::own_host() + ":65000";
   caching_member a({.name = "a", .cluster = "test", .bind = bind, .level = log_level::off}, loads);
-  const std::string taken = a.member.self().services.at("cache");
+  const std::string taken = a.member.self().services.at("lifering.port.cache");
   CHECK(endpoint::parse(taken).value().port > 1000);  // The system has chosen it.
   const auto node_error = [&](const cache_node_options& given) {
     return lifering_test::thrown_by([&] { return cache_node(a.member, given); });

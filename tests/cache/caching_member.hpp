@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 
 /// Node options whose timeouts are too long to be reached even on a busy machine.
 inline cache_node_options long_node_timeouts() {
-  return {.shard_bits = 4, .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
+  return {.request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
 }
 
 /// Its loader numbers the loads of all members.

@@ -23,6 +23,7 @@ using testing::eventually;
 struct group {
   options options_of(const std::string& name) {
     options given = network.options(name);
+    given.placement.segment_bits = 4;
     given.protocol.tolerated_outage = 1min;
     given.level = log_level::warning;
     given.log = log.sink();
@@ -61,6 +62,32 @@ void get_200_keys(caching_member& through) {
     through.values->get(std::to_string(key)).or_throw();
 }
 
+TEST_CASE("a key is cached on its owner, whatever the cache's name, and needs no message there") {
+  group all;
+  caching_member& a = all.add(all.options_of("a"));
+  caching_member& b = all.add(all.options_of("b"));
+  REQUIRE(eventually([&] {
+    return a.member.ring().size() == 2 && b.node->stats().shards_owned > 0 &&
+           a.node->wait_balanced(0ms);
+  }));
+  cache others(*a.node, "others", [](const std::string&) { return "other"; });
+  for (std::string key = "k"; key.size() < 100; key += 'k') {
+    const std::string owner = a.member.owner(key)->name;
+    CHECK((a.values->owner(key) == owner && others.owner(key) == owner));
+    if (owner == "a") CHECK(a.values->get(key).or_throw() != others.get(key).or_throw());
+  }
+  CHECK(a.node->stats().forwarded == 0);
+}
+
+TEST_CASE("a placement that the cache can't follow is rejected") {
+  group all;
+  options given = all.options_of("a");
+  given.placement = placement_options::classic();
+  CHECK_THROWS_WITH(all.add(given),
+                    Catch::Matchers::ContainsSubstring(
+                        "the cache requires the slots placement, but the cluster uses classic"));
+}
+
 TEST_CASE("a connection closes when its encryption key is removed, and reopens with the new key") {
   group all;
   const auto with_keyring = [&](const std::string& name) {
@@ -91,7 +118,8 @@ TEST_CASE("a node's connections have TCP_NODELAY set") {
   given.name = "b";
   given.seeds = {a.member.self().address.to_string()};
   all.add(given);
-  const auto port = endpoint::parse(a.member.self().services.at("cache")).value().port;
+  const auto port =
+      endpoint::parse(a.member.self().services.at("lifering.port.cache")).value().port;
   int ends = 0;
   for (int socket = 0; socket < 256; ++socket) {
     sockaddr_in here{}, there{};
@@ -112,7 +140,8 @@ TEST_CASE("at the limit for unauthenticated connections, a new one closes the ol
   group all;
   caching_member& a =
       all.add({.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off});
-  const auto port = endpoint::parse(a.member.self().services.at("cache")).value().port;
+  const auto port =
+      endpoint::parse(a.member.self().services.at("lifering.port.cache")).value().port;
   const sockaddr_in to{AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
   const auto is_closed = [](int socket) {
     char ignored[256];

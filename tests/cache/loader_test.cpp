@@ -86,10 +86,12 @@ struct caching_member {
 struct cache_world {
   cache_world(std::size_t count, auto load,
               lifering::cache_options settings = {.near_time = {}, .load_timeout = 2 * long_wait},
-              const lifering::cache_node_options& shared = long_timeouts()) {
+              const lifering::cache_node_options& shared = long_timeouts(),
+              const lifering::placement_options& placement = few_segments) {
     while (members.size() < count) {
       auto options = network.options(std::to_string(members.size()));
       options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
+      options.placement = placement;
       options.level = lifering::log_level::warning;
       options.log = log.sink();
       auto& added = members.emplace_back(options, shared);
@@ -338,27 +340,37 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "a member with different shard_bits bypasses the cache and reports why, until its peers are "
-    "gone") {
+    "a node that meets a cache with other segment_bits bypasses it and reports why, until that "
+    "cache is gone") {
   std::atomic<int> loads = 0;
   const auto load = [&](const std::string&) { return std::to_string(++loads); };
   auto settings = long_timeouts();
   settings.lease = milliseconds{500};
   cache_world world(1, load, {.near_time = {}, .load_timeout = long_wait}, settings);
-  settings.shard_bits = 6;
-  caching_member odd(world.network.options("odd"), settings);
+  // Gossip keeps members with different placements apart, but their cache nodes can still meet at
+  // an outdated address.
+  auto options = world.network.options("outdated");
+  options.placement.segment_bits = 6;
+  options.seeds = {};
+  options.services = world.members[0].member.self().services;
+  lifering::cluster outdated(options);
+  options = world.network.options("odd");
+  options.placement.segment_bits = 6;
+  options.seeds = {outdated.start().self().address.to_string()};
+  caching_member odd(options, settings);
   lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = long_wait});
   const auto mentions_the_setting = Catch::Matchers::ContainsSubstring(
-      "shard_bits mismatch: the peer has 5, but this node has 6");
+      "segment_bits mismatch: the peer has 5, but this node has 6");
   CHECK_THAT(cache.remove("key").message, mentions_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
   const auto report = [&] { return lifering::extension(odd.member).component_reports()["cache"]; };
   REQUIRE(
-      holds_eventually([&] { return report().summary.find("shard_bits") != std::string::npos; }));
+      holds_eventually([&] { return report().summary.find("segment_bits") != std::string::npos; }));
   CHECK(report().available);
 
   world.members.clear();
+  outdated.stop();
   CHECK(holds_eventually([&] { return !!cache.set("key", "value"); }));
 }
 
@@ -461,8 +473,9 @@ TEST_CASE("lock-free hits protect their entry from eviction") {
   const auto load = [](const std::string&) { return std::string(1000, 'v'); };
   auto settings = long_timeouts();
   settings.memory = 64 << 10;
-  settings.shard_bits = 12;  // Few hot keys share a shard with a cold one, whose load closes it.
-  cache_world world(1, load, {.near_time = {}, .load_timeout = long_wait}, settings);
+  // With many shards, few hot keys share one with a cold key, whose load closes it.
+  cache_world world(1, load, {.near_time = {}, .load_timeout = long_wait}, settings,
+                    {.segment_bits = 12});
   for (int i = 0; i < 10; ++i)
     world[0].get("hot " + std::to_string(i)).or_throw();
   for (int round = 0; round < 10; ++round) {

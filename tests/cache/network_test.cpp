@@ -286,7 +286,7 @@ TEST_CASE("each kind of handshake failure is reported by the matching event") {
   credentials other_shards = identity_of(2);
   other_shards.settings.shard_bits = 4;
   const std::string difference =
-      ": shard_bits mismatch: the peer has 4, but this node has 10; set the same value on all "
+      ": segment_bits mismatch: the peer has 4, but this node has 14; set the same value on all "
       "cache nodes";
   node.expect_closed(node.accept_as(peer_address(2), other_shards));
   node.expect({"failed to join the cache node at " + peer_address(2) + difference,

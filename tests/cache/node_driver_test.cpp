@@ -55,6 +55,7 @@ struct member_with_node {
 struct nodes_in_memory {
   options options_of(const std::string& name) {
     options given = network.options(name);
+    given.placement = lifering_test::few_segments;
     given.protocol.tolerated_outage = 1min;
     given.level = log_level::warning;
     given.log = log.sink();
@@ -222,22 +223,16 @@ TEST_CASE(
   CHECK(write_key(a.node, "key", "").error == errc::stopped);
 }
 
-TEST_CASE(
-    "a node owns the shards that its member claims, but ignores all claims if one is out of "
-    "range") {
+TEST_CASE("a node owns the shards that its member claims") {
   nodes_in_memory nodes;
   member_with_node& a = nodes.add("a");
-  member_with_node& b = nodes.add("b");
+  nodes.add("b");
   const auto owned_after_claim = [&](std::vector<std::uint32_t> segments) {
-    extension(a.member).claim("cache", std::move(segments), /*claims_only=*/true).or_throw();
+    extension(a.member).claim(std::move(segments), /*claims_only=*/true).or_throw();
     a.node.wait_balanced(long_wait).or_throw();
     return a.node.stats().shards_owned;
   };
   CHECK(eventually([&] { return owned_after_claim({0, 1, 31}) == 3; }));
-  for (member_with_node* each : {&a, &b})
-    extension(each->member).set_segment_bits("cache", 6).or_throw();
-  REQUIRE(eventually([&] { return a.member.ring("cache").points() == 64; }));
-  CHECK(eventually([&] { return owned_after_claim({0, 1, 32}) == 0; }));
 }
 
 TEST_CASE("an address that the allow list rejects appears in the node's status and in the log") {
@@ -247,7 +242,7 @@ TEST_CASE("an address that the allow list rejects appears in the node's status a
   given.level = log_level::warning;
   given.log = log.sink();
   member_with_node a(given, long_timeouts(), entry_source::clients);
-  REQUIRE(a.member.self().services.at("cache") == host + ":65535");
+  REQUIRE(a.member.self().services.at("lifering.port.cache") == host + ":65535");
   REQUIRE(a.node.wait_balanced(long_wait));
 
   const auto began = clock_now();
@@ -271,7 +266,8 @@ TEST_CASE("a node publishes the address from its advertise option") {
   nodes_in_memory nodes;
   cache_node_options given = long_timeouts();
   given.advertise = "[2001:db8:0::1]:80";
-  CHECK(nodes.add("a", given).member.self().services.at("cache") == "[2001:db8::1]:80");
+  CHECK(nodes.add("a", given).member.self().services.at("lifering.port.cache") ==
+        "[2001:db8::1]:80");
 }
 
 TEST_CASE("repeated hits on owned and near cache entries take no lock, until the node stops") {

@@ -118,15 +118,15 @@ void cause_any_event(shard_simulator& world) {
 void run_group(std::uint64_t seed) {
   rng choices(~seed);
   const milliseconds lease = one_of(choices, {80ms, 160ms, 160ms});
-  const lifering::cache_node_options settings{
-      .replicas = one_of(choices, {1U, 2U, 3U}),
-      .shard_bits = one_of(choices, {1U, 2U, 3U}),
-      .request_timeout = one_of(choices, {100ms, 500ms}),
-      .peer_timeout = one_of(choices, {40ms, 80ms, 200ms}),
-      .lease = lease,
-      .partition_timeout = lease * one_of(choices, {2, 4, 8, 20}),
-      .move_bytes_per_second = one_of(choices, {0U, 3000U, 60'000U}),
-      .max_requests = one_of(choices, {4U, 1000U, 1000U})};
+  const detail::node_settings settings{
+      {.replicas = one_of(choices, {1U, 2U, 3U}),
+       .request_timeout = one_of(choices, {100ms, 500ms}),
+       .peer_timeout = one_of(choices, {40ms, 80ms, 200ms}),
+       .lease = lease,
+       .partition_timeout = lease * one_of(choices, {2, 4, 8, 20}),
+       .move_bytes_per_second = one_of(choices, {0U, 3000U, 60'000U}),
+       .max_requests = one_of(choices, {4U, 1000U, 1000U})},
+      /*shard_bits=*/one_of(choices, {1U, 2U, 3U})};
   shard_simulator::max_small_group = one_of(choices, {2U, 3U, 6U});
   shard_simulator world(
       seed, settings, 0,
@@ -250,7 +250,8 @@ std::uint64_t run_store(std::uint64_t seed) {
     } else if (action < 55) {
       add_entry(store.peek(shard, key));
     } else if (action < 70) {
-      add_entry(store.find_as_reader(shard, detail::hashed_key(key), now));
+      add_entry(
+          store.find_as_reader(shard, detail::hashed_key::of(key, detail::key_format::plain), now));
     } else if (action < 82) {
       const std::optional<std::string> saved = store.save(shard, key);
       trace.add(saved.value_or("none"));
@@ -458,7 +459,7 @@ class loading_run {
       if (random_.chance(3, 4)) store_.gate().open(0, now + some(random_, 8, step_));
       text_result hit;
       trace_.add(store_.try_hit(
-          0, detail::hashed_key(key), [] { return now; }, hit));
+          0, detail::hashed_key::of(key, store_.format()), [] { return now; }, hit));
       trace_.add(hit.error.value());
       add_bytes(trace_, hit.value);
     } else {

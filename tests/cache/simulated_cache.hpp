@@ -35,7 +35,7 @@ class simulated_cache {
   /// The fault in one member's access to the database.
   enum class loader_fault { none, fails, hangs, is_slow, times_out };
 
-  simulated_cache(std::uint64_t seed, const lifering::cache_node_options& node, std::size_t running,
+  simulated_cache(std::uint64_t seed, const detail::node_settings& node, std::size_t running,
                   const lifering::cache_options& given)
       : settings(given),
         world(seed, node, running, detail::entry_source::loader, [&](shard_simulator::host& at) {

@@ -10,13 +10,13 @@ namespace {
 using namespace std::chrono_literals;
 using loader_fault = simulated_cache::loader_fault;
 
-lifering::cache_node_options with_replicas(std::uint64_t replicas) {
-  return {.replicas = static_cast<unsigned>(replicas),
-          .shard_bits = 3,
-          .request_timeout = 2s,
-          .peer_timeout = 200ms,
-          .lease = 300ms,
-          .partition_timeout = 1min};
+detail::node_settings with_replicas(std::uint64_t replicas) {
+  return {{.replicas = static_cast<unsigned>(replicas),
+           .request_timeout = 2s,
+           .peer_timeout = 200ms,
+           .lease = 300ms,
+           .partition_timeout = 1min},
+          /*shard_bits=*/3};
 }
 
 /// Gets the key on each of three hosts, and returns what they have after that time.

@@ -257,7 +257,7 @@ struct ledger final : lifering::tenant {
 };
 
 lifering::tenants_options ledger_options() {
-  return {.name = "ledgers", .lease = ownership_options().lease, .is_default_ring = false};
+  return {.name = "ledgers", .lease = ownership_options().lease};
 }
 
 class service {

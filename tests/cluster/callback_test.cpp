@@ -202,10 +202,10 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   CHECK(done.get().error == errc::empty_key);
   pins.dedicate("a", true, into(done));
   CHECK(done.get());
-  CHECK(first.self().claims_on().dedicated);
+  CHECK(first.self().claims.dedicated);
   pins.dedicate("a", false, patience, into(done));
   CHECK(done.get());
-  CHECK(!first.self().claims_on().dedicated);
+  CHECK(!first.self().claims.dedicated);
   monitor(second).force_leave("a", into(done));
   CHECK(done.get().error == errc::unknown_member);
   second.drain(into(done));

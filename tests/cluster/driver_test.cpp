@@ -25,7 +25,7 @@ lifering::options logging_to(log_recorder& log, lifering::options options) {
 TEST_CASE(
     "a seed lists a member that it rejected, and inspect() can still reach that member's address") {
   auto options = member_options("seed");
-  options.placement.segments = 9;
+  options.placement.segment_bits = 9;
   cluster seed(options), other_placement(member_options("a"));
   CHECK_THAT(other_placement.start().join(seeds_of(seed.start()), patience).message,
              Catch::Matchers::ContainsSubstring("slots, 2^9 segments"));
@@ -226,24 +226,9 @@ TEST_CASE(
 TEST_CASE("claimed segments are sorted and deduplicated, and an invalid claim throws") {
   cluster member(member_options("a"));
   const extension host(member.start());
-  REQUIRE(host.claim("", {7, 3, 7}));
-  CHECK(member.self().claims_on().segments == std::vector<std::uint32_t>{3, 7});
-  CHECK(thrown_by([&] { return host.claim("", {1U << 30}); }) == errc::invalid_claim);
-  CHECK(thrown_by([&] { return host.set_segment_bits("", 4); }) == errc::invalid_claim);
-  CHECK(thrown_by([&] { return host.set_segment_bits("db", lifering::max_named_ring_bits + 1); }) ==
-        errc::invalid_claim);
-  REQUIRE(host.set_segment_bits("db", 4));
-  CHECK(member.self().claims_on("db").segment_bits == 4);
-}
-
-TEST_CASE(
-    "a service ring stops being the default ring when the only member that selected it drains") {
-  auto options = never_failing_options("b");
-  options.services = {{std::string(lifering::default_ring_service), "db"}};
-  pair_of_members both(options, never_failing_options("a"));
-  CHECK(extension(both.second).default_ring() == "db");
-  both.second.drain();
-  CHECK(extension(both.second).default_ring().empty());
+  REQUIRE(host.claim({7, 3, 7}));
+  CHECK(member.self().claims.segments == std::vector<std::uint32_t>{3, 7});
+  CHECK(thrown_by([&] { return host.claim({1U << 30}); }) == errc::invalid_claim);
 }
 
 TEST_CASE("the destructor of a removed listener may use the member") {

@@ -80,23 +80,21 @@ TEST_CASE("a component that hangs while reporting metrics blocks its own detach(
 TEST_CASE("pins, claims and dedicated members are exported as metrics, sorted by name",
           "[extension]") {
   auto options = member_options("a");
-  options.pins = {{"big"}, {"small", "not offered"}};
+  options.pins = {"big"};
   cluster member(options);
   const extension host(member.start());
-  REQUIRE(host.claim("", {7}, /*claims_only=*/true));
+  REQUIRE(host.claim({7}, /*claims_only=*/true));
   std::string shown;
   for (const metric& sample : host.component_metrics())
     shown += to_string(sample) + '\n';
-  CHECK(shown == R"(routing_claim{segment="7",member="a",ring=""} 1
-routing_dedicated{member="a",ring=""} 1
-routing_pin{key="big",member="a",ring=""} 1
-routing_pin{key="small",member="a",ring="not offered"} 0
+  CHECK(shown == R"(routing_claim{segment="7",member="a"} 1
+routing_dedicated{member="a"} 1
+routing_pin{key="big",member="a"} 1
 )");
-  CHECK(host.set_segment_bits("history", lifering::max_named_ring_bits));
-  REQUIRE(host.set_segment_bits("history", 0));
-  CHECK_FALSE(member.self().claims.contains("history"));
+  member.drain();
+  CHECK(host.component_metrics().back().value == 0);
   member.stop();
-  CHECK(host.claim("", {}).error == lifering::errc::stopped);
+  CHECK(host.claim({}).error == lifering::errc::stopped);
 }
 
 TEST_CASE(

@@ -49,7 +49,7 @@ inline lifering::options member_options(std::string name) {
   options.protocol.suspicion_multiplier = 2;
   options.protocol.tolerated_outage = 3s;
   // With a sanitizer a full-sized ring takes so long that its member seems to be gone.
-  if (is_sanitized) options.placement.segments = 12;
+  if (is_sanitized) options.placement.segment_bits = 12;
   return options;
 }
 

@@ -18,7 +18,7 @@ struct flapping_cluster {
   explicit flapping_cluster(std::chrono::milliseconds flap_damping_time) {
     for (const char name : std::string_view("abcdefghi")) {
       auto options = network.attach(member_options({name}));
-      options.placement.segments = 10;
+      options.placement.segment_bits = 10;
       options.protocol.flap_damping_time = flap_damping_time;
       if (name == 'i') options.log = log.sink(), options.level = lifering::log_level::info;
       members.try_emplace(name, options).first->second.start();

@@ -159,7 +159,7 @@ TEST_CASE("peers learn of a drain only after the member has removed itself from 
   std::atomic<const cluster*> drainer{nullptr};
   std::promise<bool> was_out;
   auto options = member_options("b");
-  options.placement.segments = 20;  // A build that takes longer than gossip does.
+  options.placement.segment_bits = 20;  // A build that takes longer than gossip does.
   options.protocol.gossip_interval = 1ms;
   cluster second(options);
   // The line is logged when the update arrives, before the receiver builds its own ring.

@@ -31,7 +31,7 @@ struct test_cluster {
   /// Options with which a stalled process is not declared failed.
   options options_of(const std::string& name, service_map services = {}) {
     options config = network.options(name);
-    config.placement.segments = 10;
+    config.placement.segment_bits = 10;
     config.protocol.tolerated_outage = long_enough;
     config.protocol.suspicion_multiplier = 100;
     config.services = std::move(services);
@@ -182,7 +182,7 @@ TEST_CASE(
     "[cluster][routing]") {
   test_cluster all;
   auto config = all.options_of("a");
-  config.pins = {{"big"}};
+  config.pins = {"big"};
   cluster& a = all.add(config);
   config = all.options_of("b");
   config.phase = member_phase::joining;
@@ -198,7 +198,7 @@ TEST_CASE("two members that both have the same pin in their options both keep it
   test_cluster all;
   for (const char* name : {"a", "b"}) {
     auto config = all.options_of(name);
-    config.pins = {{"big"}};
+    config.pins = {"big"};
     all.add(config);
   }
   cluster& b = *all.members[1];
@@ -239,7 +239,7 @@ TEST_CASE(
   cluster& a = all.add(all.options_of("a"));
   auto config = all.options_of("b");
   config.pins_file = file;
-  config.pins = {{"configured"}};
+  config.pins = {"configured"};
   all.add(config);
   const auto restart_b = [&](auto meanwhile) {
     REQUIRE(all.members.back()->leave(long_enough));
@@ -266,16 +266,16 @@ TEST_CASE(
   CHECK(eventually([&] { return pinned_members(a, "away") == member_names{"a"}; }));
   CHECK(pinned_members(a, binary) == member_names{"b"});
   CHECK(routing(a).pins().size() == 2);
-  CHECK(all.members.back()->self().claims_on().dedicated);
+  CHECK(all.members.back()->self().claims.dedicated);
 
   REQUIRE(routing(a).dedicate("b", false, long_enough));
   restart_b([] {});
   CHECK(routing(a).pins().size() == 2);
-  CHECK_FALSE(all.members.back()->self().claims_on().dedicated);
+  CHECK_FALSE(all.members.back()->self().claims.dedicated);
   for (const bool is_in_options : {true, false}) {
     config.dedicated = is_in_options;
     restart_b([] {});
-    CHECK(all.members.back()->self().claims_on().dedicated == is_in_options);
+    CHECK(all.members.back()->self().claims.dedicated == is_in_options);
   }
 }
 
@@ -337,7 +337,7 @@ TEST_CASE("an unusable pins file causes one warning, and the member still starts
   config.log = log.sink();
   cluster second(all.network.attach(config));
   second.start();
-  CHECK(second.self().claims_on().pins.contains("big") == warning.empty());
+  CHECK(second.self().claims.pins.contains("big") == warning.empty());
   CHECK(eventually([&] { return warning.empty() || log.contains(warning); }));
   second.stop();
   const auto is_about_file = [&](const std::string& line) {
@@ -352,7 +352,7 @@ TEST_CASE(
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   auto config = all.options_of("canary");
-  config.pins = {{"big"}};
+  config.pins = {"big"};
   config.dedicated = true;
   cluster& canary = all.add(config);
   CHECK(a.ring().owns("canary", "big"));
@@ -376,10 +376,10 @@ TEST_CASE(
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
-  REQUIRE(extension(b).claim("", {9, 3, 9}));
+  REQUIRE(extension(b).claim({9, 3, 9}));
   CHECK(std::ranges::count(extension(b).component_metrics(), "routing_claim", &metric::name) == 2);
   CHECK(b.ring().claim_of(3) != nullptr);
-  CHECK_THROWS(extension(b).claim("", {1024}));
+  CHECK_THROWS(extension(b).claim({1024}));
   result<> pinned;
   std::size_t count = 0;
   while ((pinned = routing(a).pin(std::string(200, 'k') + std::to_string(count), "b", long_enough)))
@@ -435,7 +435,8 @@ TEST_CASE(
   cluster& b = all.add(all.options_of("b", {{"matching", "b:1"}}));
   CHECK(a.ring("history").size() == 1);
   CHECK(a.ring("nothing").empty());
-  CHECK(routing(a, "history").pin("k", "b").error == errc::unknown_member);
+  REQUIRE(routing(a).pin("k", "b", long_enough));
+  CHECK(a.ring("history").owns("a", "k"));  // The pinned member is not on this ring yet.
 
   // This changes no owner of the cluster ring, so only the services can make await_agreement()
   // wait.
@@ -443,15 +444,9 @@ TEST_CASE(
   REQUIRE(b.await_agreement(long_enough));
   CHECK(a.ring("history").size() == 2);
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
-  CHECK_THROWS(extension(a).set_segment_bits("", 6));
-  CHECK_THROWS(extension(a).set_segment_bits("history", max_named_ring_bits + 1));
-  REQUIRE(extension(a).set_segment_bits("history", 6));  // The smallest value applies.
-  REQUIRE(extension(b).set_segment_bits("history", 4));
-  REQUIRE(routing(b, "history").pin("k", "b", long_enough));
-  REQUIRE(b.await_agreement(long_enough));
-  CHECK(a.ring("history").points() == 16);
+  CHECK(a.ring("history").fingerprint() == a.ring().fingerprint());
   CHECK(routing(a, "history").owner("k").value().services.at("history") == "b:2");
-  CHECK(a.ring().claims().empty());
+  CHECK(a.ring("history").claims().size() == 1);
 
   const auto last = a.ring("history").fingerprint();
   a.stop();  // Delivers all events.

@@ -204,7 +204,7 @@ struct mixed_cluster {
       members.erase(old);
     }
     auto options = network.attach(never_failing_options(name));
-    options.placement.segments = 12;
+    options.placement.segment_bits = 12;
     // With one seed, the newcomer learns the records of all others as that member passes them on.
     if (!members.empty()) options.seeds = seeds_of(members.rbegin()->second);
     options.transport = std::make_shared<rewriting_transport>(options.transport, rewrite);

@@ -144,8 +144,8 @@ TEST_CASE("inconsistent options for a compat placement are rejected", "[compat]"
   options.hash = [](std::string_view) { return std::uint32_t{0}; };
   options.hash_id = 1;
   CHECK(options.validate()->text ==
-        "the vnodes, label, segments and hash options are not supported by placement nginx; leave "
-        "them at their defaults");
+        "the vnodes, label, segment_bits and hash options are not supported by placement nginx; "
+        "leave them at their defaults");
   // An enumerator that is out of range is rejected.
   compat::haproxy proxy;
   proxy.hash = static_cast<compat::haproxy::hashes>(9);

@@ -69,7 +69,7 @@ TEST_CASE("the CLI can make an agent join a cluster, drain, force-leave a failed
   CHECK(run_cli_at(at, {"members"}).code == 75);
 }
 
-TEST_CASE("lifering pins keys to another member, on the cluster ring and on a service ring") {
+TEST_CASE("lifering pins keys to another member, and looks up owners on a service ring") {
   const scratch_directory directory;
   const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000", "--pin", "acme"});
@@ -83,15 +83,13 @@ TEST_CASE("lifering pins keys to another member, on the cluster ring and on a se
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "8"})
     CHECK(second.owner(key) == "a");
   CHECK(run_cli_at(at, {"owner", "1", "--ring", "history"}).out == "b\n");
-  CHECK(run_cli_at(at, {"pin", "1", "b", "--ring", "history", "--timeout=60"}).code == 0);
-  CHECK_THAT(run_cli_at(at, {"pins"}).out,
-             ContainsSubstring("history") && ContainsSubstring("Dedicated members: b"));
+  CHECK_THAT(run_cli_at(at, {"pins"}).out, ContainsSubstring("Dedicated members: b"));
 
   CHECK(run_cli_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
-  CHECK(run_cli_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
+  CHECK(run_cli_at(at, {"pin", "1", "a", "--ring", "history"}).code == 2);
   const auto needless = run_cli_at(at, {"unpin", "1", "--timeout=60"});
   CHECK(needless.code == 0);
-  CHECK_THAT(needless.out, ContainsSubstring("1 was not pinned on this ring"));
+  CHECK_THAT(needless.out, ContainsSubstring("1 was not pinned"));
   CHECK(run_cli_at(at, {"pin", "\xfe", "b", "--timeout=60"}).code == 0);
   CHECK_THAT(run_cli_at(at, {"pins", "--json"}).out,
              ContainsSubstring(R"("\\xfe")", Catch::CaseSensitive::No));
@@ -343,8 +341,8 @@ TEST_CASE("drains, pins and a rolling restart make progress while the ring keeps
     // The rings are small, so that a member can rebuild its ring as often as the weight changes.
     all.push_back(std::make_unique<agent>(
         name, all.empty() ? agent::words{} : agent::words{all[0]->address()},
-        agent::words{"--control", directory / name + ".sock", "--segments=10", "--tolerated-outage",
-                     "60000"}));
+        agent::words{"--control", directory / name + ".sock", "--segment-bits=10",
+                     "--tolerated-outage", "60000"}));
   }
   await_agreement(all, 3);
   int weight = 0;

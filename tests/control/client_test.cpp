@@ -458,7 +458,7 @@ TEST_CASE(
   served_cluster all;
   auto given = all.options('a');
   given.control = {};
-  given.placement.segments = 10;
+  given.placement.segment_bits = 10;
   const auto status_with = [](const lifering::options& options, auto then) {
     lifering::cluster member(options);
     const lifering::control::handler handle(member);
@@ -490,7 +490,7 @@ TEST_CASE("a changed service address produces a new table, which is sent as a sm
   CHECK(get_table("format", "2").status == 400);
   CHECK(get_table("after", "123").status == 400);
   member.update({.service = "a:81"});
-  CHECK(get_table("changes", "0").body.size() > 1 << 18);
+  CHECK(get_table("changes", "0").body.size() > 1 << 14);
   CHECK(get_table("changes", "1").body.size() < 100);
   const auto second = parse_table(get_table("changes", "1").body, first).or_throw();
   CHECK(second.fingerprint == first.fingerprint);
@@ -548,7 +548,7 @@ TEST_CASE(
   REQUIRE(routing_of('d').pin("key-7", pinned_to, agent_patience));
   const auto hot = all.members.at('d').ring(service).segment("key-8");
   for (const char name : {'g', 'h'})
-    REQUIRE(lifering::extension(all.members.at(name)).claim(service, {hot}));
+    REQUIRE(lifering::extension(all.members.at(name)).claim({hot}));
   REQUIRE(eventually([&] {
     const auto table = client.ring();
     return table.owner("key-7")->name == pinned_to &&
@@ -785,7 +785,7 @@ TEST_CASE("control requests don't count toward the application's limit of servic
   served_cluster all;
   auto given = all.options('a');
   given.control = {};
-  given.placement.segments = 10;
+  given.placement.segment_bits = 10;
   lifering::cluster member(given);
   const lifering::control::handler handle(member);
   member.start();
@@ -798,8 +798,7 @@ TEST_CASE("control requests don't count toward the application's limit of servic
   };
   for (int i = 1; i <= 70; ++i) {
     const auto name = offer(i);
-    for (const char* path : {"/ring", "/pins"})
-      REQUIRE(handle({"GET", path, {{"ring", name}}}).status == 200);
+    REQUIRE(handle({"GET", "/ring", {{"ring", name}}}).status == 200);
     CHECK_THAT(handle({"GET", "/owner", {{"ring", name}, {"key", "k"}}}).body,
                ContainsSubstring("\"a:" + std::to_string(i) + '"'));
     // Only the latest tables are remembered, and the first 64 may all still be in use.
@@ -850,16 +849,13 @@ TEST_CASE("full tables and deltas have the correct owners below and above 255 me
   }
 }
 
-TEST_CASE("a client that specifies no ring follows the member's default ring") {
+TEST_CASE("a client that specifies no ring follows the cluster ring") {
   served_cluster all;
   auto given = all.options('a');
-  given.control_ring = GENERATE("", "cache");
-  given.services = {{"cache", "10.0.0.1:11211"}};
   lifering::cluster member(given);
   member.start();
-  lifering::extension(member).set_segment_bits("cache", 4).or_throw();
   const lifering::ring_client client(following("a"));
-  const auto expected = member.ring(given.control_ring).fingerprint();
+  const auto expected = member.ring().fingerprint();
   CHECK(eventually([&] { return client.ring().fingerprint() == expected; }));
   const auto received = std::chrono::steady_clock::now();
   CHECK(eventually([&] {  // A heartbeat renews its age.

@@ -94,14 +94,14 @@ class Changes(Case):
              "a is serving. All members have updated their hash ring."),
             ("drain b", {}, "/phase?name=b&phase=draining", "Sent the drain request to b."),
             ("uncordon b", {}, "/phase?name=b&phase=serving", "Sent the uncordon request to b."),
-            ("pin k b --ring db", {"owner": "b"}, f"/pin?key=k&member=b&ring=db&{default}",
+            ("pin k b", {"owner": "b"}, f"/pin?key=k&member=b&{default}",
              "k is pinned to b. The key is now owned by b.", pins_file),
-            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b. The key currently has no owner.",
+            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&{default}", "k is pinned to b. The key currently has no owner.",
              "The pin is in effect only when b is serving and has a nonzero weight.", pins_file),
-            ("unpin k", {"owner": "a", "was_pinned": True}, f"/unpin?key=k&ring=&{default}",
+            ("unpin k", {"owner": "a", "was_pinned": True}, f"/unpin?key=k&{default}",
              "k is no longer pinned. The key is now owned by a."),
-            ("unpin k --ring db", {"owner": "a", "was_pinned": False}, f"/unpin?key=k&ring=db&{default}",
-             "k was not pinned on this ring. The key is now owned by a."),
+            ("unpin k", {"owner": "a", "was_pinned": False}, f"/unpin?key=k&{default}",
+             "k was not pinned. The key is now owned by a."),
             ("dedicate b", {}, f"/dedicate?member=b&off=0&{default}", "b now owns only the keys that are pinned to it."),
             ("dedicate b --off", {}, f"/dedicate?member=b&off=1&{default}", "b now owns its normal share of keys."),
             ("balancer pause", {"members": 2}, "/balancer/pause", "Paused load balancing on all 2 members that have it enabled."),
@@ -163,12 +163,12 @@ class Views(Case):
         self.check_output("held", [{"groups": []}], ["GET /held?limit=100"], ["This member holds no keys."])
 
     def test_pins_are_listed_with_a_note_if_one_has_no_effect(self):
-        pin = {"key": "k", "member": "a", "ring": "db", "segment": 7, "owner": "a"}
-        table = ["KEY  MEMBER  RING  SEGMENT  OWNER", "k    a       db    7        a"]
+        pin = {"key": "k", "member": "a", "segment": 7, "owner": "a"}
+        table = ["KEY  MEMBER  SEGMENT  OWNER", "k    a       7        a"]
         self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No keys are pinned.", "Dedicated members: a, b"])
-        self.check_output("pins --ring db", [{"pins": [pin], "dedicated": []}], ["GET /pins?ring=db"], table)
+        self.check_output("pins", [{"pins": [pin], "dedicated": []}], ["GET /pins"], table)
         self.check_output("pins", [{"pins": [pin, {**pin, "owner": None}], "dedicated": []}], ["GET /pins"], [
-            *table, "k    a       db    7        -", "Pins with different values in the MEMBER and OWNER columns are not in effect. This happens when the pinned member cannot currently own keys, or when another pin takes precedence."])
+            *table, "k    a       7        -", "Pins with different values in the MEMBER and OWNER columns are not in effect. This happens when the pinned member cannot currently own keys, or when another pin takes precedence."])
 
     def test_read_only_commands_print_the_result_and_report_health_in_their_exit_code(self):
         healthy = {"summary": "Healthy.", "suspect": None, "well": True, "services": []}
@@ -216,7 +216,7 @@ class Errors(Case):
             "": "missing command; run 'lifering --help' for a list of commands",
             "stop": "unknown command \"stop\"; run 'lifering --help' for a list of commands",
             "--all ring": "the ring command must come before all options",
-            "pin k": "missing argument; usage: lifering pin KEY MEMBER [--ring NAME]",
+            "pin k": "missing argument; usage: lifering pin KEY MEMBER",
             "status b": 'unexpected argument "b"; usage: lifering status',
             "status --all": 'unknown option "--all"; usage: lifering status',
             "drain --ring db": 'unknown option "--ring NAME"; usage: lifering drain [NAME] [--wait]',

@@ -183,7 +183,7 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
        b + " is unhealthy: x." + b + " is unhealthy: y."},
       {[](evidence& c) { c.member_with_name->phase = member_phase::draining, c.target_to_us.reset(), c.health.faults = {{"", {}, "x"}}; },
        b + " is a healthy, draining member. UDP and TCP work from this member to that address. However, the cluster is unhealthy: x."},
-      {[](evidence& c) { c.member_with_name->claims[""].dedicated = true; },
+      {[](evidence& c) { c.member_with_name->claims.dedicated = true; },
        healthy + " The member owns no keys, because it is reserved for pinned keys, and no key is pinned to it."},
       {[](evidence&) {}, healthy + " The member owns no keys, because the ring has too few segments to assign one to a member with this weight."}};
   // clang-format on

@@ -86,9 +86,9 @@ TEST_CASE("each environment variable sets the corresponding option", "[environme
       {{{"WARM_UP", "9"}, {"WEIGHT", "2.5"}, {"BOOTSTRAP_EXPECT", "3"}}, [](result o) { return o.warm_up == 9s && o.weight == lifering::weight(2.5) && o.bootstrap_expect == 3; }},
       {{{"LOG", "error"}, {"LOG_FORMAT", "text"}}, [](result o) { return o.level == lifering::log_level::error; }},
       {{{"PLACEMENT", "classic"}, {"VNODES", "7"}}, [](result o) { return o.placement.kind == lifering::placement_kind::classic && o.placement.vnodes == 7; }},
-      {{{"SEGMENTS", "9"}}, [](result o) { return o.placement.segments == 9; }},
-      {{{"NAMED_SERVICE", "db=h=1"}, {"PIN", "k"}, {"NAMED_PIN", "db=l"}}, [](result o) {
-         return o.services.at("db") == "h=1" && o.pins.at(0).key == "k" && o.pins.at(1).key == "l" && o.pins[1].ring == "db"; }},
+      {{{"SEGMENT_BITS", "9"}}, [](result o) { return o.placement.segment_bits == 9; }},
+      {{{"NAMED_SERVICE", "db=h=1"}, {"PIN", "k"}}, [](result o) {
+         return o.services.at("db") == "h=1" && o.pins.at(0) == "k"; }},
       {{{"KEY_FILE", key.path()}, {"ENCRYPTION", "accept"}}, [](result o) { return o.keys->ids().size() == 1 && o.keys->mode() == lifering::encryption_mode::accept; }},
       {{{"CONTROL", "/s"}, {"CONTROL_TOKEN_FILE", secret.path()}, {"CONTROL_TOKEN", "the-secret-of-the-variable"}},
        [](result o) { return o.control_token == "the-secret-of-the-file"; }},
@@ -98,9 +98,6 @@ TEST_CASE("each environment variable sets the corresponding option", "[environme
     INFO(row.first.begin()->first);
     CHECK(row.second(read_with(row.first)));
   }
-  options on_service_ring{.name = "a", .cluster = "c"};
-  on_service_ring.control_ring = "db";
-  CHECK(read_with({{"PIN", "k"}}, on_service_ring).pins.at(0).ring == "db");
 }
 
 TEST_CASE("each environment variable rejects an invalid value, and reports what was expected",
@@ -113,8 +110,6 @@ TEST_CASE("each environment variable rejects an invalid value, and reports what 
       {{{"ENCRYPTION", "x"}}, "expected off, accept or require"},
       {{{"ENCRYPTION", "require"}}, "--encryption require: "},
       {{{"NAMED_SERVICE", "x"}}, "expected NAME=ADDRESS"},
-      {{{"NAMED_PIN", "x"}}, "expected NAME=KEY"},
-      {{{"NAMED_PIN", "db=k"}}, "add --named-service db=ADDRESS"},
       {{{"PLACEMENT", "nginx"}}, "expected slots, mixed or classic"},
       {{{"PLACEMENT", "slots:1"}}, "slots does not accept options after a colon"},
       {{{"WARM_UP", "86401"}}, "from 0 to 86400"},

@@ -30,11 +30,10 @@ struct evidence {
       results.conditions[{name}] = {has('!'), has('?'), has('#'), has('-'), has('~'), text};
   }
 
-  void share_shards(std::size_t count, std::uint8_t bits) {
-    for (std::size_t i = 0; i < members.size(); ++i) {
-      if (i < count) members[i].services["db"] = "h:1";
-      members[i].claims["db"].segment_bits = bits;
-    }
+  /// Lets a member run the ownership group "jobs".
+  void run_jobs(std::size_t index, bool may_hold_keys) {
+    members[index].services["lifering.leases.jobs"] = "p=1";
+    if (may_hold_keys) members[index].services["jobs"] = lifering::component_ring_marker;
   }
 
   std::vector<lifering::member> members;
@@ -50,7 +49,7 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
   };
   lifering::testing::network network;
   auto options = network.options("a");
-  options.placement.segments = 10;
+  options.placement.segment_bits = 10;
   lifering::cluster local(options);
   local.start();
   REQUIRE(eventually([&] { return local.ring().size() == 1; }));
@@ -109,13 +108,13 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
        "b rebalancing c rebalancing d rebalancing e rebalancing "},
       {[](evidence& e) { e.members[1].phase = lifering::member_phase::draining, e.results.balancers = {"It is paused."}; },
        "All 5 members agree.", healthy(5) + R"( Not serving: "b" (draining). It is paused.)"},
-      {[](evidence& e) { e.resize(11), e.members[10].weight = 0; }, "All 11 members agree.", healthy(11)},
-      {[](evidence& e) { e.resize(11); }, "All 11 members agree.",
-       healthy(11) + " The ring has 1024 segments for 11 members, so keys are distributed unevenly. Set placement.segments = 12" + see_guide},
-      {[](evidence& e) { e.share_shards(1, 4); }, "All 5 members agree.", healthy(5)},
-      {[](evidence& e) { e.share_shards(2, 0); }, "All 5 members agree.", healthy(5)},
-      {[](evidence& e) { e.share_shards(2, 4); }, "All 5 members agree.",
-       healthy(5) + R"( The group "db" has 16 shards for 2 members, so keys are distributed unevenly. Set shard_bits = 8)" + see_guide}};
+      {[](evidence& e) { e.resize(21), e.members[20].weight = 0; }, "All 21 members agree.", healthy(21)},
+      {[](evidence& e) { e.resize(21); }, "All 21 members agree.",
+       healthy(21) + " The ring has 1024 segments for 21 members, so keys are distributed unevenly. Set placement.segment_bits = 12" + see_guide},
+      {[](evidence& e) { e.run_jobs(1, false), e.run_jobs(2, true); }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.run_jobs(1, true), e.members[1].weight = 0; },
+       R"(No member holds the keys of "jobs".)", unhealthy + R"(no member holds the keys of "jobs".)"},
+      {[](evidence& e) { e.run_jobs(1, false); }, R"(No member holds the keys of "jobs".)", unhealthy + R"(no member holds the keys of "jobs".)"}};
   // clang-format on
   for (const row& each : rows) {
     evidence given(5);

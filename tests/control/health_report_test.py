@@ -33,7 +33,7 @@ class Agent:
         with open(self.output, "w") as output:
             self.process = subprocess.Popen(
                 [AGENT, "--name", name, "--cluster", "c", "--bind", f"{HOST}:0", "--profile", "local", "--log", "off",
-                 "--segments", "10", "--tolerated-outage", "60000", "--control", self.socket,
+                 "--segment-bits", "10", "--tolerated-outage", "60000", "--control", self.socket,
                  *(["--join", seed.address] if seed else []), *options], stdin=subprocess.PIPE, stdout=output, text=True)
         case.addCleanup(self.end)
         self.address = eventually(self.printed)[0]["address"]
@@ -156,12 +156,12 @@ class Health(Case):
             agents[0].post(f"/phase?name={each.name}&phase=draining")
         self.check_health(agents[0], "no member owns keys")
 
-    def test_status_uses_the_default_ring_and_a_diagnosis_explains_why_a_member_owns_no_keys(self):
-        own = {"a": ("--named-service", "db=a:1"), "b": ("--weight", "0"), "c": ()}
-        a, b, c = self.trio("--named-service", "lifering.default-ring=db", own=own.get)
+    def test_a_diagnosis_explains_why_a_member_owns_no_keys(self):
+        own = {"a": (), "b": ("--weight", "0"), "c": ("--dedicated",)}
+        a, b, c = self.trio(own=own.get)
         self.check_health(a)
-        self.assertEqual(a.get("/status")["fingerprint"], a.get("/ring?ring=db")["fingerprint"])
-        for name, reason in {"a": None, "b": "its weight is 0", "c": 'it is not on the ring "db"'}.items():
+        self.assertEqual(a.get("/status")["fingerprint"], a.get("/ring")["fingerprint"])
+        for name, reason in {"a": None, "b": "its weight is 0", "c": "it is reserved for pinned keys, and no key is pinned to it"}.items():
             explanation = eventually(lambda: (why := a.why(name))["well"] and why)["findings"][0]["explanation"]
             self.assertEqual(re.findall(r"The member owns no keys, because (.*)\.", explanation), [reason] if reason else [])
 
@@ -192,7 +192,7 @@ class Why(Case):
 
     def misplaced(self, name, queried, seed):
         """An agent with another placement, on another host."""
-        return Agent(self, name, "--segments", "11", "--bind", self.on_other_host(queried.address), seed=seed)
+        return Agent(self, name, "--segment-bits", "11", "--bind", self.on_other_host(queried.address), seed=seed)
 
     def test_a_process_whose_join_was_rejected_can_be_diagnosed_by_name_or_by_address(self):
         a, b, c = self.trio()
@@ -225,7 +225,7 @@ class Why(Case):
     def test_a_process_that_is_alone_reports_why_its_join_failed(self):
         a = Agent(self, "a")
         eventually(lambda: "lifering join with a member's address" in a.why("a")["findings"][0]["explanation"], lambda: a.why("a"))
-        placed = Agent(self, "placed", "--segments", "11", seed=a)
+        placed = Agent(self, "placed", "--segment-bits", "11", seed=a)
         eventually(lambda: "placement" in placed.get("/status")["problems"][0], lambda: placed.get("/status"))
 
     def test_a_member_that_left_is_distinguished_from_a_new_process_at_its_address(self):
@@ -305,12 +305,12 @@ class Routes(Case):
         self.assertEqual(a.get("/held")["groups"], [])
         self.assertEqual(a.fetch("GET", "/ring/table")[0], 200)
 
-        self.assertEqual(a.post("/pin?key=k&member=c&ring=db")["owner"], "c")
+        self.assertEqual(a.post("/pin?key=k&member=c")["owner"], "c")
         self.assertEqual(b.get("/owner?key=k&ring=db")["owner"], "c")
         a.post("/dedicate?member=b")
         self.assertEqual((a.get("/pins")["pins"][0]["key"], a.get("/pins")["dedicated"]), ("k", ["b"]))
         self.assertIn("routing_pin", [each["name"] for each in a.get("/services")["metrics"]])
-        self.assertTrue(a.post("/unpin?key=k&ring=db")["was_pinned"])
+        self.assertTrue(a.post("/unpin?key=k")["was_pinned"])
 
         self.assertEqual(c.post("/drain?wait")["phase"], "draining")
         self.assertEqual(a.get("/ring")["shares"]["c"][0], 0)

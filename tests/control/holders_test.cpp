@@ -113,12 +113,13 @@ TEST_CASE_METHOD(two_members,
 
 TEST_CASE_METHOD(
     two_members,
-    "the cluster is unhealthy if its default ring is empty, even if the cluster ring has owners") {
+    "the cluster is unhealthy if an ownership group has no holder, even if the ring has owners") {
   for (lifering::cluster* each : {&a, &b})
-    each->start().update({.services = {{std::string(lifering::default_ring_service), "tenants"}}});
+    each->start().update({.services = {{"lifering.leases.tenants", "p=1"}}});
   REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));
-  CHECK(fails_with_output(R"("problems":\["no member owns keys"])", {"status", "--json"}));
-  a.update({.services = {{"tenants", "holder"}}});
+  CHECK(fails_with_output(R"("problems":\["no member holds the keys of ."tenants.""])",
+                          {"status", "--json"}));
+  a.update({.services = {{"tenants", lifering::component_ring_marker}}});
   CHECK(becomes_healthy());
 }
 

@@ -112,7 +112,7 @@ struct partitioned_five {
   void start(char name, std::vector<std::string> seeds = {}) {
     all.erase(name);
     auto options = member_options({name});
-    options.placement.segments = 10;
+    options.placement.segment_bits = 10;
     options.protocol.missing_time = 0s;
     options.seeds = std::move(seeds);
     all.try_emplace(name, network.attach(options));

@@ -90,14 +90,14 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
 with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     cluster.start("web")
     cluster.start("old", "--named-service", "history=10.0.0.1:1")
-    cluster.start("new", "--named-service", "history=10.0.0.2:2", "--named-pin", "history=acme")
+    cluster.start("new", "--named-service", "history=10.0.0.2:2", "--pin", "acme")
     browser.open(cluster.url + "?key=acme")
     browser.await_text("h1", "All 3 members agree")
     browser.await_text("#ring", "old: 33")
     browser.evaluate("""const menu = document.getElementById('service');
         menu.value = 'history'; menu.dispatchEvent(new Event('change'))""")
     for selector, text in [("#members-title", "Members that offer history"), ("#ring", "old: 50"), ("#members", "10.0.0.2:2"),
-                           ("#answer", "new owns this key. Fallback members: old."), ("#services", "acmenewhistory"),
+                           ("#answer", "new owns this key. Fallback members: old."), ("#services", "acmenew"),
                            ("h1", "All 3 members agree")]:
         browser.await_text(selector, text)
     assert browser.evaluate("[...document.querySelectorAll('#members tbody th')].map(cell => cell.textContent)") == ["new", "old"]

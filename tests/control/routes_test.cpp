@@ -43,7 +43,7 @@ struct trio {
 
   lifering::options options(const std::string& name) {
     auto given = network.attach(never_failing_options(name));
-    given.placement.segments = 10;
+    given.placement.segment_bits = 10;
     given.log = log.sink();
     given.health = {.bad_for = 0s, .good_for = 0s};
     if (name != "a") given.services = {{"db", name + ":5432"}};
@@ -141,7 +141,7 @@ TEST_CASE("the overview lists this member, then unhealthy members, then those th
 struct seed_of_many {
   lifering::options options(const std::string& name) {
     auto given = never_failing_options(name);
-    given.placement.segments = 10;
+    given.placement.segment_bits = 10;
     given.seeds = {"10.0.0.1"};
     given.zone = "z";
     return network.attach(given);
@@ -228,14 +228,11 @@ TEST_CASE_METHOD(
   CHECK(!history.changed_at("first"));
 }
 
-TEST_CASE(
-    "a service ring becomes the default ring once half of the key-owning members request it") {
+TEST_CASE("a reserved service name is not offered as a ring") {
   trio all;
-  all.a.update({.services = {{std::string(lifering::default_ring_service), "db"}}});
+  all.a.update({.services = {{"lifering.port.db", "10.0.0.1:1"}}});
   CHECK(all.call_route("GET", "/ring")["shares"].size() == 3);
   CHECK(all.call_route("GET", "/overview")["rings"].size() == 1);
-  all.c.drain();
-  CHECK(eventually([&] { return all.call_route("GET", "/ring")["shares"].size() == 2; }));
 }
 
 TEST_CASE("members and each kind of event are serialized with the expected JSON fields") {
@@ -325,7 +322,7 @@ TEST_CASE(
   std::deque<watched> all;
   for (int i = 10; i < 50; ++i) {
     auto options = network.attach(never_failing_options(std::to_string(i)));
-    options.placement.segments = 12;
+    options.placement.segment_bits = 12;
     cluster& added = all.emplace_back(options).member;
     lifering::extension(added).attach(counter);
     lifering::extension(added).on_operator_query(counter, "lifering.view",
@@ -357,21 +354,20 @@ TEST_CASE(
   CHECK(queries_seen <= 32 * (2 + (std::chrono::steady_clock::now() - began) / 1s));
 }
 
-TEST_CASE("pins and dedications are created, listed and removed on the specified ring") {
+TEST_CASE("pins and dedications are created, listed and removed") {
   trio all;
   CHECK(all.call_route("POST", "/pin", {{"key", "\xff"}, {"member", "a"}})["owner"].text() == "a");
-  all.call_route("POST", "/pin", {{"key", "ø"}, {"member", "c"}, {"ring", "db"}});
+  all.call_route("POST", "/pin", {{"key", "ø"}, {"member", "c"}});
   all.call_route("POST", "/dedicate", {{"member", "b"}});
   const json listed = all.call_route("GET", "/pins");
   CHECK(column(listed["pins"], "key") == texts{"\\xff", "ø"});
-  CHECK(column(listed["pins"], "ring") == texts{"", "db"});
   CHECK(column(listed["pins"], "owner") == texts{"a", "c"});
   CHECK(listed["dedicated"][0].text() == "b");
   CHECK(stat(all.a, "routing_dedicated") == 1);
-  CHECK(column(all.call_route("GET", "/pins", {{"ring", "db"}})["pins"], "member") == texts{"c"});
+  CHECK(all.call_route("GET", "/owner", {{"key", "ø"}, {"ring", "db"}})["owner"].text() == "c");
 
-  CHECK(!all.call_route("POST", "/unpin", {{"key", "ø"}})["was_pinned"].boolean());
-  CHECK(all.call_route("POST", "/unpin", {{"key", "ø"}, {"ring", "db"}})["was_pinned"].boolean());
+  CHECK(!all.call_route("POST", "/unpin", {{"key", "other"}})["was_pinned"].boolean());
+  CHECK(all.call_route("POST", "/unpin", {{"key", "ø"}})["was_pinned"].boolean());
   all.call_route("POST", "/dedicate", {{"member", "b"}, {"off", "true"}});
   CHECK(all.call_route("GET", "/pins")["pins"].size() == 1);
   CHECK(all.call_route("GET", "/pins")["dedicated"].size() == 0);
@@ -445,10 +441,8 @@ TEST_CASE("reports from any member's components and balancer appear in the contr
   CHECK(all.call_route("POST", "/balancer/pause")["members"].number() == 2);
   const lifering::extension host(all.b);
   host.report(jobs, {{.available = false, .waiting_for = {"c"}, .summary = "2 keys"}});
-  host.set_segment_bits("db", 2).or_throw();
   for (const char* substring : {R"("report":"jobs: 2 keys, not serving, waiting for \"c\"")",
-                                R"(The balancer of \"b\" and \"c\" is paused.)",
-                                R"(\"db\" has 4 shards)", "shard_bits = 7"})
+                                R"(The balancer of \"b\" and \"c\" is paused.)"})
     CHECK(all.eventually_contains({"GET", "/status"}, substring));
   all.call_route("POST", "/balancer/resume");
   CHECK(all.call_route("GET", "/status")["balancer"].size() == 0);
@@ -537,7 +531,7 @@ TEST_CASE("a blocked path of a member with the TCP transport is always reported 
   const auto tcp_options = [](const char* name, const texts& seeds) {
     auto given = never_failing_options(name);
     given.transport = lifering::tcp_transport();
-    given.placement.segments = 10;
+    given.placement.segment_bits = 10;
     given.seeds = seeds;
     return given;
   };
@@ -753,7 +747,7 @@ TEST_CASE(
   const bool is_ordered = eventually([&] {  // Rejections expire, so each attempt makes new ones.
     for (const char digit : std::string("123456789")) {
       auto options = all.options(name_of(digit));
-      options.placement.segments = 9;
+      options.placement.segment_bits = 9;
       options.seeds = {"10.0.9.9"};
       if (cluster(options).start().join(seeds_of(all.b), patience)) return false;
     }
@@ -791,7 +785,7 @@ TEST_CASE("members that failed long ago stay listed, and block a key rotation", 
   std::map<char, cluster> all;
   for (const char name : std::string("abcdefg")) {
     auto options = network.options({name});
-    options.placement.segments = 10;
+    options.placement.segment_bits = 10;
     options.protocol.missing_time = 1s;
     options.protocol.tolerated_outage = 1min;
     all.try_emplace(name, options).first->second.start();
@@ -930,7 +924,7 @@ TEST_CASE("every route that changes state or queries other members rejects unkno
 TEST_CASE("the event history keeps only the latest 1024 events, oldest first") {
   lifering::testing::network network;
   auto options = network.options("a");
-  options.placement.segments = 10;
+  options.placement.segment_bits = 10;
   cluster member(options);
   set_ring_coalescing_time(member, 0ms);
   const lifering::control::event_history history(member);

@@ -208,7 +208,7 @@ TEST_CASE("clients that don't read their ring tables are disconnected", "[long]"
   // this size can take longer than that to make and send.
   if (is_sanitized) return;
   auto options = controlled();
-  options.placement.segments = 22;  // More than the buffers of a connection hold.
+  options.placement.segment_bits = 22;  // More than the buffers of a connection hold.
   lifering::cluster member(options);
   start_with_usual_limits(member, 256);  // Leaves room for 32 followers.
   std::list<http_client> non_readers;

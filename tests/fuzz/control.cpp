@@ -45,7 +45,7 @@ std::string random_token() {
 cluster& running_member() {
   static cluster* const member = [] {
     options settings{.name = "a", .cluster = "fuzz", .bind = "127.0.0.1:0"};
-    settings.placement.segments = 10;
+    settings.placement.segment_bits = 10;
     settings.control = ::inet_ntoa(server_host) + (':' + std::to_string(server_port));
     settings.control_token = random_token();
     settings.control_read_token = random_token();

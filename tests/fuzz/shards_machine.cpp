@@ -32,8 +32,8 @@ struct checked_effects final : effects {
 // Each step is one byte: the action, and the node that it concerns. A message follows its step.
 void run(bytes_view input) {
   using namespace std::chrono_literals;
-  const lifering::cache_node_options settings{
-      .replicas = 2, .shard_bits = 2, .partition_timeout = 3s};
+  const lifering::cache_detail::node_settings settings{{.replicas = 2, .partition_timeout = 3s},
+                                                       /*shard_bits=*/2};
   view all{1, 0, 9, {{1, "a", "", "a", 1000}, {2, "b", "", "b", 1000}, {3, "c", "", "c", 1000}}};
   for (node_record& each : all.members) {
     each.votes = true;

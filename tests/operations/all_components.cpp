@@ -67,12 +67,12 @@ int main(int argc, char** argv) {
   options.seeds = {a.cluster.self().address.to_string()};
   instance b(options, leases->connect());
 
-  const lifering::tenants carts(
-      a.cluster, leases->connect(), std::make_shared<lifering::testing::memory_state_store>(),
-      [](auto&&...) { return nullptr; }, {.lease = 15s, .is_default_ring = false});
+  const lifering::tenants carts(a.cluster, leases->connect(),
+                                std::make_shared<lifering::testing::memory_state_store>(),
+                                [](auto&&...) { return nullptr; }, {.lease = 15s});
 
   while (!lifering::routing(a.cluster).pin("a large tenant", "a") ||
-         !lifering::extension(a.cluster).claim("spare", {1}, true))
+         !lifering::extension(a.cluster).claim({1}, true))
     std::this_thread::sleep_for(100ms);
 
   // While b drains, its guards keep the move of their shards waiting.

@@ -233,7 +233,8 @@ TEST_CASE("a handler that exceeds handler_timeout is reported as stuck, and gets
 TEST_CASE(
     "a key moves after a pin, a drain or a weight change, or if its holder can't reach the store") {
   world here;
-  const lifering::ownership_options settings{.shard_bits = 4, .lease = 1500ms};
+  here.placement.segment_bits = 4;
+  const lifering::ownership_options settings{.lease = 1500ms};
   const auto connection_of_a = here.store->connect();
   std::atomic<int> notifications = 0;
   test_member b(here, "b", {}, settings);
@@ -408,8 +409,8 @@ TEST_CASE(
 // The driver also polls four times a second. If it waited for that, ten steps would take 2.5 s.
 TEST_CASE("ownership threads wake promptly for a timeout or a drain, and sleep when idle") {
   world here;
-  here.placement.segments = 10;  // Under a sanitizer, a full-size ring takes a step's whole time.
-  test_member a(here, "a", {}, {.shard_bits = 2, .lease = 2s});
+  here.placement.segment_bits = 2;
+  test_member a(here, "a", {}, {.lease = 2s});
   const auto time_of_ten = [](const std::function<void(int)>& step) {
     const auto began = std::chrono::steady_clock::now();
     for (int count = 0; count < 10; ++count)
@@ -439,7 +440,8 @@ TEST_CASE("the metrics match the counters in the status") {
   const auto acquire = [](const tenure& held) {
     if (held.key().starts_with("bad")) throw std::runtime_error("no such key");
   };
-  test_member a(here, "a", {.acquire = acquire}, {.shard_bits = 4, .lease = 500ms});
+  here.placement.segment_bits = 4;
+  test_member a(here, "a", {.acquire = acquire});
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "bad 1", "bad 2", "bad 3"})
     static_cast<void>(a.keys->enter(key, long_timeout));
   for (const char* key : {"1", "2"})

@@ -29,7 +29,6 @@ TEST_CASE("leave() and await_agreement() wait for a key's guards and its release
                b.member.ring("ownership").size() == 2;
       },
       long_timeout));
-  CHECK(lifering::extension(b.member).default_ring() == "ownership");
   std::string key = "k";
   while (!b.member.ring("ownership").owns("a", key))
     key += 'k';
@@ -340,7 +339,28 @@ TEST_CASE("the constructor throws for invalid arguments, and leaves the member u
         const lifering::ownership_handlers never_stopped{.start = [](const tenure&) {}};
         return lifering::ownership(a.member, here.store, never_stopped, {.name = "jobs"}).status();
       }) == errc::invalid_option);
-  CHECK(a.member.self().services.at("lifering.default-ring") == "ownership");
+}
+
+TEST_CASE("a placement that ownership can't follow is rejected with the reason") {
+  const auto error_with = [](const lifering::placement_options& placement) -> std::string {
+    world here;
+    here.placement = placement;
+    try {
+      const test_member a(here, "a", {});
+    } catch (const std::system_error& error) {
+      CHECK(error.code() == errc::invalid_placement);
+      return error.what();
+    }
+    return {};
+  };
+  using Catch::Matchers::ContainsSubstring;
+  CHECK(error_with({.segment_bits = 16}).empty());
+  CHECK_THAT(error_with({.segment_bits = 17}),
+             ContainsSubstring("segment_bits of at most 16, but the cluster uses 17"));
+  CHECK_THAT(error_with(lifering::placement_options::mixed()),
+             ContainsSubstring("requires the slots placement, but the cluster uses mixed"));
+  CHECK_THAT(error_with({.hash = [](std::string_view) { return 0U; }, .hash_id = 1}),
+             ContainsSubstring("requires the default hash function"));
 }
 
 TEST_CASE("validate() enforces the documented range of each option") {
@@ -353,7 +373,6 @@ TEST_CASE("validate() enforces the documented range of each option") {
     };
     return is_valid(least) && is_valid(most) && !is_valid(--least) && !is_valid(++most);
   };
-  CHECK(has_range(&options::shard_bits, 1U, 16U));
   CHECK(has_range(&options::lease, 100ms, 60'000ms));
   CHECK(has_range(&options::release_timeout, 1ms, 3'600'000ms));
   CHECK(has_range(&options::handler_timeout, 1ms, 3'600'000ms));
@@ -361,7 +380,7 @@ TEST_CASE("validate() enforces the documented range of each option") {
   CHECK(has_range(&options::max_threads, 1U, 10'000U));
   for (const std::size_t size : {0U, 1U, 64U, 65U})
     CHECK(!options{.name = std::string(size, 'n')}.validate() == (size == 1 || size == 64));
-  CHECK(to_string(options{}) == "\"ownership\" with 2^10 shards and a lease of 4000 ms");
+  CHECK(to_string(options{}) == "\"ownership\" with a lease of 4000 ms");
 }
 
 TEST_CASE("an invalid key returns an error instead of throwing, since it comes from a client") {

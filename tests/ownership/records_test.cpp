@@ -2,6 +2,7 @@
 // records, so the golden records must stay readable.
 #include "ownership/records.hpp"
 
+#include <lifering/detail/extension.hpp>
 #include <numeric>
 
 #include "ownership/group_state.hpp"
@@ -39,9 +40,9 @@ TEST_CASE(
     "a lease record grows with the number of requested shards, but never beyond the size of a "
     "bitmap") {
   session_record record = decode_session(recorded_session).value();
-  record.shard_bits = max_shard_bits;
+  record.shard_bits = lifering::max_shard_bits;
   const auto claims_of_every = [&](shard_id step) {
-    record.requested = shard_set(max_shard_bits);
+    record.requested = shard_set(lifering::max_shard_bits);
     for (shard_id id = step - 1; id < 65536; id += step)
       record.requested.insert(id);
     const std::string text = encode(record);
@@ -102,8 +103,8 @@ TEST_CASE("a record accepts values exactly at its limits, and any bytes in a nam
   CHECK(!decode_session(encode(record)));
 
   record.member = "m";
-  record.shard_bits = max_shard_bits;
-  record.requested = shard_set(max_shard_bits);
+  record.shard_bits = lifering::max_shard_bits;
+  record.requested = shard_set(lifering::max_shard_bits);
   for (const std::size_t excess : {0U, 1U}) {
     auto& segments = record.offered.claims.segments;
     segments.resize(lifering::max_claimed_segments + excess);

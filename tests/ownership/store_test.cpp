@@ -209,7 +209,7 @@ TEST_CASE("a store that rejects every write is reported, and a rejected erase is
 }
 
 TEST_CASE(
-    "the options `name` and `shard_bits` take effect, and every lease store call has a timeout") {
+    "the options `name` and `segment_bits` take effect, and every lease store call has a timeout") {
   world here;
   const auto store = std::make_shared<flawed_store>();
   std::atomic<int> calls = 0, wrong_calls = 0;
@@ -219,11 +219,10 @@ TEST_CASE(
     if (++calls <= 2) throw std::runtime_error("thrown by the store");
   };
   here.store_of_next = store;
-  test_member a(here, "a", {},
-                {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
+  here.placement.segment_bits = 3;
+  test_member a(here, "a", {}, {.name = "jobs", .lease = 500ms});
   CHECK(eventually([&] { return a.keys->status().shards == 8; }, long_timeout));
   CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, long_timeout));
-  CHECK(lifering::extension(a.member).default_ring().empty());
   CHECK(a.metric("store_errors_total") == 2);
   for (const char* line :
        {"warning jobs: Lease store request failed: thrown by the store",

@@ -39,7 +39,7 @@ struct world {
       std::make_shared<lifering::testing::memory_lease_store>();
   std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next member.
   lifering::protocol_options protocol = lifering::options::local().protocol;
-  lifering::placement_options placement = lifering::options::local().placement;
+  lifering::placement_options placement{.segment_bits = 10};
   log_recorder journal;
   log_recorder log;
 };

@@ -28,7 +28,7 @@ struct controlled_agent {
       : file(key),
         socket(file.path() + ".sock"),
         member(name, seeds,
-               {"--key-file", file.path(), "--control", socket, "--segments=10", more}) {}
+               {"--key-file", file.path(), "--control", socket, "--segment-bits=10", more}) {}
 
   /// Sends a request such as "GET /ready", and returns the whole response.
   std::string send_request(const std::string& line,

@@ -90,7 +90,7 @@ TEST_CASE(
       {with({"--vnodes", "-3"}), "\"-3\""},
       {with({"--placement", "classic", "--vnodes", "70000"}), "70000"},
       {with({"--placement", "classic", "--label", "no place"}), "no place"},
-      {with({"--segments", "23"}), "23"},
+      {with({"--segment-bits", "23"}), "23"},
       {with({"--profile", "moon"}), "\"moon\""},
       {with({"--log", "loud"}), "\"loud\""},
       {with({"--no-such-flag", "x"}), "\"--no-such-flag\""},
@@ -103,12 +103,11 @@ TEST_CASE(
       {with({"--vnodes", "4294967296"}), "from 0 to 4294967295"},
       {with({"--vnodes", "5"}),
        "the slots placement does not support the vnodes option (set to 5)"},
-      {with({"--placement", "classic", "--segments", "12"}),
-       "the classic placement does not support the segments option (set to 12)"},
+      {with({"--placement", "classic", "--segment-bits", "12"}),
+       "the classic placement does not support the segment_bits option (set to 12)"},
       {with({"--bind", "255.255.255.255:0"}), "\"255.255.255.255:0\""},
       {with({"--bind", "::1:7000"}), "\"::1:7000\""},
       {with({"--join", "a..b"}), "\"a..b\""},
-      {with({"--named-pin", "hist=k"}), "add --named-service hist="},
       {with({"--quit-on-eof=yes"}), "does not accept a value"},
   };
   for (const auto& [words, named] : rows) {

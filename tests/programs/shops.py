@@ -62,7 +62,7 @@ class Shops(Processes):
             pages = "".join(fetch(f"{host}:7947", "/metrics")[1].decode() for host in HOSTS.values())
             return [int(value) for value in re.findall(rf"^lifering_ownership_{name}{{.*}} (\d+)", pages, re.M)]
 
-        eventually(lambda: all(shards := gauges("shards")) and sum(shards) == 1024 and not any(gauges("shards_moving")))
+        eventually(lambda: all(shards := gauges("shards")) and sum(shards) == 16384 and not any(gauges("shards_moving")))
 
     def stop(self, name):
         self.running[name].terminate()
@@ -74,6 +74,7 @@ class Shops(Processes):
         class Proxy(Haproxy):
             max_connections = connections + 100
 
+        edits = [("global\n", "global\n  setenv LIFERING_RING_tenants tenants\n"), *edits]
         proxy = self.enter_context(Proxy([f"{host}:7947" for host in HOSTS.values()], edits, token=""))
         eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": "acme"})[0] == 200, proxy.log)
         (self.directory / "add.lua").write_text(ADD_ANVILS.replace("TENANTS", str(tenants)) + script)

@@ -38,9 +38,9 @@ spread spread_of(const placement_options& placement, const std::vector<ring_node
   return result;
 }
 
-placement_options slots_of(std::uint32_t segments) {
+placement_options slots_of(std::uint32_t bits) {
   placement_options options = placement_options::slots();
-  options.segments = segments;
+  options.segment_bits = bits;
   return options;
 }
 
@@ -144,5 +144,6 @@ TEST_CASE("the keys of a removed node are spread over many of the remaining node
     return top / all;
   };
   CHECK(largest_successor_share(placement_options::mixed()) < 0.1);
-  CHECK(largest_successor_share(placement_options::slots()) < 0.03);
+  CHECK(largest_successor_share(placement_options::slots()) < 0.06);
+  CHECK(largest_successor_share(placement_options::slots(18)) < 0.03);
 }

@@ -56,7 +56,7 @@ ring_snapshot without_overrides(const ring_table& ring) {
     if (!node->claims.dedicated && !node->claims.claims_only) placed.push_back(all.back());
   }
   if (placed.empty()) placed = undedicated;
-  return ring_with(placed.empty() ? all : placed, ring.placement().segments);
+  return ring_with(placed.empty() ? all : placed, ring.placement().segment_bits);
 }
 
 void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32_t segment) {
@@ -70,7 +70,7 @@ void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32
     if (!node->claims.dedicated && std::ranges::count(node->claims.segments, segment) > 0)
       claimers.insert(node->name);
   }
-  const std::uint32_t hash = segment << (32 - ring.placement().segments);
+  const std::uint32_t hash = segment << (32 - ring.placement().segment_bits);
   const auto list = names_in(ring.owners_at(hash, 99));
   const auto by_hash = names_in(hashed.owners_at(hash, 99));
   const claimed_segment* claimed = ring.claim_of(segment);
@@ -222,7 +222,6 @@ TEST_CASE("to_string() describes pins and claims", "[ring][claims]") {
   const ring_claims all{
       .pins = {{"k", 0}}, .segments = {1, 2}, .dedicated = true, .claims_only = true};
   CHECK(to_string(all) == "1 pins and 2 claimed segments, dedicated, claims only");
-  CHECK(to_string(pinned_key{"k", "jobs"}) == "\"k\" on the ring \"jobs\"");
   const auto ring = ring_with({{.name = "a", .claims = {.segments = {7}}}});
   CHECK(to_string(ring.claims()[0]) == "segment 7 claimed by \"a\"");
 }

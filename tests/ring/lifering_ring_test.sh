@@ -61,7 +61,7 @@ expect_output "one${tab}heavy"$'\n'"two${tab}heavy" owner --nodes-file nodes --k
 for placement in classic mixed slots; do
   expect_output "k${tab}only" owner --nodes only --placement $placement k
 done
-expect_output "k${tab}only" owner --nodes only --placement slots --segments 10 k
+expect_output "k${tab}only" owner --nodes only --placement slots --segment-bits 10 k
 
 # Files with a byte order mark and CRLF line endings, and flags in the form --name=value.
 printf '\xef\xbb\xbfone\t1\r\ntwo\t0.5\tz\r\n' >nodes
@@ -107,12 +107,12 @@ expect_error 'invalid value "rendezvous" for --placement: expected slots, mixed,
   owner --nodes a --placement rendezvous key
 for own in classic mixed slots; do
   for text in "$own:vnodes=3" "$own:"; do
-    expect_error "--placement: $own does not accept options after a colon; use --vnodes, --label or --segments" \
+    expect_error "--placement: $own does not accept options after a colon; use --vnodes, --label or --segment-bits" \
       owner --nodes a --placement "$text" key
   done
 done
 expect_error 'invalid label "x": expected exactly one {node} and one {i}' owner --nodes a --placement classic --label x key
-expect_error 'invalid segments value 30: expected 1 to 22 (the base-2 logarithm of the segment count)' owner --nodes a --placement slots --segments 30 k
+expect_error 'invalid segment_bits value 30: expected 1 to 22 (the base-2 logarithm of the segment count)' owner --nodes a --placement slots --segment-bits 30 k
 expect_error 'invalid value "0" for --replicas: expected an integer from 1 to 4294967295' owner --nodes a --replicas 0 key
 expect_error 'invalid key "zz": expected pairs of hexadecimal digits' owner --nodes a --hex zz
 expect_error 'failed to read file "absent"; check that it exists and is readable' owner --nodes-file absent key
@@ -144,11 +144,11 @@ expect_error 'failed to write file "planted.svg"; check that the directory exist
 
 # Options that the placement doesn't use are rejected, whichever flag comes first.
 for other in classic mixed; do
-  expect_error "the $other placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement" owner --nodes a --segments 12 --placement $other k
+  expect_error "the $other placement does not support the segment_bits option (set to 12); use vnodes and label instead, or switch to the slots placement" owner --nodes a --segment-bits 12 --placement $other k
 done
-expect_error 'the classic placement does not support the segments option (set to 12); use vnodes and label instead, or switch to the slots placement' report --placement classic --nodes 5 --segments 12
-expect_error 'the slots placement does not support the vnodes option (set to 5); use segments instead, or switch to the classic or mixed placement' report --nodes 5 --placement slots --vnodes 5
-expect_error 'the slots placement does not support the label option (set to "{i}{node}"); use segments instead, or switch to the classic or mixed placement' owner --nodes a --label '{i}{node}' --placement slots k
+expect_error 'the classic placement does not support the segment_bits option (set to 12); use vnodes and label instead, or switch to the slots placement' report --placement classic --nodes 5 --segment-bits 12
+expect_error 'the slots placement does not support the vnodes option (set to 5); use segment_bits instead, or switch to the classic or mixed placement' report --nodes 5 --placement slots --vnodes 5
+expect_error 'the slots placement does not support the label option (set to "{i}{node}"); use segment_bits instead, or switch to the classic or mixed placement' owner --nodes a --label '{i}{node}' --placement slots k
 
 # An error is one line, whatever bytes it quotes, and no output precedes it. A failure to write the output is an error.
 expect_error 'unknown option "--no\x0ade"'"; run 'lifering ring --help' for usage" owner $'--no\nde' a key
@@ -161,7 +161,7 @@ if [[ -w /dev/full ]]; then
 fi
 
 # Reports.
-for placement in classic mixed "slots --segments 12"; do
+for placement in classic mixed "slots --segment-bits 12"; do
   # shellcheck disable=SC2086
   "$program" ring report --placement $placement --nodes 20 --names pod --plot picture.svg >report 2>err || fail "report $placement"
   for field in placement nodes share_max share_min share_sd share_sd_theory moved_on_add moved_on_remove ideal_move \
@@ -233,7 +233,7 @@ expect_error 'placement haproxy has no slots; use redis_slots, kafka:partitions=
 expect_error 'no keys specified; pass keys as arguments or use --keys-file FILE' slot
 expect_error '--placement: kafka: invalid partitions 0: expected 1 to 1000000' owner --placement kafka k
 expect_error '--placement: haproxy: invalid hash "md5": expected sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
-expect_error 'the vnodes, label, segments and hash options are not supported by placement nginx; leave them at their defaults' \
+expect_error 'the vnodes, label, segment_bits and hash options are not supported by placement nginx; leave them at their defaults' \
   owner --nodes a --placement nginx --vnodes 5 k
 expect_error 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" both map to server identity "10.0.0.1:0", so their ring points would collide; use distinct names or ids' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k

@@ -70,10 +70,11 @@ TEST_CASE("the error for an invalid placement option states the value and what w
         "invalid vnodes value 65537: expected 1 to 65536, or 0 for the default of 150");
 
   options = placement_options::slots();
-  options.segments = 0;
-  CHECK(problem_text(options) ==
-        "invalid segments value 0: expected 1 to 22 (the base-2 logarithm of the segment count)");
-  options.segments = 23;
+  options.segment_bits = 0;
+  CHECK(
+      problem_text(options) ==
+      "invalid segment_bits value 0: expected 1 to 22 (the base-2 logarithm of the segment count)");
+  options.segment_bits = 23;
   CHECK(!problem_text(options).empty());
 
   options = placement_options::classic();
@@ -125,7 +126,7 @@ TEST_CASE(
   options.hash_id = 1;
   CHECK(differs(options));
   options = placement_options::slots();
-  options.segments = 17;
+  options.segment_bits = 17;
   CHECK(differs(options));
 
   options = placement_options::classic();
@@ -135,20 +136,21 @@ TEST_CASE(
 
 TEST_CASE("the default placement is slots", "[ring][placement]") {
   CHECK(placement_options{} == placement_options::slots());
-  CHECK(placement_options{.segments = 12} == placement_options::slots(12));
-  CHECK(problem_text({.segments = 12}).empty());
+  CHECK(placement_options{.segment_bits = 12} == placement_options::slots(12));
+  CHECK(problem_text({.segment_bits = 12}).empty());
 }
 
 TEST_CASE("an option that applies only to another kind of placement is rejected",
           "[ring][placement]") {
   for (auto options : {placement_options::classic(), placement_options::mixed()}) {
     const std::string kind{to_string(options.kind)};
-    options.segments = 12;
-    CHECK(problem_text(options) ==
-          "the " + kind +
-              " placement does not support the segments option (set to 12); use vnodes and label "
-              "instead, or switch to the slots placement");
-    options.segments = 18;
+    options.segment_bits = 12;
+    CHECK(
+        problem_text(options) ==
+        "the " + kind +
+            " placement does not support the segment_bits option (set to 12); use vnodes and label "
+            "instead, or switch to the slots placement");
+    options.segment_bits = 14;
     CHECK(problem_text(options).empty());
   }
   auto options = placement_options::slots();
@@ -160,7 +162,7 @@ TEST_CASE("an option that applies only to another kind of placement is rejected"
   options.label = "{node}-{i}";
   CHECK(problem_text(options) ==
         "the slots placement does not support the label option (set to \"{node}-{i}\"); use "
-        "segments instead, or switch to the classic or mixed placement");
+        "segment_bits instead, or switch to the classic or mixed placement");
 }
 
 TEST_CASE("parse_placement() accepts the names of the built-in placements and rejects other words",
@@ -199,7 +201,7 @@ TEST_CASE(
 
 TEST_CASE("a warning lists the nodes that get no segment", "[ring][placement]") {
   placement_options few = placement_options::slots();
-  few.segments = 10;
+  few.segment_bits = 10;
   const auto nodes = address_nodes(300);
   const hash_ring ring = ring_of(few, nodes);
   const auto view = ring.view();
@@ -214,7 +216,7 @@ TEST_CASE("a warning lists the nodes that get no segment", "[ring][placement]") 
   CHECK(warnings.front() ==
         lifering::base::name_list(idle) +
             " will receive no keys because the ring has only 1024 segments (2^10); increase the "
-            "segments option, or make the node weights more even");
+            "segment_bits option, or make the node weights more even");
   // A node of weight 0 wants no segment.
   CHECK(few.warnings(std::vector<ring_node>{{"a"}, {"b", weight_of(10)}, {"c", weight_of(0)}})
             .empty());

@@ -53,13 +53,13 @@ class plain_ring {
 };
 
 hash_ring slots_ring(unsigned bits, std::vector<ring_node> nodes) {
-  return ring_of({.kind = placement_kind::slots, .segments = bits}, std::move(nodes));
+  return ring_of({.kind = placement_kind::slots, .segment_bits = bits}, std::move(nodes));
 }
 
 /// Counts the segments whose owner is not the node with the lowest score.
 std::size_t wrong_segments(const hash_ring& ring) {
   const auto view = ring.view();
-  const rendezvous scores{view.nodes(), view.placement().segments};
+  const rendezvous scores{view.nodes(), view.placement().segment_bits};
   std::size_t wrong = 0;
   for (std::uint32_t segment = 0; segment < scores.segments(); ++segment) {
     node_score best = scores.score(0, segment);

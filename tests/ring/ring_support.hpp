@@ -118,7 +118,7 @@ inline std::vector<placement_options> all_placements() {
   few.vnodes = 7;
   few.label = "{i}{node}";
   placement_options slots = placement_options::slots();
-  slots.segments = 11;
+  slots.segment_bits = 11;
   return {placement_options::classic(), few, placement_options::mixed(), slots};
 }
 

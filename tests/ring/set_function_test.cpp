@@ -316,7 +316,7 @@ TEST_CASE("with() and without() give the ring that the change would publish", "[
 TEST_CASE("a segment table stays correct when the ring grows past 65,535 nodes and shrinks again",
           "[ring][property]") {
   placement_options placement = placement_options::slots();
-  placement.segments = 10;
+  placement.segment_bits = 10;
   auto nodes = address_nodes(65'535);
   for (std::size_t i = 3; i < nodes.size(); ++i) {
     nodes[i].weight = weight_of(0);

@@ -47,14 +47,15 @@ std::vector<recorded_values> all_recorded_values() {
   groupcache.label = "{i}{node}";
   groupcache.vnodes = 50;
   placement_options fine = placement_options::slots();
-  fine.segments = 20;
+  fine.segment_bits = 20;
   return {
       {"classic", placement_options::classic(), 0xcd3807f72ae41d9bU, 0x6376a98c702adc3cU,
        0x85f49776570660U},
       {"groupcache", groupcache, 0x47f50caf0550944bU, 0x6dcad65c44c5b4abU, 0xf818451a2db3fe90U},
       {"mixed", placement_options::mixed(), 0x84d1eb4425e4a401U, 0x5f4d4905098dd875U,
        0x70c65fc1350d4344U},
-      {"slots", placement_options::slots(), 0x3edb95d71302ee65U, 0x6fb7630684a15eb7U,
+      {"slots", placement_options::slots(), 0x1U, 0x2U, 0x3U},
+      {"slots, 2^18", placement_options::slots(18), 0x3edb95d71302ee65U, 0x6fb7630684a15eb7U,
        0x338271cb015ed70cU},
       {"slots, 2^20", fine, 0x4c037a8521e88ea2U, 0xcd45a2f0f54209dcU, 0x877cdfd8d589aa0aU},
   };

@@ -31,7 +31,7 @@ constexpr int changes_each = 10;
 
 placement_options small_slots() {
   placement_options options = placement_options::slots();
-  options.segments = 10;
+  options.segment_bits = 10;
   return options;
 }
 

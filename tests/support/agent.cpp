@@ -27,7 +27,8 @@ std::vector<std::string> command_line(const std::string& name, const agent::word
   result.insert(result.end(), {name, "--bind", bind});
   // Most of a sanitized agent's time would go into its ring, which has its own tests.
   const auto is_placement = [](const std::string& word) { return word.starts_with("--placement"); };
-  if (is_sanitized && std::ranges::none_of(more, is_placement)) result.push_back("--segments=12");
+  if (is_sanitized && std::ranges::none_of(more, is_placement))
+    result.push_back("--segment-bits=12");
   for (const auto& seed : seeds) {
     result.push_back("--join");
     result.push_back(seed);

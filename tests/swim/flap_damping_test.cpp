@@ -116,7 +116,7 @@ TEST_CASE("flap damping ends when one of the member's rings has too few other me
   change_record(tested, 2, 3, [&](record_fields& fields) {
     if (how != "ends its service") fields.services = database;
     if (how == "drains") fields.phase = member_phase::draining;
-    if (how == "is dedicated") fields.claims[""].dedicated = true;
+    if (how == "is dedicated") fields.claims.dedicated = true;
   });
   CHECK(tested.machine.is_damped());  // No peer has shown since then that we are reachable.
   CHECK(tested.run_until([&] { return !tested.machine.is_damped(); }, 10s));

@@ -33,7 +33,7 @@ struct two_members {
       settings.weight = 0;
     }
     given.lease = 500ms;
-    given.shard_bits = 4;
+    settings.placement.segment_bits = 4;
     return notebooks.emplace_back(members.emplace_back(settings).start(), leases, states, make,
                                   given);
   }

@@ -76,10 +76,10 @@ struct group {
     };
     settings.level = log_level::warning;
     settings.keys = std::move(keys);
+    settings.placement.segment_bits = 4;
     test_member& made = members.emplace_back(settings);
     made.member.start();
     given.lease = lease;
-    given.shard_bits = 4;
     made.notebooks.emplace(made.member, leases, own_states ? own_states : states, make, given);
     return made;
   }
@@ -745,9 +745,8 @@ TEST_CASE("three `tenants` objects and one application service fit into a member
   a.member.update({.services = {{"http", "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:8080"}}});
   std::list<tenants> more;
   for (const char* name : {"accounts", "sessions"}) {
-    tenants& added =
-        more.emplace_back(a.member, all.leases, all.states, all.make,
-                          tenants_options{.bind = "10.0.0.1:0", .name = name, .shard_bits = 4});
+    tenants& added = more.emplace_back(a.member, all.leases, all.states, all.make,
+                                       tenants_options{.bind = "10.0.0.1:0", .name = name});
     CHECK(added.change("acme", "1", long_timeout));
   }
   CHECK(a.notebooks->change("acme", "1", long_timeout));

@@ -163,8 +163,10 @@ swim::record_ptr record_e() {
   result.address = endpoint::v4({10, 0, 0, 5}, 7946);
   result.broadcasts = 9;
   result.services = {{"db", "e:5432"}, {"http", "e:80"}};
-  result.claims = {{"", {.pins = {{"big", 258}, {"small", 0}}, .dedicated = true}},
-                   {"db", {.segments = {7, 70000}, .claims_only = true, .segment_bits = 18}}};
+  result.claims = {.pins = {{"big", 258}, {"small", 0}},
+                   .segments = {7, 70000},
+                   .dedicated = true,
+                   .claims_only = true};
   result.version = "0.1.0";
   return swim::make_record(result);
 }

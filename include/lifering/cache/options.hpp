@@ -11,17 +11,19 @@
 
 namespace lifering {
 
-/// The options of a cache_node. All members must have the same `name` and `shard_bits`. A rolling
-/// restart can change the other options.
+/// The options of a cache_node. All members must have the same `name`. A rolling restart can change
+/// the other options.
 struct LIFERING_API cache_node_options {
   /// The memory for the entries of all caches on this member, in bytes, at least 64 KiB. Local
   /// copies of other members' values can use up to one eighth more; see `cache_options::near_time`.
   /// A value that is too large for its owner's memory is not cached, so each member that requests
-  /// it loads it locally.
+  /// it loads it locally. The node also uses about 350 bytes for each segment of the ring, which is
+  /// 5.5 MiB by default.
   std::size_t memory = std::size_t{64} << 20;
 
-  /// The name of the cache's entry in member::services, which is also the name of its service ring.
-  /// 1 to 64 bytes. Pinning a key to a member on that ring moves the key's whole shard there.
+  /// The name of the cache's service ring, 1 to 64 bytes. The node adds entries to
+  /// member::services, which count against its size limit: about 50 bytes plus twice the length of
+  /// the name.
   std::string name = "cache";
 
   /// The `IP:PORT` for TCP connections from other cache nodes. `options::allow` also applies to
@@ -39,11 +41,6 @@ struct LIFERING_API cache_node_options {
   /// How many members hold each entry, including its owner, 1 to 8. set() and remove() wait for all
   /// of them. If members have different values, the highest applies.
   unsigned replicas = 1;
-
-  /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
-  /// member. If a member's value differs from that of the running members, it bypasses the cache
-  /// until those members are gone.
-  unsigned shard_bits = 10;
 
   /// How long set() and remove() wait for their key's replicas. 1 ms to 1 h.
   std::chrono::milliseconds request_timeout{5000};

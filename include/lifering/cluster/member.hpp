@@ -96,17 +96,13 @@ struct member {
   /// Up to 512 bytes that the application chooses.
   std::string metadata;
 
-  /// The keys that are assigned to this member manually (pins) or by the balancer (claims), for
-  /// each ring. The cluster ring's `dedicated` flag applies to all rings.
-  claim_map claims{};
+  /// The keys that are assigned to this member manually (pins) or by the balancer (claims).
+  /// They apply to the cluster ring, and to the rings of all its services.
+  ring_claims claims{};
 
   /// The member's build of lifering, such as "0.1.0+5f3a9c1e": the release, and a checksum of
   /// lifering's sources. Only for operators.
   std::string version{};
-
-  /// The keys that are explicitly assigned to the member on a service ring, by default on the
-  /// cluster ring.
-  LIFERING_API ring_claims claims_on(std::string_view ring = {}) const;
 
   /// Whether the member is alive or suspected.
   bool present() const noexcept {

@@ -239,11 +239,11 @@ struct LIFERING_API options {
   /// value over this time. It owns its pinned keys immediately. 0 (off), or 100 ms to 1 day.
   std::chrono::milliseconds warm_up{0};
 
-  /// Keys to pin (assign) to this member at every start, such as `{{"big-tenant"}}`. A key is
+  /// Keys to pin (assign) to this member at every start, such as `{"big-tenant"}`. A key is
   /// skipped if it has since been pinned to another member. See <lifering/ring/claims.hpp>.
-  std::vector<pinned_key> pins{};
+  std::vector<std::string> pins{};
 
-  /// Whether this member takes only the keys that are pinned to it, on every ring.
+  /// Whether this member takes only the keys that are pinned to it.
   bool dedicated = false;
 
   /// A file that preserves the effects of routing::pin() and routing::dedicate() on this member
@@ -293,12 +293,6 @@ struct LIFERING_API options {
   /// Where this member serves HTTP to operators and probes: `IP:PORT`, or the path of a Unix
   /// socket, which contains a `/` or ends in `.sock`. See <lifering/control.hpp>. Empty: disabled.
   control_address control{};
-
-  /// The ring that HTTP requests to `control` use if they do not specify a ring. If the application
-  /// routes all its keys by one service ring (see cluster::ring()), set this to the name of that
-  /// ring. If empty, requests use the ring that `ownership_options::is_default_ring` selects, or
-  /// the cluster ring if no such ring exists.
-  std::string control_ring{};
 
   /// The bearer token that TCP clients of `control` must send: 16 to 255 random visible ASCII
   /// characters. GET /ready and GET /metrics require no token. The token is sent unencrypted.

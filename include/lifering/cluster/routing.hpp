@@ -42,9 +42,11 @@ LIFERING_API std::string to_string(const pin_status& pin);
 /// One ring of a cluster object, which must outlive this cheap reference. It follows the rules of
 /// `cluster` for threads and errors.
 ///
-/// A pin is stored only by the member to which the key is pinned. It has no effect while that
-/// member is drained or failed, and is lost when the member's process exits, unless the member sets
-/// `options::pins_file`. The latest pin of a key wins.
+/// Pins and dedicated members apply to all rings and components, whichever `routing` object sets
+/// them. A pin is stored only by the member to which the key is pinned. It has no effect while that
+/// member is drained or failed, or on the ring of a service that the member doesn't offer. It is
+/// lost when the member's process exits, unless the member sets `options::pins_file`. The latest
+/// pin of a key wins.
 ///
 /// pin(), unpin() and dedicate() work from any member, and wait until its ring shows the change;
 /// cluster::await_agreement() waits for the peers. They can fail with unknown_member;
@@ -71,7 +73,7 @@ class LIFERING_API routing {
   /// too_many_rings.
   listener on_change(std::function<void(const ring_event&)> function) const;
 
-  /// The pins of all present members on this ring, sorted by key and member.
+  /// The pins of all present members, sorted by key and member, with their owners on this ring.
   std::vector<pin_status> pins() const;
 
   // Pins.
@@ -80,8 +82,7 @@ class LIFERING_API routing {
   /// replaces an earlier pin of the key.
   ///
   /// Errors: pin_conflict if another key of the segment is pinned elsewhere, or a concurrent change
-  /// wins; too_many_claims; unknown_member if the member doesn't offer this ring's service;
-  /// empty_key; invalid_claim if the key is too long.
+  /// wins; too_many_claims; empty_key; invalid_claim if the key is too long.
   result<> pin(std::string_view key, std::string_view member,
                std::chrono::milliseconds timeout = default_timeout) const;
   pending_call pin(std::string_view key, std::string_view member, callback<result<>> done) const;
@@ -95,7 +96,7 @@ class LIFERING_API routing {
   pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,
                      callback<result<>> done) const;
 
-  /// Sets whether a member owns only the keys that are pinned to it. Applies to all rings.
+  /// Sets whether a member owns only the keys that are pinned to it.
   result<> dedicate(std::string_view member, bool dedicated = true,
                     std::chrono::milliseconds timeout = default_timeout) const;
   pending_call dedicate(std::string_view member, bool dedicated, callback<result<>> done) const;

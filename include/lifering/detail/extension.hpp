@@ -58,6 +58,10 @@ struct component_report {
   /// Moving keys now would leave them unserved for a long time, as when the lease store is slow.
   /// This member's balancer pauses meanwhile.
   bool moves_are_slow = false;
+
+  /// The component leaves this member's keys to other members, as after repeated crashes. The
+  /// member then looks idle, but its balancer must accept no tenants.
+  bool declines_keys = false;
 };
 
 /// One key that a component holds on this member, as `lifering held` shows it.
@@ -76,10 +80,17 @@ struct held_keys {
   std::vector<held_key> keys{};  ///< Some of them. Those that need attention come first.
 };
 
-/// The key in member::services under which a member names the ring that it wants as the cluster's
-/// default; see extension::default_ring(). Names that begin with "lifering." are reserved, and are
-/// not offered as rings.
-inline constexpr std::string_view default_ring_service = "lifering.default-ring";
+/// The value of the entry in member::services that puts a member into a component's service ring.
+/// It is not an address: clients reach the member at member::service.
+inline constexpr char component_ring_marker[] = "(internal)";
+
+/// Prefixes for a component's other entries in member::services, which its name follows. Names that
+/// begin with "lifering." are reserved, and are not offered as rings.
+inline constexpr char port_service_prefix[] = "lifering.port.";     ///< Its port for peers.
+inline constexpr char lease_service_prefix[] = "lifering.leases.";  ///< The state of its lease.
+
+/// A component keeps state for each shard, so it supports at most 2^16 of them.
+inline constexpr unsigned max_shard_bits = 16;
 
 LIFERING_API std::string to_string(const component_report& report);
 
@@ -135,10 +146,10 @@ class LIFERING_API extension {
   /// Whether `options::warm_up` is still raising this member's weight.
   bool warming_up() const noexcept;
 
-  /// The name of the ring that the balancer and the control server use. It is the service ring that
-  /// at least half of the key-taking members vote for (see `default_ring_service`), or else "" for
-  /// the cluster ring. Linear in the number of members.
-  std::string default_ring() const;
+  /// The base-2 logarithm of the number of shards. A component's shards are the segments of the
+  /// cluster ring. Throws invalid_placement, with a message that names `user`, unless the placement
+  /// is `slots` with the default hash function and at most `max_shard_bits`.
+  unsigned shard_bits(std::string_view user) const;
 
   /// The thread "lifering-calls", on which a component runs the application's callbacks; see
   /// lib/base/threads/calls.hpp.
@@ -219,18 +230,13 @@ class LIFERING_API extension {
   /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
   void log(log_level level, std::string_view line) const;
 
-  // Claims, by which this member takes over segments of a ring; see <lifering/ring/claims.hpp>.
-  // Both functions return when cluster::update() would. They fail with too_many_claims, and throw
-  // invalid_claim for a value out of range.
+  // Claims, by which this member takes over segments of the ring; see <lifering/ring/claims.hpp>.
 
-  /// Makes this member claim exactly these segments (slices) of the ring, given in any order. With
-  /// `claims_only`, it takes no other keys but pinned ones. Throws invalid_placement unless the
-  /// ring's placement is `slots`.
-  result<> claim(std::string_view ring, std::vector<std::uint32_t> segments,
-                 bool claims_only = false) const;
-
-  /// Requests that a service ring be divided into 2^`bits` segments; see ring_claims::segment_bits.
-  result<> set_segment_bits(std::string_view ring, unsigned bits) const;
+  /// Makes this member claim exactly these segments, given in any order. With `claims_only`, it
+  /// takes no other keys but pinned ones. Returns when cluster::update() would, and can fail with
+  /// too_many_claims. Throws invalid_claim for a value out of range, and invalid_placement unless
+  /// the placement is `slots`.
+  result<> claim(std::vector<std::uint32_t> segments, bool claims_only = false) const;
 
  private:
   const cluster* cluster_;

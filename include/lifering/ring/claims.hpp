@@ -10,7 +10,7 @@
 //      `claims_only`. If there is no such node, it decides among the nodes that are not
 //      `dedicated`. If all nodes are `dedicated`, it decides among all of them.
 //
-// A pin moves the key's whole segment: one key in 262,144 by default. Pins and claims apply only
+// A pin moves the key's whole segment: one key in 16,384 by default. Pins and claims apply only
 // while their node is in the ring with a weight above 0. <lifering/cluster/routing.hpp> sets pins
 // in a running cluster.
 #pragma once
@@ -32,14 +32,14 @@ inline constexpr std::size_t max_pinned_key_size = 255;
 /// override an earlier one.
 inline constexpr std::uint64_t max_pin_generation = (std::uint64_t{1} << 48) - 1;
 
-/// How many segments one node can claim on one ring.
+/// How many segments one node can claim.
 inline constexpr std::size_t max_claimed_segments = 64;
 
-/// The maximum value of ring_claims::segment_bits: a service ring may request 2^18 segments.
-inline constexpr unsigned max_named_ring_bits = 18;
-
-/// The keys and segments that are explicitly assigned to one node on one ring, overriding the
-/// placement. Only the placement `slots` allows that.
+/// The keys and segments that are explicitly assigned to one node, overriding the placement. Only
+/// the placement `slots` allows that.
+///
+/// A cluster member's pins and claims are limited to 1000 bytes: 2, plus 3 for each claimed
+/// segment, plus 7 and the length of the key for each pin.
 struct ring_claims {
   /// The keys that are pinned to this node, each with its generation, which is higher for a later
   /// pin of the key. Those of `options::pins` have generation 0.
@@ -54,28 +54,11 @@ struct ring_claims {
   /// The node owns only its claimed `segments` and its pinned keys, and gets no share by weight.
   bool claims_only = false;
 
-  /// Gives a service ring the placement `slots` with 2^`segment_bits` segments. The smallest value
-  /// among the members applies, and 0 means no preference. A nonzero value also marks the service's
-  /// address as internal, so a ring_client receives member::service instead.
-  unsigned segment_bits = 0;
-
   /// Compares all fields.
   friend bool operator==(const ring_claims&, const ring_claims&) = default;
 };
 
-/// A member's pins and claims by the name of the ring, which is empty for the cluster ring. Their
-/// size is limited to 1000 bytes: 4 for each ring plus its name, 3 for each claimed segment, and 7
-/// for each pin plus its key.
-using claim_map = std::map<std::string, ring_claims, std::less<>>;
-
-/// A key that `options::pins` pins to this member.
-struct pinned_key {
-  std::string key;     ///< 1 to `max_pinned_key_size` bytes.
-  std::string ring{};  ///< The service ring's name, or empty for the cluster ring.
-};
-
 /// A description for logs.
 LIFERING_API std::string to_string(const ring_claims& claims);
-LIFERING_API std::string to_string(const pinned_key& pin);
 
 }  // namespace lifering

@@ -35,8 +35,8 @@ enum class placement_kind : std::uint8_t {
   /// The default: weighted rendezvous hashing, with the owners precomputed in a table. It has the
   /// most even shares, and a lookup is one hash and one table read.
   ///
-  ///   1. The circle is cut into 2^`segments` equal *segments*. The top bits of `mix32(crc32(key))`
-  ///      select a key's segment.
+  ///   1. The circle is cut into 2^`segment_bits` equal *segments*. The top bits of
+  ///      `mix32(crc32(key))` select a key's segment.
   ///   2. Every node shuffles the segments, with its name as the seed. A segment's position in that
   ///      order, scaled to between 0 and 1, is the node's random number `u` for the segment.
   ///   3. The node with the lowest `-log2(1 - u) / weight` owns the segment, and the next ones hold
@@ -99,10 +99,13 @@ struct LIFERING_API placement_options {
   /// uses `{i}{node}`. If two points coincide, the smaller name wins.
   std::string label = "{node}#{i}";
 
-  /// For `slots`: the base-2 logarithm of the number of segments, 1 to 22. Allow about 250 segments
-  /// for each node; the default suits 1000 nodes. A segment normally takes 2 bytes. Changing the
-  /// value moves almost all keys.
-  std::uint32_t segments = 18;
+  /// For `slots`: the base-2 logarithm of the number of segments, 1 to 22. Allow at least 50
+  /// segments for each node; the default suits up to 300 nodes. A segment normally takes 2 bytes.
+  /// Changing the value moves almost all keys.
+  ///
+  /// The cache, ownership and tenants use each segment as a *shard*, whose keys move together. They
+  /// require `slots` with the default `hash`, and a value of at most 16.
+  std::uint32_t segment_bits = 14;
 
   /// A custom hash function for keys, and for the points' `label` texts with `classic` and `mixed`.
   /// Null means CRC-32.
@@ -117,7 +120,7 @@ struct LIFERING_API placement_options {
 
   static placement_options classic();  ///< With 150 points for each node.
   static placement_options mixed();    ///< With 150 points for each node.
-  static placement_options slots();    ///< With 2^18 segments.
+  static placement_options slots();    ///< With 2^14 segments.
 
   /// With 2^`bits` segments, for `bits` from 1 to 22. Below 10 the shares are very uneven.
   static placement_options slots(std::uint32_t bits);

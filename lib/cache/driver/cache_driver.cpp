@@ -36,8 +36,8 @@ struct cache_driver::waiting_call {
 };
 
 cache_host::cache_host(cluster& members, const cache_node_options& given)
-    : entries(given.memory, given.shard_bits),
-      near_cache(given.memory / 8, given.shard_bits),
+    : entries(given.memory, shard_bits_of(members)),
+      near_cache(given.memory / 8, shard_bits_of(members)),
       driver(members, entries, given, entry_source::loader) {}
 
 load_state::~load_state() {

@@ -2,8 +2,7 @@
 // thread, between the application's threads and the loader's threads. It serves hits itself, and
 // decides nothing else.
 //
-// All caches of a cache_node share one store. A stored key is the size of the cache's name in one
-// byte, that name, and the user's key.
+// All caches of a cache_node share one store, whose keys have the format key_format::named.
 #pragma once
 
 #include <asio/steady_timer.hpp>
@@ -177,7 +176,9 @@ class cache_driver final : single_flight::effects,
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
   /// Looks for the key among the entries that this member owns, and then in the near cache.
   std::optional<result<std::string>> find_under_lock(const std::string& key, local_lookup& into);
-  shard_id shard_of(std::string_view key) const { return hashed_key(key).shard(shard_bits_); }
+  shard_id shard_of(std::string_view key) const {
+    return cache_detail::shard_of(key, node().settings());
+  }
   /// Notes the size of a returned value. After many large values, it schedules a malloc_trim().
   void trim_after_large_values(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);

@@ -32,7 +32,8 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
   // cluster that has started and then stopped is accepted, because the application can't prevent
   // that: a peer can stop us at any moment, for example because our name is in use.
   if (!monitor(members).running()) members.update({});
-  if (members.self().services.contains(settings.name)) {
+  const service_map services = members.self().services;
+  if (services.contains(settings.name) || services.contains(lease_service_prefix + settings.name)) {
     throw_if(problem{errc::name_in_use,
                      "a service named '" + settings.name +
                          "' already exists on this member; set a unique cache_node_options::name"});
@@ -79,13 +80,20 @@ void deliver(auto& completions) {
   completions.clear();
 }
 
-/// Erases a key prefix from all shards, with one request for each shard. Only a few requests run
+/// Erases a key prefix from all shards, with one request for each shard. Only some requests run
 /// concurrently, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this
 /// object, whose destructor reports the result.
 class clear_job {
  public:
-  /// The limit for the requests that run concurrently.
-  static constexpr std::size_t max_parallel = 32;
+  /// The limit for the requests that run concurrently. It grows with the number of shards, so that
+  /// the number of round trips does not.
+  static std::size_t max_parallel(const node_settings& settings) {
+    constexpr std::size_t round_trips = 32;
+    constexpr std::size_t min_parallel = 32;
+    const std::size_t wanted = (std::size_t{1} << settings.shard_bits) / round_trips;
+    const std::size_t share = std::min(wanted, settings.max_requests / 16);
+    return std::min(std::max(share, min_parallel), settings.max_requests);
+  }
 
   clear_job(node_driver& driver, std::string prefix, std::function<void(result<>)> done)
       : driver_(driver), prefix_(std::move(prefix)), done_(std::move(done)) {}
@@ -121,14 +129,13 @@ node_driver::node_driver(cluster& members, memory_store& entries, cache_node_opt
     : cluster_(members),
       store_(entries),
       source_(source),
-      identity_{monitor(members).settings().cluster, std::move(given),
+      identity_{monitor(members).settings().cluster,
+                {std::move(given), shard_bits_of(members), entries.format()},
                 monitor(members).settings().keys},
       network_(io_, monitor(members).settings(), bind_address(members, settings()), identity_,
                *this) {
   gossip_.own_address = own_address();
-  const auto bits = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
-  if (bits.error == errc::too_many_claims) bits.or_throw();
-  cluster_.update({.services = {{settings().name, gossip_.own_address}}});
+  cluster_.update({.services = service_entries(gossip_.own_address)});
   const auto mask = net::is_custom(monitor(members).settings().transport)
                         ? base::signal_mask::of_this_thread()
                         : base::signal_mask::of_library();
@@ -197,9 +204,14 @@ void node_driver::stop() {
 /// Announces the cache node's address by gossip, as a named service of this member. If that fails,
 /// for example for lack of room, it only logs a warning.
 void node_driver::publish_address(const std::string& address) const try {
-  cluster_.update({.services = {{settings().name, address}}});
+  cluster_.update({.services = service_entries(address)});
 } catch (const std::system_error& error) {
   warn(error.what());
+}
+
+service_map node_driver::service_entries(const std::string& address) const {
+  return {{port_service_, address},
+          {settings().name, address.empty() ? "" : component_ring_marker}};
 }
 
 std::string node_driver::own_address() const {
@@ -258,7 +270,7 @@ void node_driver::submit_many(read_list reads, multi_reply done) {
 
 void node_driver::clear(std::string prefix, std::function<void(result<>)> done) {
   const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
-  for (std::size_t i = 0; i < std::min(clear_job::max_parallel, settings().max_requests); ++i)
+  for (std::size_t i = 0; i < clear_job::max_parallel(settings()); ++i)
     clear_job::proceed(job, {});
 }
 
@@ -415,7 +427,7 @@ void node_driver::on_handshake_aborted(const std::string& address, instant diale
   std::vector<lifering::member> known = monitor(cluster_).tombstones();
   std::ranges::copy(cluster_.members(), std::back_inserter(known));
   const auto owner = std::find_if(known.rbegin(), known.rend(), [&](const auto& each) {
-    return each.services.contains(settings().name) && each.services.at(settings().name) == address;
+    return each.services.contains(port_service_) && each.services.at(port_service_) == address;
   });
   if (owner == known.rend() || !net::is_unicast(owner->address) || owner->address.port == 0) return;
   const auto is_closed = std::make_shared<std::promise<bool>>();
@@ -552,19 +564,12 @@ void node_driver::observe_cluster() {
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
   gossip.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
-  gossip.claims = {self.claims_on(settings().name)};
-  // `claims` lists the shards that the load balancer has moved to this member. Its `segment_bits`
-  // isn't sent between cache nodes, so the other nodes' copies have 0 there. Make ours equal.
-  gossip.claims.segment_bits = 0;
-  // If the list names a shard that doesn't exist, ignore the whole list, as the cluster's ring
-  // does.
-  auto& segments = gossip.claims.segments;
-  if (!segments.empty() && segments.back() >> settings().shard_bits != 0) segments.clear();
+  gossip.claims = {self.claims};
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
 
   for (const lifering::member& each : cluster_.members()) {
     if (each.name == self.name) continue;
-    const auto service = each.services.find(settings().name);
+    const auto service = each.services.find(port_service_);
     if (service == each.services.end()) {
       gossip.all_have_address = false;
     } else if (service->second != gossip.own_address) {

@@ -30,6 +30,12 @@
 
 namespace lifering::cache_detail {
 
+/// The base-2 logarithm of the number of shards. Throws errc::invalid_placement if the cache can't
+/// follow the cluster's placement.
+inline unsigned shard_bits_of(const cluster& members) {
+  return extension(members).shard_bits("the cache");
+}
+
 /// Runs one cache node, and accepts requests for it from any thread.
 ///
 /// The error of a request tells whether it was executed:
@@ -86,7 +92,7 @@ class node_driver final : effects, component, network::listener {
   const cluster& member() const { return cluster_; }
   /// The cluster's thread for the application's callbacks.
   const auto& callbacks() const { return extension(cluster_).callbacks(); }
-  const cache_node_options& settings() const { return identity_.settings; }
+  const node_settings& settings() const { return identity_.settings; }
 
  private:
   /// The state that a caller of when_balanced() or leave() waits for.
@@ -148,6 +154,8 @@ class node_driver final : effects, component, network::listener {
   void set_timer(instant at);
   /// Announces this cache node's address to the other members by gossip.
   void publish_address(const std::string& address) const;
+  /// Our entries in member::services. If `address` is empty, so are they, which removes them.
+  service_map service_entries(const std::string& address) const;
   std::string own_address() const;
   void warn(const std::string& explanation) const;
   void add_metrics(std::vector<metric>& all) override;
@@ -184,6 +192,8 @@ class node_driver final : effects, component, network::listener {
   const entry_source source_;
   /// What this node presents to its peers in a handshake.
   credentials identity_;
+  /// The name in member::services under which each cache node publishes its address.
+  const std::string port_service_ = port_service_prefix + settings().name;
   lifering::listener listener_;  ///< Our subscription to the cluster's events.
 
   // Used on our thread only.

@@ -23,7 +23,6 @@ std::optional<problem> cache_node_options::validate() const {
   check.range("memory", memory, 64 << 10, SIZE_MAX);
   check.range("the length of the name", name.size(), 1, 64);
   check.range("replicas", replicas, 1, 8);
-  check.range("shard_bits", shard_bits, 1, 16);
   check.range("request_timeout", request_timeout, 1ms, 1h);
   check.range("peer_timeout", peer_timeout, 10ms, 1h);
   check.range("lease", lease, 100ms, 1min);
@@ -47,8 +46,7 @@ std::optional<problem> cache_options::validate() const {
 }
 
 std::string to_string(const cache_node_options& settings) {
-  return base::quoted(settings.name) + " (shards: 2^" + std::to_string(settings.shard_bits) +
-         ", replicas: " + std::to_string(settings.replicas) +
+  return base::quoted(settings.name) + " (replicas: " + std::to_string(settings.replicas) +
          ", memory limit: " + std::to_string(settings.memory) + " bytes)";
 }
 

@@ -40,7 +40,7 @@ class cache_store final : public memory_store {
   static std::string set(const record& next);
 
   cache_store(std::size_t max_bytes, unsigned shard_bits)
-      : memory_store(max_bytes, std::size_t{1} << shard_bits) {}
+      : memory_store(max_bytes, std::size_t{1} << shard_bits, key_format::named) {}
 
   std::string read(shard_id shard, std::string_view key, std::string_view request) override;
   std::string write(shard_id shard, std::string_view key, std::string_view request) override;

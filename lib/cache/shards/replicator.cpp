@@ -8,8 +8,6 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// The limit for the shards that this node copies to other nodes at the same time.
-constexpr std::size_t max_copies = 32;
 /// A shard is copied in messages of about this size.
 constexpr std::size_t batch_bytes = 32 << 10;
 
@@ -30,6 +28,7 @@ replicator::replicator(machine_context& context, cache_group& group)
       ring_(placement_options::slots(context.settings.shard_bits)),
       owners_(context.shard_count()),
       shards_(context.shard_count()) {
+  assignments_.reserve(context.shard_count());
   for (shard_id id = 0; id < context.shard_count(); ++id)
     assignments_.push_back({.shard = id});
 }
@@ -52,11 +51,13 @@ void replicator::install(const assignment& next) {
   if (has_entries && !contains(next.replicas, group_.self())) context_.entries.clear(id);
   state.was_held = state.was_held || contains(next.replicas, group_.self());
   if (!is_intact(assignments_[id])) state.repaired_in = group_.current().round;
+  count_shard(id, -1);
   assignments_[id] = next;
+  count_shard(id, 1);
   owners_[id] = next.owner();
-  end_copy(id);
+  state.outgoing.reset();
   state.receiving = state.paused = false;
-  state.assignment_acks.clear();
+  state.assignment_acks = pending_acks();  // Unlike clear(), this frees the memory.
   state.writes.clear();
   if (next.owner() == group_.self()) busy_shards_.insert(id);
 }
@@ -64,7 +65,7 @@ void replicator::install(const assignment& next) {
 void replicator::publish(const assignment& next) {
   LIFERING_CHECK(next.term > assignments_[next.shard].term &&
                  contains(next.replicas, group_.self()));
-  const node_list before = assignments_[next.shard].replicas;
+  const replica_list before = assignments_[next.shard].replicas;
   install(next);
   for (const node_record& each : group_.current().members) {
     if (each.id == group_.self()) continue;
@@ -164,11 +165,13 @@ void replicator::compute_targets() {
 
   replica_count_ = std::ranges::max_element(members, {}, &node_record::replicas)->replicas;
   const ring_snapshot ring = ring_.snapshot();
+  counts_ = {};
   for (shard_id id = 0; id < shards_.size(); ++id) {
-    shards_[id].targets.clear();
+    shards_[id].targets = {};
     const std::uint32_t start = id << (32 - context_.settings.shard_bits);
     for (const ring_node* replica : ring.owners_at(start, replica_count_))
       shards_[id].targets.push_back(replica->epoch);
+    count_shard(id, 1);
   }
 }
 
@@ -178,17 +181,18 @@ void replicator::compute_targets() {
 // (version) above any that the removed owner can have used.
 void replicator::on_settled() {
   awaits_settling_ = false;
+  queued_copies_.clear();
   compute_targets();
   std::set<node_id> senders;
   for (shard_id id = 0; id < shards_.size(); ++id) {
-    const node_list& targets = shards_[id].targets;
-    const node_list alive = survivors(assignments_[id].replicas);
+    const replica_list& targets = shards_[id].targets;
+    const replica_list alive = survivors(assignments_[id].replicas);
     const node_id successor = !alive.empty() ? alive[0] : !targets.empty() ? targets[0] : 0;
     if (!std::ranges::all_of(targets, [&](auto each) { return contains(alive, each); })) {
       senders.insert(successor);
     }
     if (successor != group_.self()) continue;
-    busy_shards_.insert(id);
+    if (assignments_[id].replicas != targets || shards_[id].outgoing) busy_shards_.insert(id);
     if (assignments_[id].owner() == successor) continue;
     if (alive.empty() && assignments_[id].term != 0) {
       context_.entries.clear(id);  // An incomplete copy may lack acknowledged writes.
@@ -212,6 +216,7 @@ void replicator::advance() {
   copy_budget_ = std::min(copy_budget_ + earned(std::min(elapsed, burst)), earned(burst));
   for (auto each = busy_shards_.begin(); each != busy_shards_.end();)
     each = advance_shard(*each) ? std::next(each) : busy_shards_.erase(each);
+  begin_queued_copies();
   if (replica_count_ > 1) refresh_backups();
 }
 
@@ -239,15 +244,15 @@ bool replicator::advance_shard(shard_id id) {
   state.paused = false;
   commit_writes(id);
   if (progress_of(state.assignment_acks) != progress::ready) return true;
-  state.assignment_acks.clear();
+  state.assignment_acks = pending_acks();
 
   if (state.outgoing && should_abandon(id, *state.outgoing)) {
     group_.send(state.outgoing->to, update{id, assignments_[id].term, true});
-    end_copy(id);
+    state.outgoing.reset();
   }
   if (!group_.settled()) return !state.writes.empty() || state.outgoing;
   const auto next = next_replicas(id);
-  if (!next) return true;
+  if (!next) return !state.writes.empty() || state.outgoing;
   if (*next == assignments_[id].replicas) return !state.writes.empty();
   if (std::ranges::any_of(*next, [&](auto each) { return group_.unresponsive(each); })) return true;
 
@@ -269,17 +274,18 @@ bool replicator::should_abandon(shard_id id, const shard_copy& copy) const {
 
 // Returns the shard's next list of replicas, one step closer to the list that the ring prescribes.
 // Returns nothing while the shard is still being copied to a new replica.
-std::optional<node_list> replicator::next_replicas(shard_id id) {
-  const node_list& targets = shards_[id].targets;
-  node_list next = survivors(assignments_[id].replicas);
+std::optional<replica_list> replicator::next_replicas(shard_id id) {
+  const replica_list& targets = shards_[id].targets;
+  replica_list next = survivors(assignments_[id].replicas);
   if (targets.empty() || next != assignments_[id].replicas) return next;
 
   const auto missing =
       std::ranges::find_if(targets, [&](auto each) { return !contains(next, each); });
   if (missing != targets.end()) {
-    const node_id to = shards_[id].outgoing ? shards_[id].outgoing->to : *missing;
-    if (!copy_to(id, to)) return std::nullopt;
-    next.push_back(to);
+    const auto& copy = shards_[id].outgoing;
+    if (!copy) queued_copies_[*missing][id] = assignments_[id].term;
+    if (!copy || !continue_copy(id)) return std::nullopt;
+    next.push_back(copy->to);
     return next;
   }
   if (targets[0] == group_.self()) return targets;
@@ -288,22 +294,36 @@ std::optional<node_list> replicator::next_replicas(shard_id id) {
   return next;
 }
 
-// Copies as much of the shard as the limits allow. Returns true when all of it has been
-// acknowledged.
-bool replicator::copy_to(shard_id id, node_id to) {
-  const auto may_send = [&] {
-    return rate_allows_copy() &&
-           group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
-  };
-  auto& copy = shards_[id].outgoing;
-  if (!copy) {
-    if (copy_count_ == max_copies || group_.unresponsive(to) || !may_send()) return false;
-    copy = shard_copy{to, context_.entries.keys(id), group_.send(to, begin_copy{assignments_[id]})};
-    ++copy_count_;
+// The running copies have already used what the limits allow, so a new copy begins only when those
+// to the same node have sent all their entries. Many small shards thus share one round trip,
+// whereas large ones, whose lists of keys take memory, go one at a time.
+void replicator::begin_queued_copies() {
+  if (!group_.settled()) queued_copies_.clear();  // The next view may require other copies.
+  for (auto& [to, queue] : queued_copies_) {
+    while (!queue.empty() && !group_.unresponsive(to) && may_copy_to(to)) {
+      const auto [id, term] = *queue.begin();
+      queue.erase(queue.begin());
+      if (term != assignments_[id].term) continue;
+      const std::uint64_t sent = group_.send(to, begin_copy{assignments_[id]});
+      shards_[id].outgoing =
+          std::make_unique<shard_copy>(shard_copy{to, context_.entries.keys(id), sent});
+      busy_shards_.insert(id);
+      continue_copy(id);
+    }
   }
-  while (!copy->keys.empty() && may_send())
-    send_batch(id, *copy);
-  return progress_of(pending_ack{to, copy->last_batch}) == progress::ready && copy->keys.empty();
+  std::erase_if(queued_copies_, [](const auto& each) { return each.second.empty(); });
+}
+
+bool replicator::may_copy_to(node_id to) const {
+  return rate_allows_copy() &&
+         group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
+}
+
+bool replicator::continue_copy(shard_id id) {
+  shard_copy& copy = *shards_[id].outgoing;
+  while (!copy.keys.empty() && may_copy_to(copy.to))
+    send_batch(id, copy);
+  return progress_of(pending_ack{copy.to, copy.last_batch}) == progress::ready && copy.keys.empty();
 }
 
 // Sends the next few entries of a shard that is being copied. Each entry is read from the store
@@ -320,11 +340,6 @@ void replicator::send_batch(shard_id id, shard_copy& copy) {
     ++context_.counters.entries_sent;
   }
   copy.last_batch = group_.send(copy.to, std::move(batch));
-}
-
-void replicator::end_copy(shard_id id) {
-  if (shards_[id].outgoing) --copy_count_;
-  shards_[id].outgoing.reset();
 }
 
 progress replicator::write_progress(shard_id id) {
@@ -389,9 +404,11 @@ progress replicator::progress_of(const pending_acks& acks) {
   return worst;
 }
 
-node_list replicator::survivors(node_list replicas) const {
-  std::erase_if(replicas, [&](node_id id) { return !group_.contains(id); });
-  return replicas;
+replica_list replicator::survivors(const replica_list& replicas) const {
+  replica_list alive;
+  for (const node_id id : replicas)
+    if (group_.contains(id)) alive.push_back(id);
+  return alive;
 }
 
 bool replicator::is_intact(const assignment& current) const {
@@ -417,17 +434,20 @@ std::vector<std::string> replicator::waiting_for() const {
   return {names.begin(), names.end()};
 }
 
+void replicator::count_shard(shard_id id, int sign) {
+  const assignment& current = assignments_[id];
+  const replica_list& targets = shards_[id].targets;
+  const bool held = contains(current.replicas, group_.self());
+  const bool is_misplaced = !targets.empty() && current.replicas != targets;
+  if (held) counts_.held += sign;
+  if (current.owner() == group_.self()) counts_.owned += sign;
+  if (is_misplaced && (held || contains(targets, group_.self()))) counts_.moving += sign;
+}
+
 void replicator::add_to_stats(cache_node_stats& out) const {
-  for (const assignment& each : assignments_) {
-    const node_list& targets = shards_[each.shard].targets;
-    const bool held = contains(each.replicas, group_.self());
-    if (held) ++out.shards_held;
-    if (each.owner() == group_.self()) ++out.shards_owned;
-    if ((held || contains(targets, group_.self())) && !targets.empty() &&
-        each.replicas != targets) {
-      ++out.shards_moving;
-    }
-  }
+  out.shards_owned = static_cast<std::size_t>(counts_.owned);
+  out.shards_held = static_cast<std::size_t>(counts_.held);
+  out.shards_moving = static_cast<std::size_t>(counts_.moving);
   out.balanced = group_.settled() && out.shards_moving == 0;
 }
 

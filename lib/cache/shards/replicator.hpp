@@ -5,9 +5,14 @@
 // swaps places with a backup, or drops backups. Writes pause from before the step until all
 // replicas have acknowledged it, so the replicas have equal entries whenever their roles change. If
 // the owner is removed, the first surviving backup succeeds it once the view has settled.
+//
+// There are thousands of shards, so only a change of the view visits them all. advance() visits
+// only those with a write or a step in progress.
 #pragma once
 
 #include <lifering/ring.hpp>
+#include <map>
+#include <memory>
 #include <optional>
 #include <set>
 #include <string>
@@ -77,7 +82,7 @@ class replicator {
   /// into the CPU's cache.
   const node_list& owners() const { return owners_; }
   /// Whether a shard that we own is being moved, or has a write that some backup still lacks.
-  bool busy() const { return !busy_shards_.empty(); }
+  bool busy() const { return !busy_shards_.empty() || !queued_copies_.empty(); }
   /// Adds the numbers of owned, held and moving shards to `out`, and sets `balanced`.
   void add_to_stats(cache_node_stats& out) const;
   /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
@@ -99,25 +104,34 @@ class replicator {
   };
   struct shard_state {
     /// The replicas that the shard should have, according to the ring of the last agreed view.
-    node_list targets;
-    /// The owner has begun to copy the shard to us under the current assignment.
-    bool receiving = false;
+    replica_list targets;
     /// The writes that may not have reached all backups yet.
     std::vector<pending_write> writes;
-    /// This node has been a replica of the shard at some time, so a peer that reconnects may have
-    /// missed an assignment that we made for it.
-    bool was_held = false;
     /// The round (version) of the view in which the shard's assignment was last replaced because it
     /// listed a removed node. While that round lasts, all our reports repeat the new assignment.
     std::optional<std::uint32_t> repaired_in;
+    /// The owner has begun to copy the shard to us under the current assignment.
+    bool receiving = false;
+    /// This node has been a replica of the shard at some time, so a peer that reconnects may have
+    /// missed an assignment that we made for it.
+    bool was_held = false;
 
     // Only the shard's owner uses the following fields.
+    bool paused = false;  ///< Writes wait, because the shard's replicas are about to change.
     /// The acks that the old and the new replicas still owe for the current assignment.
     pending_acks assignment_acks;
     /// The copy of the shard that we are sending to a new replica, if any.
-    std::optional<shard_copy> outgoing;
-    bool paused = false;  ///< Writes wait, because the shard's replicas are about to change.
+    std::unique_ptr<shard_copy> outgoing;
   };
+  /// How many shards this node owns, holds, and has yet to send or receive.
+  struct shard_counts {
+    std::ptrdiff_t owned = 0;
+    std::ptrdiff_t held = 0;
+    std::ptrdiff_t moving = 0;
+  };
+
+  /// Adds the shard to `counts_` if `sign` is 1, and removes it if `sign` is -1.
+  void count_shard(shard_id id, int sign);
 
   /// Computes on which nodes each shard belongs.
   void compute_targets();
@@ -135,18 +149,20 @@ class replicator {
   bool should_abandon(shard_id id, const shard_copy& copy) const;
   /// The shard's next list of replicas, one step closer to the list that the ring prescribes.
   /// Returns nothing while the shard is still being copied to a new replica.
-  std::optional<node_list> next_replicas(shard_id id);
-  /// Sends more of the shard to a new replica. Returns true once all of it is acknowledged.
-  bool copy_to(shard_id id, node_id to);
+  std::optional<replica_list> next_replicas(shard_id id);
+  /// Begins as many of the queued copies as the limits allow.
+  void begin_queued_copies();
+  /// Whether the rate limit and the connection's backlog allow copying more entries to that node.
+  bool may_copy_to(node_id to) const;
+  /// Sends more of the shard to its new replica. Returns true once all of it is acknowledged.
+  bool continue_copy(shard_id id);
   /// Sends the next few entries of a shard that is being copied to a new replica.
   void send_batch(shard_id id, shard_copy& copy);
-  /// Stops tracking the shard's copy to a new replica, whether complete or abandoned.
-  void end_copy(shard_id id);
   bool is_rate_limited() const { return context_.settings.move_bytes_per_second != 0; }
   /// Whether `move_bytes_per_second` allows sending more of a shard now.
   bool rate_allows_copy() const { return !is_rate_limited() || copy_budget_ > 0; }
   /// The replicas that are still members of the view.
-  node_list survivors(node_list replicas) const;
+  replica_list survivors(const replica_list& replicas) const;
   /// Whether all replicas of the assignment are still members of the view.
   bool is_intact(const assignment& current) const;
   /// Whether the ack has arrived, is still awaited, or is owed by an unresponsive node.
@@ -160,12 +176,14 @@ class replicator {
   std::vector<shard_state> shards_;
   /// The shards that we own and that have a move or a write in progress.
   std::set<shard_id> busy_shards_;
+  /// For each node, the shards that wait to be copied to it, each with the term of its assignment.
+  std::map<node_id, std::map<shard_id, std::uint64_t>> queued_copies_;
   /// How many replicas each shard should have: the greatest number that any member is configured
   /// with.
   unsigned replica_count_ = 1;
   /// Writes are paused until all members have confirmed the current view.
   bool awaits_settling_ = false;
-  std::size_t copy_count_ = 0;  ///< How many shards we are copying to other nodes at the moment.
+  shard_counts counts_;
   /// How many nodes of the group have shards to copy. Each gets an equal part of
   /// `move_bytes_per_second`.
   std::int64_t sender_count_ = 1;

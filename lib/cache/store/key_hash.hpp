@@ -6,35 +6,46 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/cache/options.hpp>
 #include <lifering/ring/hash.hpp>
 #include <string_view>
 #include "cache/store/store.hpp"
 
 namespace lifering::cache_detail {
 
-/// A key with its hash, which is the same hash that the default ring uses. The key may be given as
-/// a prefix and a suffix, so that a cache can prepend its name to a key without copying the key.
+/// A stored key with its hashes. It is given as a prefix and the user's key, so that a cache can
+/// prepend its name to a key without copying the key.
 struct hashed_key {
-  explicit hashed_key(std::string_view key) noexcept : suffix(key), hash(mix32(crc32(key))) {}
   hashed_key(std::string_view first, std::uint32_t crc_of_first, std::string_view second) noexcept
-      : prefix(first), suffix(second), hash(mix32(crc32_append(crc_of_first, second))) {}
+      : prefix(first),
+        suffix(second),
+        ring_hash(mix32(crc32(second))),
+        hash(ring_hash ^ crc_of_first) {}
 
-  /// The key's shard, which is given by the leading bits of its hash.
-  std::uint32_t shard(unsigned shard_bits) const noexcept { return hash >> (32 - shard_bits); }
+  /// Splits a stored key into its parts, and hashes them.
+  static hashed_key of(std::string_view key, key_format format) noexcept {
+    if (format == key_format::plain || key.empty()) return {{}, 0, key};
+    const std::size_t prefix_size = std::size_t{1} + static_cast<unsigned char>(key.front());
+    if (prefix_size > key.size()) return {{}, 0, key};  // A peer can send any bytes.
+    const std::string_view first = key.substr(0, prefix_size);
+    return {first, crc32(first), key.substr(prefix_size)};
+  }
+
+  /// The key's shard, which is the segment of the user's key on the cluster ring.
+  shard_id shard(unsigned shard_bits) const noexcept { return ring_hash >> (32 - shard_bits); }
   bool operator==(std::string_view key) const noexcept {
     return key.size() == prefix.size() + suffix.size() &&
            std::ranges::equal(prefix, key.substr(0, prefix.size())) &&
            std::ranges::equal(suffix, key.substr(prefix.size()));
   }
 
-  std::string_view prefix{};  ///< The first part of the key, such as a cache's name.
-  std::string_view suffix;    ///< The rest of the key.
-  std::uint32_t hash;
+  std::string_view prefix;  ///< The cache's name after its length, or empty.
+  std::string_view suffix;  ///< The user's key.
+  std::uint32_t ring_hash;  ///< The ring's hash of the user's key.
+  std::uint32_t hash;       ///< For hash tables. It differs between caches that have the same key.
 };
 
-inline shard_id shard_of(std::string_view key, const cache_node_options& settings) noexcept {
-  return hashed_key(key).shard(settings.shard_bits);
+inline shard_id shard_of(std::string_view key, const node_settings& settings) noexcept {
+  return hashed_key::of(key, settings.keys).shard(settings.shard_bits);
 }
 
 /// SipHash with a random secret that each object chooses for itself. With std::hash, an attacker

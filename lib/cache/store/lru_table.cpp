@@ -49,7 +49,7 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   shard_index& index = shards_[shard];
   if (index.size == index.buckets.size())
     rebuild(shard, std::max<std::size_t>(2 * index.buckets.size(), 2));
-  const std::uint32_t hash = bucket_hash(index, hashed_key(key));
+  const std::uint32_t hash = bucket_hash(index, hashed_key::of(key, format_));
 
   auto* storage = static_cast<char*>(::operator new(sizeof(item) + key.size() + value.size()));
   key.copy(storage + sizeof(item), key.size());
@@ -100,7 +100,8 @@ void lru_table::rebuild(shard_id shard, std::size_t bucket_count) {
   shard_index& index = shards_[shard];
   index.buckets = std::vector<item*>(bucket_count);
   for (item* each : all) {
-    if (index.uses_secret_hash) each->hash = bucket_hash(index, hashed_key(each->key()));
+    if (index.uses_secret_hash)
+      each->hash = bucket_hash(index, hashed_key::of(each->key(), format_));
     each->next_in_bucket = std::exchange(index.bucket(each->hash), each);
   }
 }

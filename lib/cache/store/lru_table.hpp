@@ -2,7 +2,7 @@
 // last use, and a heap by expiry. An item is a single allocation. With the standard containers it
 // would be three, and shards would take about twice as long to move.
 //
-// The bucket is chosen by the key's ring hash, which the caller has already computed to find the
+// The bucket follows from the key's ring hash, which the caller has already computed to find the
 // shard. But a client can compute keys with equal hashes. So a shard in which one chain grows long
 // switches to a slower, secret hash function, until the shard is empty again.
 //
@@ -51,16 +51,20 @@ class lru_table {
     std::string_view value() const { return {key().data() + key_size, value_size}; }
   };
 
-  lru_table() = default;
+  explicit lru_table(key_format format = key_format::plain) : format_(format) {}
   lru_table(const lru_table&) = delete;
   lru_table& operator=(const lru_table&) = delete;
   ~lru_table();
+
+  key_format format() const noexcept { return format_; }
 
   /// Allocates the shards' indexes in advance, so that a change in one of these shards doesn't
   /// disturb a concurrent find() in another.
   void reserve_shards(std::size_t count) { shards_.resize(count); }
   item* find(shard_id shard, const hashed_key& key);
-  item* find(shard_id shard, std::string_view key) { return find(shard, hashed_key(key)); }
+  item* find(shard_id shard, std::string_view key) {
+    return find(shard, hashed_key::of(key, format_));
+  }
   /// Adds an item. If there is another item with the same key, the caller must erase that one.
   item& insert(shard_id shard, std::string_view key, std::string_view value, time_point used,
                time_point expires);
@@ -116,6 +120,7 @@ class lru_table {
   /// Redistributes the shard's items over a new array of buckets.
   void rebuild(shard_id shard, std::size_t bucket_count);
 
+  const key_format format_;
   /// Hashes the keys of the shards that seem to be under a hash-flooding attack.
   key_hash secret_hash_;
   std::vector<shard_index> shards_;

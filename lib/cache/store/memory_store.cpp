@@ -41,6 +41,8 @@ struct memory_store::table {
   /// one eviction spares, so that it can't take long.
   static constexpr int max_second_chances = 1024;
 
+  explicit table(key_format format) : items(format) {}
+
   /// The key's item, or null. Drops the item if it has expired.
   item* find(shard_id shard, std::string_view key) {
     item* stored = items.find(shard, key);
@@ -155,14 +157,18 @@ struct memory_store::table {
   std::atomic<std::uint64_t> evictions = 0;
 };
 
-memory_store::memory_store(std::size_t max_bytes, std::size_t gated_shards)
-    : gate_(std::make_unique<read_gate>(gated_shards)), table_(std::make_unique<table>()) {
+memory_store::memory_store(std::size_t max_bytes, std::size_t gated_shards, key_format format)
+    : gate_(std::make_unique<read_gate>(gated_shards)), table_(std::make_unique<table>(format)) {
   table_->gate = gate_.get();
   table_->items.reserve_shards(gated_shards);
   table_->max_bytes = max_bytes;
 }
 
 memory_store::~memory_store() = default;
+
+key_format memory_store::format() const noexcept {
+  return table_->items.format();
+}
 
 void memory_store::set_limit(std::size_t max_bytes) {
   table_->max_bytes = max_bytes;

@@ -6,6 +6,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/cache/options.hpp>
+#include <lifering/ring/placement.hpp>
 #include <memory>
 #include <optional>
 #include <string>
@@ -24,9 +26,21 @@ using instant = duration;  ///< Since an arbitrary origin, on this host's monoto
 /// The clock for leases and for expiry. It also counts the time in which the host was suspended.
 instant clock_now() noexcept;
 
-/// The number of a shard. Keys are hashed into 2^`cache_node_options::shard_bits` shards, and all
-/// keys of a shard move between members together.
+/// The number of a shard, which is a segment of the cluster ring. All keys of a shard move between
+/// members together.
 using shard_id = std::uint32_t;
+
+/// What the keys in a store consist of.
+enum class key_format : std::uint8_t {
+  plain,  ///< Only the user's key.
+  named,  ///< The length of a cache's name in one byte, that name, and the user's key.
+};
+
+/// A cache node's options, together with how it maps keys to shards.
+struct node_settings : cache_node_options {
+  unsigned shard_bits = placement_options().segment_bits;  ///< There are 2^shard_bits shards.
+  key_format keys = key_format::plain;
+};
 
 /// The largest key, in bytes.
 inline constexpr std::size_t max_key_size = 65535;
@@ -103,7 +117,8 @@ class memory_store {
 
   /// `max_bytes` is the limit for `usage::bytes`. The shards with a number below `gated_shards` can
   /// also be read without the node's lock; see read_gate.hpp.
-  explicit memory_store(std::size_t max_bytes = SIZE_MAX, std::size_t gated_shards = 0);
+  explicit memory_store(std::size_t max_bytes = SIZE_MAX, std::size_t gated_shards = 0,
+                        key_format format = key_format::plain);
   virtual ~memory_store();
 
   /// Executes a request without changing the key's entry. It may be called on a backup instead of
@@ -114,6 +129,8 @@ class memory_store {
   /// key. It is called at most once for each request, and only on the owner. The node then copies
   /// the entry to the backups with save() and restore().
   virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
+
+  key_format format() const noexcept;
 
   /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.
   void set_limit(std::size_t max_bytes);

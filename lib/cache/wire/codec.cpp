@@ -110,8 +110,7 @@ struct reader {
     for (auto left = get_varint(max_list_size); left > 0 && is_valid; --left)
       get(pins[std::string(get_bytes(max_pinned_key_size))]);
   }
-  template <class T>
-  void get(std::vector<T>& list) {
+  void get(std::ranges::range auto& list) {
     for (auto left = get_varint(max_list_size); left > 0 && is_valid; --left)
       get(list.emplace_back());
   }
@@ -172,7 +171,7 @@ void encode(const message& outgoing, std::string& out) {
   sink.put(later_fields);
 }
 
-std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings) {
+std::optional<message> decode(std::string_view& bytes, const node_settings& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);

@@ -15,7 +15,7 @@ void encode(const message& outgoing, std::string& out);
 
 /// Removes one message from the front of `bytes`. Returns nothing if the message is malformed or
 /// has a value out of range.
-std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings);
+std::optional<message> decode(std::string_view& bytes, const node_settings& settings);
 
 /// Returns a 64-bit hash of the bytes: the first half of their BLAKE2b-128 digest.
 std::uint64_t digest_of(std::string_view bytes);

@@ -16,6 +16,8 @@
 #include <utility>
 #include <variant>
 #include <vector>
+
+#include "base/containers/small_vector.hpp"
 #include "cache/store/store.hpp"
 
 namespace lifering::cache_detail {
@@ -24,6 +26,9 @@ namespace lifering::cache_detail {
 /// random, never 0, and never reused.
 using node_id = std::uint64_t;
 using node_list = std::vector<node_id>;
+/// The nodes that hold one shard. Moving a shard copies such a list dozens of times, and thousands
+/// of shards move together, so allocations would take most of the time.
+using replica_list = base::small_vector<node_id, 3>;
 /// Identifies a request among those of one node, and matches the response to it.
 using call_id = std::uint64_t;
 /// A set of keys with their shards. An empty key stands for all keys of its shard.
@@ -42,7 +47,7 @@ inline constexpr std::size_t max_nodes = 1024;
 /// The most removed nodes that a node remembers.
 inline constexpr std::size_t max_tombstones = 1024;
 
-inline bool contains(const node_list& ids, node_id id) {
+bool contains(const std::ranges::range auto& ids, node_id id) {
   return std::ranges::find(ids, id) != ids.end();
 }
 
@@ -167,7 +172,7 @@ struct assignment {
   shard_id shard = 0;
   std::uint64_t term = 0;  ///< The version of this assignment.
   /// The owner, followed by its backups. Each of them has every acknowledged write.
-  node_list replicas{};
+  replica_list replicas{};
 
   node_id owner() const { return replicas.empty() ? 0 : replicas[0]; }
   node_id first_backup() const { return replicas.size() < 2 ? 0 : replicas[1]; }
@@ -439,7 +444,7 @@ struct gossip_view {
 
 /// The settings, store, outputs and time that all modules of one state machine share.
 struct machine_context {
-  const cache_node_options& settings;
+  const node_settings& settings;
   memory_store& entries;  ///< The store with this node's cached entries.
   effects& output;
   cache_node_stats& counters;

@@ -50,7 +50,6 @@ const member* published_ring::state::member_of(const ring_node& node) const {
 
 published_ring::published_ring(std::string_view service, const placement_options& placement)
     : service_(service),
-      placement_(placement),
       published_(std::make_shared<const state>(ring_detail::snapshot::make_empty(placement),
                                                std::make_shared<const record_list>())) {}
 
@@ -77,21 +76,17 @@ std::vector<member> published_ring::owners(std::string_view key, std::size_t n) 
 
 std::optional<ring_event> published_ring::rebuild(const present_members::list& members) {
   const auto current = published_.latest()->ring;
-  placement_options placement = placement_;
-  auto nodes = ring_nodes(*members, service_, placement);
-  const bool has_same_placement = placement == current->placement();
-  const auto start = has_same_placement ? current : ring_detail::snapshot::make_empty(placement);
-  const auto next = start->successor(std::move(nodes), current->version() + 1);
+  auto nodes = ring_nodes(*members, service_, current->placement());
+  const auto next = current->successor(std::move(nodes), current->version() + 1);
   published_.publish(std::make_shared<const state>(next, members));
   if (next == current) return std::nullopt;
   const ring_snapshot before = current->keep();
   const ring_snapshot after = next->keep();
-  const auto moved = has_same_placement ? next->moved() : diff(before, after).moved();
   return ring_event{.time = std::chrono::system_clock::now(),
                     .version = next->version(),
                     .fingerprint = next->fingerprint(),
                     .members = after.size(),
-                    .moved = ring_change{.moved = moved}.moved_share(),
+                    .moved = ring_change{.moved = next->moved()}.moved_share(),
                     .before = before,
                     .after = after,
                     .service = service_};

@@ -21,8 +21,7 @@ namespace lifering::cluster_detail {
 class published_ring {
  public:
   /// Creates the ring of `service`, or the cluster ring if `service` is empty, as yet without
-  /// members. `placement` says how keys are mapped to members. The members of a service can
-  /// override it by requesting a number of segments.
+  /// members. `placement` says how keys are mapped to members.
   published_ring(std::string_view service, const placement_options& placement);
 
   /// A ring_view may outlive this object. The ring data that it refers to is then moved to a global
@@ -63,7 +62,6 @@ class published_ring {
   };
 
   const std::string service_;  ///< The name of the ring's service; empty for the cluster ring.
-  const placement_options placement_;
   /// The current ring and member list, which any thread can read without a lock.
   ring_detail::publication<state> published_;
 };

@@ -25,7 +25,7 @@ class service_rings {
   /// The most service rings that are kept up to date.
   static constexpr std::size_t max_rings = 64;
 
-  /// `placement` is used for every ring whose members don't request a number of segments.
+  /// `placement` is that of the cluster ring.
   explicit service_rings(placement_options placement) : placement_(std::move(placement)) {}
 
   /// Returns a view of the service's ring, and from now on rebuilds that ring with every change.

@@ -13,32 +13,21 @@ bool in_ring(const swim::record* record) noexcept {
   return record != nullptr && record->present() && record->phase == member_phase::serving;
 }
 
-/// Decodes only the named services and the claims of a record, which is cheaper than to_member().
-member services_and_claims(const swim::record& record) {
-  member result;
-  swim::from_text(record.text(swim::text_field::services), result.services);
-  swim::from_text(record.text(swim::text_field::claims), result.claims);
-  return result;
+/// Decodes only the named services of a record, which is cheaper than to_member().
+service_map services_of(const swim::record& record) {
+  service_map services;
+  swim::from_text(record.text(swim::text_field::services), services);
+  return services;
 }
 
-/// A hash of the services that this member offers, and of its claims on their rings.
-/// present_members::services_digest() is the sum of these hashes over all members.
+/// A hash of the services that this member offers. present_members::services_digest() is the sum of
+/// these hashes over all members.
 std::uint64_t digest_of_services(const swim::record* record) {
-  if (!in_ring(record) || record->text(swim::text_field::services).empty()) return 0;
-  const member decoded = services_and_claims(*record);
+  if (!in_ring(record)) return 0;
   std::uint64_t sum = 0;
-  for (const auto& [service, address] : decoded.services) {
-    const ring_node node{.name = std::string(record->name()), .claims = decoded.claims_on(service)};
-    ring_detail::hash64 term{8};
-    term.add(node.name).add(service).add(node.claims.segment_bits);
-    sum += term.add(ring_detail::digest_of_claims(node)).value();
-  }
+  for (const auto& [service, address] : services_of(*record))
+    sum += ring_detail::hash64{8}.add(record->name()).add(service).value();
   return sum;
-}
-
-bool have_same_cluster_ring_claims(const swim::record& a, const swim::record& b) {
-  return a.text(swim::text_field::claims) == b.text(swim::text_field::claims) ||
-         services_and_claims(a).claims_on() == services_and_claims(b).claims_on();
 }
 
 /// Whether this change of a member changes the ring. `before` is null for a new member.
@@ -46,7 +35,8 @@ bool changes_ring(const swim::record* before, const swim::record* after) {
   if (in_ring(before) != in_ring(after)) return true;
   return in_ring(after) &&
          (before->weight != after->weight || before->zone() != after->zone() ||
-          before->epoch != after->epoch || !have_same_cluster_ring_claims(*before, *after));
+          before->epoch != after->epoch ||
+          before->text(swim::text_field::claims) != after->text(swim::text_field::claims));
 }
 
 }  // namespace
@@ -83,30 +73,17 @@ present_members::list present_members::publish() {
 }
 
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
-                                  placement_options& placement) {
+                                  const placement_options& placement) {
   std::vector<ring_node> nodes;
   nodes.reserve(members.size());
-  unsigned fewest_bits = 0;
   for (const auto& each : members) {
     if (!in_ring(each.get())) continue;
-    ring_claims claims;
-    if (!service.empty() || !each->text(swim::text_field::claims).empty()) {
-      const member decoded = services_and_claims(*each);
-      if (!service.empty() && !decoded.services.contains(service)) continue;
-      claims = decoded.claims_on(service);
-    }
-    const unsigned bits = std::exchange(claims.segment_bits, 0);
-    if (bits != 0 && (fewest_bits == 0 || bits < fewest_bits)) fewest_bits = bits;
-    nodes.push_back({std::string(each->name()), each->weight, std::string(each->zone()),
-                     each->epoch, std::move(claims)});
-  }
-  if (!service.empty() && fewest_bits != 0) placement = placement_options::slots(fewest_bits);
-  // A member's claims are the segments and keys that are explicitly assigned to it. If they are
-  // invalid for this ring, we first ignore the claimed segments. If check_claims() still finds a
-  // problem, we ignore all claims of that member.
-  for (ring_node& node : nodes) {
-    if (ring_detail::check_claims(placement, node)) node.claims.segments.clear();
+    if (!service.empty() && !services_of(*each).contains(service)) continue;
+    ring_node node{std::string(each->name()), each->weight, std::string(each->zone()), each->epoch};
+    swim::from_text(each->text(swim::text_field::claims), node.claims);
+    // Every member validates its own claims, so only a forged record has invalid ones.
     if (ring_detail::check_claims(placement, node)) node.claims = {};
+    nodes.push_back(std::move(node));
   }
   return nodes;
 }

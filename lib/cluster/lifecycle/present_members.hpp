@@ -47,9 +47,8 @@ class present_members {
   std::size_t take_ring_changes() noexcept { return std::exchange(ring_changes_, 0); }
 
   /// Each named service has a ring of the members that offer it. This is a hash of what those rings
-  /// depend on beyond the cluster ring: who offers which service, and the keys and segments that
-  /// are explicitly assigned on them. It is 0 if there are no services. Two members with equal
-  /// cluster rings and equal hashes have equal service rings.
+  /// depend on beyond the cluster ring: who offers which service. It is 0 if there are no services.
+  /// Two members with equal cluster rings and equal hashes have equal service rings.
   std::uint64_t services_digest() const noexcept { return services_digest_; }
 
  private:
@@ -65,10 +64,8 @@ class present_members {
 swim::record_ptr find_member(const record_list& members, std::string_view name);
 
 /// Returns the nodes from which the ring of `service` is built, or the cluster ring if `service` is
-/// empty. The caller passes the cluster's settings in `placement`, and they are overwritten if the
-/// service's members request another number of segments. If a member claims keys or segments that
-/// are invalid on this ring, those claims are ignored.
+/// empty. If a member's pins and claims are invalid for the placement, they are ignored.
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
-                                  placement_options& placement);
+                                  const placement_options& placement);
 
 }  // namespace lifering::cluster_detail

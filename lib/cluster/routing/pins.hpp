@@ -20,58 +20,51 @@ namespace lifering::cluster_detail {
 
 class cluster_driver;
 
-/// An edit of this member's claims on one ring: the keys and segments that are explicitly assigned
-/// to it.
-struct claim_change {
-  std::string ring;  ///< The name of the ring; empty for the cluster ring.
-  std::function<void(ring_claims&)> edit;
-};
+/// An edit of this member's claims: the keys and segments that are explicitly assigned to it.
+using claim_change = std::function<void(ring_claims&)>;
 
 /// The topic of the query with which one member requests a change of another's pins. On success the
 /// response is the member's new incarnation number (the version of its gossiped data) in decimal
 /// digits. On failure it is the error message.
 inline constexpr std::string_view pin_topic = "lifering.pin";
 
-/// The first byte of a `pin_topic` query. The length of the ring's name follows in one byte, then
-/// that name, a pin's generation in decimal digits, a space, and the key.
+/// The first byte of a `pin_topic` query. A pin's generation follows in decimal digits, then a
+/// space and the key.
 enum class pin_action : char { pin = 'p', unpin = 'u', dedicate = 'd', undedicate = 'n' };
 
 /// Encodes the payload of a `pin_topic` query.
-std::string pin_request(pin_action action, std::string_view ring, std::string_view key,
-                        std::uint64_t generation = 0);
+std::string pin_request(pin_action action, std::string_view key, std::uint64_t generation = 0);
 
 /// Returns nothing if the request is malformed.
 std::optional<claim_change> read_pin_request(std::string_view request);
 
 /// If the key is pinned to that member, returns the pin's generation. That is a version number:
 /// when several members have a pin of one key, the greatest generation wins.
-std::optional<std::uint64_t> generation_of_pin(const member& subject, std::string_view ring,
-                                               std::string_view key);
+std::optional<std::uint64_t> generation_of_pin(const member& subject, std::string_view key);
 
 /// Returns the generation (version number) for a new pin, chosen so that it wins over all earlier
 /// pins of the key. It is greater than that of any pin of `members` or `gone`. It is also at least
 /// the wall-clock time in milliseconds, so that it wins over pins that we can't see, such as one
 /// saved by a member that is down. A wrong clock affects only the order against such unseen pins.
 std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
-                              std::string_view ring, std::string_view key);
+                              std::string_view key);
 
 /// One member's pin of a key.
 struct member_pin {
   std::string member;
   /// Orders the pins of one key: the greatest generation wins.
   std::uint64_t generation;
-  bool is_in_effect;  ///< True if the member takes keys on this ring.
+  bool is_in_effect;  ///< True if the member takes keys.
 };
 
 /// The pins of one key in the order in which a ring ranks them, the latest first.
-std::vector<member_pin> pins_of(const record_list& members, std::string_view ring,
-                                std::string_view key);
+std::vector<member_pin> pins_of(const record_list& members, std::string_view key);
 
 /// Returns the members that must drop their pin of this key, because the key has since been pinned
 /// to another serving member. A pin from a member's options (generation 0) never replaces other
 /// pins, because that member may be about to leave.
 std::vector<std::string> members_with_replaced_pin(const record_list& members,
-                                                   std::string_view ring, std::string_view key);
+                                                   std::string_view key);
 
 /// Changes and saves this member's own pins. Call all functions but restore() on the driver's
 /// strand.

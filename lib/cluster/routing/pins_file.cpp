@@ -27,15 +27,13 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
   if (error && error != std::errc::no_such_file_or_directory) return ignore(error.message());
 
   const std::string encoded = text.substr(text.find('\n') + 1);
-  claim_map saved;
+  ring_claims saved;
   if (!text.empty() && (text != content_for(encoded) || !swim::from_text(encoded, saved)))
     return ignore("the file is corrupt or belongs to a different member");
   swim::record_fields record = swim::fields_of(*self);
-  for (const auto& [ring, claims] : saved) {
-    for (const auto& [key, generation] : claims.pins)
-      record.claims[ring].pins[key] = generation;
-    if (claims.dedicated) record.claims[ring].dedicated = true;
-  }
+  for (const auto& [key, generation] : saved.pins)
+    record.claims.pins[key] = generation;
+  if (saved.dedicated) record.claims.dedicated = true;
   if (const auto found = check_record(options_, record, errc::too_many_claims))
     return ignore(found->text);
   self = swim::make_record(record);
@@ -46,11 +44,10 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
 
 void pins_file::save(const swim::record& self, std::function<void()> done) {
   swim::record_fields kept;
-  for (const auto& [ring, claims] : swim::to_member(self).claims) {
-    for (const auto& [key, generation] : claims.pins)
-      if (generation != 0) kept.claims[ring].pins[key] = generation;
-    if (claims.dedicated && !options_.dedicated) kept.claims[ring].dedicated = true;
-  }
+  const ring_claims claims = swim::to_member(self).claims;
+  for (const auto& [key, generation] : claims.pins)
+    if (generation != 0) kept.claims.pins[key] = generation;
+  kept.claims.dedicated = claims.dedicated && !options_.dedicated;
   const auto text = content_for(swim::make_record(kept)->text(swim::text_field::claims));
   // The task has copies of all it needs, because `done` may release the last owner of this object.
   asio::post(writer_.executor(), [text, path = options_.pins_file, log = log_, done] {

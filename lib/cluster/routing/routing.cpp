@@ -21,14 +21,14 @@ result<> require_slots(const ring_table& ring) {
               ring.placement().text()};
 }
 
-/// Lists all keys that are pinned to a member on the ring of that service.
+/// Lists all keys that are pinned to a member, with their owners on the ring of that service.
 std::vector<pin_status> pins_on(const cluster_driver& driver, const std::string& service) {
   std::vector<pin_status> all;
   const member_list members = driver.publisher().members();
   const ring_snapshot ring = driver.publisher().snapshot(service);
   if (!require_slots(ring)) return all;
   for (const member& each : members) {
-    for (const auto& [key, generation] : each.claims_on(service).pins) {
+    for (const auto& [key, generation] : each.claims.pins) {
       const ring_node* owner = ring.owner(key);
       all.push_back({key, each.name, ring.segment(key), owner != nullptr ? owner->name : ""});
     }
@@ -41,13 +41,12 @@ std::vector<pin_status> pins_on(const cluster_driver& driver, const std::string&
 /// must not block.
 using step_handler = std::function<void(result<>)>;
 
-/// One operation that pins or unpins a key on one ring, or makes a member dedicated to its pinned
-/// keys. It runs as a chain of asynchronous steps, each of which holds a copy of this object.
+/// One operation that pins or unpins a key, or makes a member dedicated to its pinned keys. It runs
+/// as a chain of asynchronous steps, each of which holds a copy of this object.
 class pin_change {
  public:
-  pin_change(const cluster& self, std::string ring, std::string_view key, milliseconds timeout)
+  pin_change(const cluster& self, std::string_view key, milliseconds timeout)
       : driver_(cluster_driver::of(self)),
-        ring_(std::move(ring)),
         key_(key),
         deadline_(steady_now() + clamp_timeout(timeout)) {}
 
@@ -55,9 +54,9 @@ class pin_change {
     return make_operation([*this, name = std::string(member)](const step_handler& then) {
       if (auto checked = check_pin(name); !checked) return then(std::move(checked));
       const auto generation =
-          next_generation(*driver_.state().members, driver_.observed().tombstones(), ring_, key_);
+          next_generation(*driver_.state().members, driver_.observed().tombstones(), key_);
       request_change(
-          name, pin_request(pin_action::pin, ring_, key_, generation),
+          name, pin_request(pin_action::pin, key_, generation),
           [=, *this](result<> changed) { changed ? await_only_pin(name, then) : then(changed); });
     });
   }
@@ -71,7 +70,7 @@ class pin_change {
       if (auto suitable = require_slots(driver_.publisher().ring()); !suitable)
         return then(suitable);
       const auto action = dedicated ? pin_action::dedicate : pin_action::undedicate;
-      request_change(name, pin_request(action, {}, {}), then);
+      request_change(name, pin_request(action, {}), then);
     });
   }
 
@@ -86,7 +85,7 @@ class pin_change {
   }
 
   std::vector<member_pin> current_pins() const {
-    return pins_of(*driver_.publisher().records(), ring_, key_);
+    return pins_of(*driver_.publisher().records(), key_);
   }
 
   result<> check_pin(const std::string& name) const {
@@ -94,15 +93,9 @@ class pin_change {
     const ring_node pinned{.name = name, .claims = {.pins = {{key_, 0}}}};
     if (const auto found = ring_detail::check_claims(placement_options::slots(), pinned))
       return {found->code, found->text};
-    const member_list members = driver_.publisher().members();
-    if (const auto* target = members.find(name);
-        !ring_.empty() && (target == nullptr || !target->services.contains(ring_))) {
-      return {errc::unknown_member, "no member named " + base::quoted(name) +
-                                        " offers the service " + base::quoted(ring_)};
-    }
-    const ring_snapshot ring = driver_.publisher().snapshot(ring_);
+    const ring_snapshot ring = driver_.publisher().snapshot({});
     if (auto suitable = require_slots(ring); !suitable) return suitable;
-    for (const pin_status& other : pins_on(driver_, ring_)) {
+    for (const pin_status& other : pins_on(driver_, {})) {
       if (other.segment != ring.segment(key_) || other.key == key_ || other.member == name)
         continue;
       return {errc::pin_conflict, "key " + base::quoted(key_) + " is in the same ring segment as " +
@@ -171,7 +164,7 @@ class pin_change {
   /// wins even while older ones remain.
   void await_only_pin(const std::string& name, const step_handler& then) const {
     const auto is_stable = [*this](const record_list& present) {
-      return members_with_replaced_pin(present, ring_, key_).empty();
+      return members_with_replaced_pin(present, key_).empty();
     };
     const auto on_wait_ended = [=, *this](bool) {
       const auto pins = current_pins();
@@ -191,11 +184,10 @@ class pin_change {
       const auto on_response = [=, *this](result<> changed) {
         changed || changed.error == errc::unknown_member ? unpin_at(others, then) : then(changed);
       };
-      return request_change(pins.front().member, pin_request(pin_action::unpin, ring_, key_),
-                            on_response);
+      return request_change(pins.front().member, pin_request(pin_action::unpin, key_), on_response);
     }
     for (const member& gone : driver_.observed().tombstones()) {
-      if (gone.state != member_state::failed || !generation_of_pin(gone, ring_, key_)) continue;
+      if (gone.state != member_state::failed || !generation_of_pin(gone, key_)) continue;
       return then({errc::unreachable, base::quoted(key_) + " is still pinned to " +
                                           base::quoted(gone.name) +
                                           ", which has failed; retry when that member recovers, or "
@@ -205,7 +197,6 @@ class pin_change {
   }
 
   cluster_driver& driver_;
-  std::string ring_;
   std::string key_;
   base::time_point deadline_;
 };
@@ -245,44 +236,44 @@ std::vector<pin_status> routing::pins() const {
 }
 
 result<> routing::pin(std::string_view key, std::string_view member, milliseconds timeout) const {
-  return pin_change(*cluster_, service_, key, timeout).pin(member).wait();
+  return pin_change(*cluster_, key, timeout).pin(member).wait();
 }
 
 pending_call routing::pin(std::string_view key, std::string_view member,
                           callback<result<>> done) const {
-  return pin_change(*cluster_, service_, key, default_timeout).pin(member).then(done);
+  return pin_change(*cluster_, key, default_timeout).pin(member).then(done);
 }
 
 pending_call routing::pin(std::string_view key, std::string_view member, milliseconds timeout,
                           callback<result<>> done) const {
-  return pin_change(*cluster_, service_, key, timeout).pin(member).then(done);
+  return pin_change(*cluster_, key, timeout).pin(member).then(done);
 }
 
 result<> routing::unpin(std::string_view key, milliseconds timeout) const {
-  return pin_change(*cluster_, service_, key, timeout).unpin().wait();
+  return pin_change(*cluster_, key, timeout).unpin().wait();
 }
 
 pending_call routing::unpin(std::string_view key, callback<result<>> done) const {
-  return pin_change(*cluster_, service_, key, default_timeout).unpin().then(done);
+  return pin_change(*cluster_, key, default_timeout).unpin().then(done);
 }
 
 pending_call routing::unpin(std::string_view key, milliseconds timeout,
                             callback<result<>> done) const {
-  return pin_change(*cluster_, service_, key, timeout).unpin().then(done);
+  return pin_change(*cluster_, key, timeout).unpin().then(done);
 }
 
 result<> routing::dedicate(std::string_view member, bool dedicated, milliseconds timeout) const {
-  return pin_change(*cluster_, {}, {}, timeout).dedicate(member, dedicated).wait();
+  return pin_change(*cluster_, {}, timeout).dedicate(member, dedicated).wait();
 }
 
 pending_call routing::dedicate(std::string_view member, bool dedicated,
                                callback<result<>> done) const {
-  return pin_change(*cluster_, {}, {}, default_timeout).dedicate(member, dedicated).then(done);
+  return pin_change(*cluster_, {}, default_timeout).dedicate(member, dedicated).then(done);
 }
 
 pending_call routing::dedicate(std::string_view member, bool dedicated, milliseconds timeout,
                                callback<result<>> done) const {
-  return pin_change(*cluster_, {}, {}, timeout).dedicate(member, dedicated).then(done);
+  return pin_change(*cluster_, {}, timeout).dedicate(member, dedicated).then(done);
 }
 
 std::string to_string(const pin_status& pin) {

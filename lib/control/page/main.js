@@ -19,7 +19,7 @@ async function get(path) {
 // counts the others in `groups`. `members` has an element for every member, with or without a name.
 function makeView(overview, service) {
   const listed = overview.members.map(member =>
-    ({ ...member, fullShare: member.full_share, service: service ? member.services[service] : member.service }));
+    ({ ...member, fullShare: member.full_share, service: service && member.services[service] !== '(internal)' ? member.services[service] : member.service }));
   const groups = overview.others.map(group => ({ ...group, fullShare: group.full_share, name: `${formatCount(group.count)} others` }));
   const members = listed.concat(...groups.map(group => Array(group.count).fill(
     { ...group, name: null, share: group.share / group.count, fullShare: group.fullShare / group.count })));
@@ -42,7 +42,7 @@ function showRingNames(rings) {
   const names = ['', ...rings];
   menu.hidden = names.length === 1;
   if (JSON.stringify(names) === JSON.stringify([...menu.options].map(option => option.value))) return;
-  menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'default ring', name, false, name === chosen)));
+  menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'cluster ring', name, false, name === chosen)));
 }
 
 // Shows the health report that the server has made; see lib/control/health_report.hpp. The page has no rule of its own for

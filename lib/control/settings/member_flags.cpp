@@ -104,13 +104,6 @@ void read_named_service(const flag_value& given, member_settings& settings) {
   settings.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
 }
 
-/// Handles --named-pin NAME=KEY, which pins a key to this member on the ring of the service NAME.
-void read_named_pin(const flag_value& given, member_settings& settings) {
-  const auto equals = given.text.find('=');
-  if (equals == std::string::npos) given.reject("NAME=KEY");
-  settings.options.pins.push_back({given.text.substr(equals + 1), given.text.substr(0, equals)});
-}
-
 flag_action store_milliseconds(std::chrono::milliseconds& option) {
   return [&option](const flag_value& given) { option = std::chrono::milliseconds(given.number()); };
 }
@@ -140,7 +133,7 @@ void read_placement(const flag_value& given, placement_options& placement,
   if (parse_placement(name)) {
     throw usage_error(
         given.source + ": " + name +
-        " does not accept options after a colon; use --vnodes, --label or --segments");
+        " does not accept options after a colon; use --vnodes, --label or --segment-bits");
   }
   if (foreign == nullptr) given.reject("slots, mixed or classic");
   placement.foreign = foreign(given);
@@ -193,8 +186,9 @@ std::vector<flag> placement_flags(placement_options& placement, foreign_placemen
        "template for the names of virtual nodes, which are hashed onto the ring (classic and mixed "
        "placements; default {node}#{i})",
        store(placement.label)},
-      {"segments", "K", "divide the ring into 2^K segments (slots placement), 1 to 22 (default 18)",
-       [&placement](const flag_value& given) { placement.segments = given.number(); }},
+      {"segment-bits", "K",
+       "divide the ring into 2^K segments (slots placement), 1 to 22 (default 14)",
+       [&placement](const flag_value& given) { placement.segment_bits = given.number(); }},
   };
 }
 
@@ -234,9 +228,7 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
       {"name-server", "IP", "DNS server to use instead of the system resolver",
        store(options.name_server)},
       {"pin", "KEY", "pin KEY to this member, overriding hash-based placement",
-       [&options](const flag_value& given) { options.pins.push_back({given.text}); }, is_list},
-      {"named-pin", "NAME=KEY", "pin KEY to this member on the ring of the service NAME",
-       with(read_named_pin), is_list},
+       [&options](const flag_value& given) { options.pins.push_back(given.text); }, is_list},
       {"dedicated", "", "own only the keys that are pinned to this member",
        store(options.dedicated)},
       {"pins-file", "F",
@@ -316,14 +308,6 @@ void complete(member_settings& settings) {
     const char* value = std::getenv(variable);
     if (value != nullptr && (options.*field).empty() && !options.control.text().empty())
       options.*field = value;
-  }
-  for (pinned_key& pin : options.pins) {
-    if (pin.ring.empty()) pin.ring = options.control_ring;
-    if (pin.ring != options.control_ring && !options.services.contains(pin.ring)) {
-      throw usage_error("--named-pin " + pin.ring + '=' + pin.key +
-                        ": this member does not offer that service; add --named-service " +
-                        pin.ring + "=ADDRESS");
-    }
   }
   if (const auto found = settings.options.validate()) throw usage_error(found->text);
   if (settings.logs_json) settings.options.log = json_log(settings.options.name);

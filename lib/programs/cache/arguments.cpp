@@ -95,14 +95,6 @@ void fill_in_defaults(arguments& given) {
   if (options.service.empty() && !given.clients.is_unspecified()) {
     options.service = given.clients.to_string();
   }
-  options.control_ring = given.node.name;
-  // A member has two rings: the cluster ring, which the log and the metrics describe, and the
-  // service ring that places the cache's shards. We divide the cluster ring into as many segments
-  // as there are shards. Both rings then agree except for pins, so the log and the metrics are true
-  // of the cache.
-  if (options.placement == lifering::options{}.placement) {
-    options.placement.segments = given.node.shard_bits;
-  }
 }
 
 }  // namespace

@@ -83,8 +83,7 @@ int run_uncordon(const invocation& call) {
 /// `lifering pin`: gives a key to a chosen member, overriding the hash ring.
 int run_pin(const invocation& call) {
   const auto& name = call.words[1];
-  const auto response = post_with_timeout(
-      call, "/pin", {{"key", call.words[0]}, {"member", name}, {"ring", call.ring}});
+  const auto response = post_with_timeout(call, "/pin", {{"key", call.words[0]}, {"member", name}});
   print_new_owner(call, response, " is pinned to " + name);
   if (call.as_json) return 0;
   if (response.at("owner") != name)
@@ -96,11 +95,10 @@ int run_pin(const invocation& call) {
 
 /// `lifering unpin`: lets the hash ring choose a pinned key's owner again.
 int run_unpin(const invocation& call) {
-  const auto response =
-      post_with_timeout(call, "/unpin", {{"key", call.words[0]}, {"ring", call.ring}});
+  const auto response = post_with_timeout(call, "/unpin", {{"key", call.words[0]}});
   return print_new_owner(
       call, response,
-      response.value("was_pinned", true) ? " is no longer pinned" : " was not pinned on this ring");
+      response.value("was_pinned", true) ? " is no longer pinned" : " was not pinned");
 }
 
 /// `lifering dedicate`: lets a member take only the keys that are pinned to it.

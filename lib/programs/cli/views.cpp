@@ -104,15 +104,13 @@ int run_held(const invocation& call) {
 
 /// `lifering pins`: lists the keys that are pinned to a member.
 int run_pins(const invocation& call) {
-  const auto response = call.member.get(
-      "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
+  const auto response = call.member.get("/pins");
   if (call.as_json) return print(call, response, "");
-  text_table rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
+  text_table rows{{"KEY", "MEMBER", "SEGMENT", "OWNER"}};
   bool all_pins_apply = true;
   for (const auto& each : response.at("pins")) {
     all_pins_apply = all_pins_apply && each.at("owner") == each.at("member");
-    rows.push_back({each.value("key", ""), each.value("member", ""), each.value("ring", ""),
-                    each.at("segment").dump(),
+    rows.push_back({each.value("key", ""), each.value("member", ""), each.at("segment").dump(),
                     each.at("owner").is_null() ? "" : each.value("owner", "")});
   }
   print_table(rows);

@@ -82,7 +82,7 @@ end
 -- The settings mean what they do for lifering::ring_client:
 --
 --   members  control addresses, as a list of IP:PORT. Host names need nginx's `resolver`.
---   ring     the name of a service ring. Default: the members' default ring.
+--   ring     the name of a service ring. Default: the cluster ring.
 --   cluster  the id of the cluster, to reject members of any other. Default: that of the first
 --            table after a start or a reload.
 --   token    the members' read token. Default: the variable LIFERING_READ_TOKEN.

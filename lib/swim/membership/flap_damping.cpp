@@ -42,7 +42,7 @@ bool flap_damping::can_be_spared() const {
     const member peer = to_member(shared_.record_of(id));
     for (auto& [name, size] : rings) {
       const bool is_on_ring = name.empty() || peer.services.contains(name);
-      if (!is_on_ring || peer.weight.owns_nothing() || peer.claims_on(name).dedicated) continue;
+      if (!is_on_ring || peer.weight.owns_nothing() || peer.claims.dedicated) continue;
       ++size.members;
       if (peer.phase == member_phase::serving) ++size.serving_peers;
     }

@@ -154,7 +154,7 @@ struct update_command {
   std::optional<endpoint> address{};
   std::optional<service_map> services{};
   /// Replaces the ring segments and keys that the balancer or an operator has assigned to us.
-  std::optional<claim_map> claims{};
+  std::optional<ring_claims> claims{};
 };
 
 /// Force-leave: mark a failed or suspect member as left, here and everywhere, so that no member

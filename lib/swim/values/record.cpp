@@ -33,8 +33,7 @@ std::string to_text(const service_map& value) {
   return text;
 }
 
-// In the encoded claims of one ring, the byte after the ring's name holds ring_claims::segment_bits
-// in its low bits, and these two flags of ring_claims in its high bits.
+// The flags in the first byte of the encoded claims.
 constexpr unsigned dedicated_flag = 0x80;
 constexpr unsigned claims_only_flag = 0x40;
 constexpr std::size_t segment_bytes = 3;     ///< The encoded size of a segment's number.
@@ -43,26 +42,21 @@ static_assert(max_pin_generation >> (8 * generation_bytes) == 0);
 
 /// Encodes the segments and keys that are assigned to a member (its claims), in the format that
 /// wire/record.proto describes.
-std::string to_text(const claim_map& value) {
+std::string to_text(const ring_claims& claims) {
   std::string text;
+  if (claims == ring_claims{}) return text;
   const auto add_byte = [&text](std::size_t byte) {
     LIFERING_CHECK(byte <= 0xff);
     text += static_cast<char>(byte);
   };
-  for (const auto& [ring, claims] : value) {
-    add_byte(ring.size());
-    text += ring;
-    add_byte(claims.segment_bits | (claims.dedicated ? dedicated_flag : 0) |
-             (claims.claims_only ? claims_only_flag : 0));
-    add_byte(claims.segments.size() * segment_bytes);
-    for (const std::uint32_t segment : claims.segments)
-      base::append_big_endian(text, segment, segment_bytes);
-    for (const auto& [key, generation] : claims.pins) {
-      add_byte(key.size());
-      text += key;
-      base::append_big_endian(text, generation, generation_bytes);
-    }
-    add_byte(0);
+  add_byte((claims.dedicated ? dedicated_flag : 0) | (claims.claims_only ? claims_only_flag : 0));
+  add_byte(claims.segments.size() * segment_bytes);
+  for (const std::uint32_t segment : claims.segments)
+    base::append_big_endian(text, segment, segment_bytes);
+  for (const auto& [key, generation] : claims.pins) {
+    add_byte(key.size());
+    text += key;
+    base::append_big_endian(text, generation, generation_bytes);
   }
   return text;
 }
@@ -73,37 +67,6 @@ std::optional<std::string_view> take_length_prefixed(std::string_view& text) noe
   const auto taken = text.substr(1, static_cast<unsigned char>(text.front()));
   text.remove_prefix(1 + taken.size());
   return taken;
-}
-
-/// Parses a member's claimed segments and pinned keys for one ring, and removes them from the front
-/// of `text`. Returns false if they are malformed.
-bool take_claims(std::string_view& text, ring_claims& claims) {
-  if (text.empty()) return false;
-  const unsigned first = static_cast<unsigned char>(text.front());
-  text.remove_prefix(1);
-  claims.dedicated = (first & dedicated_flag) != 0;
-  claims.claims_only = (first & claims_only_flag) != 0;
-  claims.segment_bits = first & ~(dedicated_flag | claims_only_flag);
-  const auto segments = take_length_prefixed(text);
-  if (claims.segment_bits > max_named_ring_bits || !segments ||
-      segments->size() % segment_bytes != 0 ||
-      segments->size() / segment_bytes > max_claimed_segments) {
-    return false;
-  }
-  for (std::size_t offset = 0; offset < segments->size(); offset += segment_bytes) {
-    const auto segment =
-        static_cast<std::uint32_t>(base::read_big_endian(segments->substr(offset, segment_bytes)));
-    if (offset > 0 && segment <= claims.segments.back()) return false;
-    claims.segments.push_back(segment);
-  }
-  for (auto key = take_length_prefixed(text); key; key = take_length_prefixed(text)) {
-    if (key->empty()) return true;
-    const bool is_in_order = claims.pins.empty() || claims.pins.rbegin()->first < *key;
-    if (!is_in_order || text.size() < generation_bytes) return false;
-    claims.pins.emplace(*key, base::read_big_endian(text.substr(0, generation_bytes)));
-    text.remove_prefix(generation_bytes);
-  }
-  return false;
 }
 
 }  // namespace
@@ -125,23 +88,39 @@ bool from_text(std::string_view text, service_map& value) {
   return true;
 }
 
-bool from_text(std::string_view text, claim_map& value) {
-  value.clear();
-  while (!text.empty()) {
-    const auto ring = take_length_prefixed(text);
-    if (!ring || (!value.empty() && *ring <= value.rbegin()->first)) return false;
-    if (!take_claims(text, value[std::string(*ring)])) return false;
+bool from_text(std::string_view text, ring_claims& value) {
+  value = {};
+  if (text.empty()) return true;
+  const unsigned flags = static_cast<unsigned char>(text.front());
+  text.remove_prefix(1);
+  value.dedicated = (flags & dedicated_flag) != 0;
+  value.claims_only = (flags & claims_only_flag) != 0;
+  const auto segments = take_length_prefixed(text);
+  if ((flags & ~(dedicated_flag | claims_only_flag)) != 0 || !segments ||
+      segments->size() % segment_bytes != 0 ||
+      segments->size() / segment_bytes > max_claimed_segments) {
+    return false;
   }
-  return true;
+  for (std::size_t offset = 0; offset < segments->size(); offset += segment_bytes) {
+    const auto segment =
+        static_cast<std::uint32_t>(base::read_big_endian(segments->substr(offset, segment_bytes)));
+    if (offset > 0 && segment <= value.segments.back()) return false;
+    value.segments.push_back(segment);
+  }
+  for (std::string_view previous; !text.empty(); text.remove_prefix(generation_bytes)) {
+    const auto key = take_length_prefixed(text);
+    if (!key || *key <= previous || text.size() < generation_bytes) return false;
+    value.pins.emplace(*key, base::read_big_endian(text.substr(0, generation_bytes)));
+    previous = *key;
+  }
+  return value != ring_claims{};  // The only encoding of no claims is the empty text.
 }
 
-std::size_t encoded_claims_size(const claim_map& claims) noexcept {
-  std::size_t sum = 0;
-  for (const auto& [ring, on_ring] : claims) {
-    sum += 4 + ring.size() + on_ring.segments.size() * segment_bytes;
-    for (const auto& [key, generation] : on_ring.pins)
-      sum += 1 + key.size() + generation_bytes;
-  }
+std::size_t encoded_claims_size(const ring_claims& claims) noexcept {
+  if (claims == ring_claims{}) return 0;
+  std::size_t sum = 2 + claims.segments.size() * segment_bytes;
+  for (const auto& [key, generation] : claims.pins)
+    sum += 1 + key.size() + generation_bytes;
   return sum;
 }
 
@@ -261,11 +240,3 @@ std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
 }
 
 }  // namespace lifering::swim
-
-lifering::ring_claims lifering::member::claims_on(std::string_view ring) const {
-  const auto found = claims.find(ring);
-  ring_claims result = found != claims.end() ? found->second : ring_claims{};
-  const auto main = claims.find(std::string_view{});
-  result.dedicated = main != claims.end() && main->second.dedicated;
-  return result;
-}

@@ -26,7 +26,7 @@ inline constexpr std::size_t max_service = 255;
 inline constexpr std::size_t max_services = 750;
 inline constexpr std::size_t max_metadata = 512;
 /// The size limit in bytes for a member's claims: the ring segments and keys that the balancer or
-/// an operator has assigned to it, on all rings together. `claim_map` says how they are counted.
+/// an operator has assigned to it. `ring_claims` says how they are counted.
 inline constexpr std::size_t max_claims = 1000;
 /// The size limit for the text that names a member's version of lifering, such as "0.1.0".
 inline constexpr std::size_t max_version = 32;
@@ -88,10 +88,10 @@ void for_each_text(Member& fields, Visit visit) {
 /// Sets a field from the text in which it is stored and sent. False if the text is malformed.
 bool from_text(std::string_view text, std::string& value);
 bool from_text(std::string_view text, service_map& value);
-bool from_text(std::string_view text, claim_map& value);
+bool from_text(std::string_view text, ring_claims& value);
 
 /// The number of bytes that a member's claimed segments and keys take in its record.
-std::size_t encoded_claims_size(const claim_map& claims) noexcept;
+std::size_t encoded_claims_size(const ring_claims& claims) noexcept;
 
 /// Whether no service name is empty, and `max_service` and `max_services` are kept.
 bool within_limits(const service_map& services) noexcept;

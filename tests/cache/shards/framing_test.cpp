@@ -24,7 +24,7 @@ std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryptio
 
 struct two_ends {
   two_ends(std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting,
-           cache_node_options other = {})
+           node_settings other = {})
       : first{"shop", {}, std::move(dialing), 1, 11}, second{"shop", other, std::move(accepting),
                                                              2,      22,    true} {
     for (int round = 0; round < 2; ++round) {
@@ -82,12 +82,11 @@ TEST_CASE("a handshake requires compatible encryption keys and equal shard_bits"
         "the peer does not use encryption, but this node requires it");
   CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
   CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
-  CHECK(
-      two_ends(nullptr, nullptr, {.replicas = 2, .lease = std::chrono::seconds{3}}).dialer.peer() ==
-      2);
-  const two_ends other_bits(nullptr, nullptr, {.shard_bits = 12});
+  CHECK(two_ends(nullptr, nullptr, {{.replicas = 2, .lease = std::chrono::seconds{3}}})
+            .dialer.peer() == 2);
+  const two_ends other_bits(nullptr, nullptr, {{}, /*shard_bits=*/12});
   CHECK(other_bits.dialer.error() ==
-        "shard_bits mismatch: the peer has 12, but this node has 10; set the same value on all "
+        "segment_bits mismatch: the peer has 12, but this node has 14; set the same value on all "
         "cache nodes");
   CHECK(other_bits.dialer.met_incompatible_group());
   CHECK(!other_bits.acceptor.met_incompatible_group());
@@ -214,7 +213,7 @@ TEST_CASE("recorded frames still decode, even with extra fields from a later ver
   for (const message& each : every_message())
     encode(each, ours);
   CHECK(ours == messages);
-  const credentials own{"shop", {.name = "shards"}, nullptr, 2};
+  const credentials own{"shop", {{.name = "shards"}, /*shard_bits=*/10}, nullptr, 2};
   framing acceptor(own, false);
 
   SECTION("the frames are unchanged") {}
@@ -243,7 +242,7 @@ TEST_CASE("recorded frames still decode, even with extra fields from a later ver
 
 /// The error of an acceptor of the cache "shop/shards" that has been sent these bytes.
 std::string error_after(std::string bytes, node_id own_id = 2) {
-  const credentials own{"shop", {.name = "shards"}, nullptr, own_id};
+  const credentials own{"shop", {{.name = "shards"}, /*shard_bits=*/10}, nullptr, own_id};
   framing acceptor(own, false);
   std::vector<message> messages;
   bytes.erase(0, acceptor.consume(bytes, messages));
@@ -376,7 +375,7 @@ TEST_CASE("despite corrupt messages, the state machine completes each request") 
     void complete_many(call_id, std::vector<response>) override { ++completed; }
     int completed = 0;
   } out;
-  const cache_node_options settings{.replicas = 2, .shard_bits = 2};
+  const node_settings settings{{.replicas = 2}, /*shard_bits=*/2};
   const node_record self{1, "a", "", "a", 1000};
   const view both{1, 0, 3, {self, {2, "b", "", "b", 1000}}};
   const std::vector<message> dialogue{

@@ -53,7 +53,7 @@ struct scripted_peers final : effects {
   void complete(call_id, outcome, std::string) override {}
   void complete_many(call_id, std::vector<response>) override {}
 
-  const cache_node_options settings{.shard_bits = 2};
+  const node_settings settings{{}, /*shard_bits=*/2};
   view all{1, 0, 9};
   lifering_test::register_store entries;
   cache_node_stats counters;
@@ -78,7 +78,7 @@ struct lone_node final : effects {
   void complete(call_id, outcome, std::string) override {}
   void complete_many(call_id, std::vector<response>) override {}
 
-  const cache_node_options settings{.shard_bits = 2};
+  const node_settings settings{{}, /*shard_bits=*/2};
   lifering_test::register_store entries;
   cache_node_stats counters;
   machine node{{settings, entries, *this, counters}, scripted_peers::record(1)};
@@ -297,7 +297,7 @@ TEST_CASE(
 /// The most bytes that any node sends for a join, a crash and a leave, with 16 shards for each
 /// node.
 std::vector<std::size_t> costs_among(unsigned node_bits) {
-  lifering_test::large_cache world(1, {.shard_bits = node_bits + 4});
+  lifering_test::large_cache world(1, {{}, /*shard_bits=*/node_bits + 4});
   while (world.nodes.size() >> node_bits == 0)
     world.start();
   world.run_until_balanced();

@@ -53,7 +53,7 @@ class large_cache {
     std::optional<detail::instant> gossip_due_at;
   };
 
-  large_cache(std::uint64_t seed, lifering::cache_node_options given)
+  large_cache(std::uint64_t seed, detail::node_settings given)
       : settings(std::move(given)), random(seed) {}
 
   /// Starts a node with a new name and address, as Kubernetes does.
@@ -107,7 +107,7 @@ class large_cache {
     } while (!balanced());
   }
 
-  const lifering::cache_node_options settings;
+  const detail::node_settings settings;
   lifering::base::rng random;
   std::deque<node> nodes;
   detail::instant now = std::chrono::seconds{1};

@@ -95,7 +95,7 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
        [](number n) -> payload {
          return report{.assignments = std::vector<assignment>(n), .digest = 1};
        }},
-      {"shard", 1023, 1024,
+      {"shard", 16383, 16384,
        [](number n) -> payload { return assignment{static_cast<shard_id>(n)}; }},
       {"term", INT64_MAX - 1, INT64_MAX,
        [](number n) -> payload {
@@ -103,7 +103,10 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
        }},
       {"replicas of a shard", max_nodes, max_nodes + 1,
        [](number n) -> payload {
-         return assignment{0, 0, node_list(n)};
+         assignment many;
+         while (many.replicas.size() < n)
+           many.replicas.push_back(0);
+         return many;
        }},
       {"time of a pong", INT64_MAX - 1, INT64_MAX, [](number n) -> payload { return pong{n}; }},
       {"short key", 1, 0, [](number n) -> payload { return shard_request{.key = text(n)}; }},
@@ -166,11 +169,11 @@ TEST_CASE(
   lru_table table;
   std::vector<const lru_table::item*> items;
   const auto has_public_hash = [](auto* each) {
-    return each->hash == hashed_key(each->key()).hash;
+    return each->hash == hashed_key::of(each->key(), key_format::plain).hash;
   };
   for (int i = 0; items.size() < 17; ++i) {
     const std::string key = std::to_string(i);
-    if (hashed_key(key).hash % 32 != 0) continue;
+    if (hashed_key::of(key, key_format::plain).hash % 32 != 0) continue;
     items.push_back(&table.insert(0, key, "", {}, lru_table::time_point::max()));
     REQUIRE(std::ranges::all_of(items, has_public_hash) == (items.size() <= 16));
   }
@@ -192,7 +195,7 @@ TEST_CASE("an eviction skips at most 1024 recently read entries") {
   for (int i = 1000; i < 2100; ++i)
     entries.put(0, std::to_string(i), "");
   for (int i = 1000; i < 2100; ++i)
-    entries.find_as_reader(0, hashed_key(std::to_string(i)), entries.now());
+    entries.find_as_reader(0, hashed_key::of(std::to_string(i), key_format::plain), entries.now());
   entries.put(0, "next", "");
   CHECK(entries.used().evictions == 1);
   CHECK(!entries.peek(0, "2024"));
@@ -230,7 +233,7 @@ struct single_node {
     entries.put(shard_of(key, world.settings), key, text(size));
   }
 
-  shard_simulator world{1, {.shard_bits = 1}, 1, entry_source::clients};
+  shard_simulator world{1, {{}, /*shard_bits=*/1}, 1, entry_source::clients};
   register_store& entries = world.hosts[0].entries;
 };
 
@@ -252,7 +255,7 @@ TEST_CASE("batched responses are limited to 512 KB, and the reads that don't fit
       std::string write(shard_id, std::string_view, std::string_view) override { return {}; }
       std::string reads;
     } store;
-    shard_simulator world(1, {.shard_bits = 1}, 1, entry_source::clients,
+    shard_simulator world(1, {{}, /*shard_bits=*/1}, 1, entry_source::clients,
                           [&](auto& host) { host.store = &store; });
     const read_list reads{{"a", "1"}, {"b", std::to_string((512 << 10) + excess)}, {"c", "1"}};
     world.submit_with(0, reads, [](const auto&) {});
@@ -276,7 +279,7 @@ TEST_CASE(
 TEST_CASE(
     "a request that times out in the owner's queue stops counting towards the limit on pending "
     "bytes") {
-  shard_simulator world(1, {.shard_bits = 3}, 3, entry_source::clients);
+  shard_simulator world(1, {{}, /*shard_bits=*/3}, 3, entry_source::clients);
   const std::size_t owner = world.owner_of("k");
   world.gossip_works = false;
   world.partition(std::uint64_t{1} << owner);

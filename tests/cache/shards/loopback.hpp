@@ -10,10 +10,11 @@ namespace lifering_test {
 
 namespace detail = lifering::cache_detail;
 inline constexpr std::chrono::seconds long_wait{60};
+/// Few shards keep the tests quick under the sanitizers.
+inline const lifering::placement_options few_segments{.segment_bits = 5};
 
 inline lifering::cache_node_options long_timeouts(unsigned replicas = 1) {
   return {.replicas = replicas,
-          .shard_bits = 5,
           .request_timeout = long_wait,
           .peer_timeout = long_wait,
           .lease = long_wait / 2,
@@ -54,7 +55,7 @@ struct joined_member : lifering::cluster {
                  .bind = "127.0.0.1:0",
                  .allow = {"127.0.0.0/31"},
                  .keys = std::move(keys),
-                 .placement = {.kind = lifering::placement_kind::slots, .segments = 10},
+                 .placement = few_segments,
                  .level = lifering::log_level::off}) {
     start();
     if (seed != nullptr)

@@ -42,16 +42,17 @@ TEST_CASE(
     "keys that are chosen to collide are spread over the hash buckets, and can still be found") {
   using lifering::cache_detail::hashed_key;
   using lifering::cache_detail::lru_table;
-  lru_table attacked;
+  constexpr auto format = lifering::cache_detail::key_format::named;
+  lru_table attacked(format);
   std::vector<std::string> keys;
   for (int i = 0; keys.size() < 64; ++i) {
-    const std::string key = "key " + std::to_string(i);
-    if (hashed_key(key).hash % 256 != 0) continue;
+    const std::string key = "\5users" + std::to_string(i);
+    if (hashed_key::of(key, format).hash % 256 != 0) continue;
     attacked.insert(0, keys.emplace_back(key), "", {}, lru_table::time_point::max());
     for (const std::string_view each : keys) {
       const lru_table::item* found = attacked.find(0, each);
       REQUIRE((found != nullptr && found->key() == each));
-      REQUIRE(attacked.find(0, {"ke", lifering::crc32("ke"), each.substr(2)}) == found);
+      REQUIRE(attacked.find(0, {"\5users", lifering::crc32("\5users"), each.substr(6)}) == found);
     }
   }
   std::set<std::uint32_t> buckets;

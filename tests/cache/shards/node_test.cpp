@@ -136,30 +136,22 @@ TEST_CASE("when an owner stops, its backup takes over its entries, even one of t
   CHECK(a.entries.used().entries == 0);
 }
 
-TEST_CASE("with as many shards as segments, the cache and the cluster ring have the same owners") {
-  auto settings = long_timeouts();
-  settings.shard_bits = 10;
-  service a("a", nullptr, settings);
-  service b("b", &a, settings);
-  for (std::string key = "k"; key.size() < 100; key += 'k')
-    CHECK(b.node.owner(key) == b.member.owner(key).value().name);
-}
-
-TEST_CASE("the service ring has the same owners as the cache, and a pin on it moves a shard") {
-  auto settings = long_timeouts();
-  settings.shard_bits = GENERATE(3U, 11U);
+TEST_CASE(
+    "the cache has the same owners as the cluster ring and its service ring, and a pin moves a "
+    "shard") {
+  const auto settings = long_timeouts();
   service a("a", nullptr, settings);
   service b("b", &a, settings);
   const auto ring_and_nodes_agree = [&] {
     const auto ring = a.member.ring(settings.name);
-    bool same = ring.points() == 1U << settings.shard_bits;
+    bool same = ring.fingerprint() == a.member.ring().fingerprint();
     for (std::string key = "k"; same && key.size() < 100; key += 'k')
       same = ring.owns(b.node.owner(key).value_or(""), key);
     return same;
   };
   REQUIRE(eventually(ring_and_nodes_agree));
   write_key(a.node, "tenant", "state").or_throw();
-  const lifering::routing pins(a.member, settings.name);
+  const lifering::routing pins(a.member);
   for (const std::string target : {"a", "b", "a"}) {
     pins.pin("tenant", target, long_wait).or_throw();
     REQUIRE(eventually([&] { return a.node.owner("tenant") == target && ring_and_nodes_agree(); }));
@@ -216,7 +208,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
   member.start();
   register_store entries;
   const detail::node_driver node(member, entries);
-  CHECK(member.self().services["cache"] == host + ":12400");
+  CHECK(member.self().services["lifering.port.cache"] == host + ":12400");
 }
 
 const std::string greeting = "lifering-shards\6\6" + std::string(16, 'n');
@@ -236,7 +228,8 @@ std::string framed(const std::string& body) {
 struct stranger {
   /// Dials the node, and reads its hello, which begins with its node id and its commitment.
   explicit stranger(const service& at) {
-    const auto address = lifering::endpoint::parse(at.member.self().services["cache"]).value();
+    const auto address =
+        lifering::endpoint::parse(at.member.self().services["lifering.port.cache"]).value();
     socket.connect({asio::ip::address_v4::loopback(), address.port});
     asio::write(socket, asio::buffer(framed(greeting)));
     take_frame();
@@ -316,7 +309,8 @@ TEST_CASE("the allow list accepts the same sources on the gossip port and on the
   };
   // Gossip responds to a frame that it can't decrypt by reporting that it lacks the key.
   const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
-  const auto shards_at = lifering::endpoint::parse(member.self().services["cache"]).value();
+  const auto shards_at =
+      lifering::endpoint::parse(member.self().services["lifering.port.cache"]).value();
   CHECK(sources_served(member.self().address.port, frame) == allowed);
   CHECK(sources_served(shards_at.port, framed(greeting)) == allowed);
 }
@@ -335,8 +329,9 @@ TEST_CASE("connections free their buffers after a large message") {
 TEST_CASE("a node reports errors for a port in use, a store that throws, and calls after a leave") {
   service a("a", nullptr);
   CHECK_THROWS_WITH(
-      detail::node_driver(a.member, a.entries,
-                          {.name = "second", .bind = a.member.self().services["cache"]}),
+      detail::node_driver(
+          a.member, a.entries,
+          {.name = "second", .bind = a.member.self().services["lifering.port.cache"]}),
       Catch::Matchers::ContainsSubstring("choose another port with cache_node_options::bind"));
   const auto failed = write_key(a.node, "key", "throw");
   CHECK(failed.error == std::errc::io_error);
@@ -352,7 +347,7 @@ TEST_CASE("the options and the state of a node can be printed") {
        << lifering::cache_node_stats{
               .serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4};
   CHECK(text.str() ==
-        "\"cache\" (shards: 2^10, replicas: 2, memory limit: 65536 bytes)\n"
+        "\"cache\" (replicas: 2, memory limit: 65536 bytes)\n"
         "serving (cache nodes: 3, shards owned: 9, shards moving: 4)");
 }
 

@@ -12,18 +12,18 @@ using namespace std::chrono_literals;
 using detail::outcome;
 constexpr std::size_t host_count = shard_simulator::host_count;
 
-lifering::cache_node_options simulated(std::uint64_t replicas) {
-  return {.replicas = static_cast<unsigned>(replicas),
-          .shard_bits = 3,
-          .request_timeout = 2s,
-          .peer_timeout = 200ms,
-          .lease = 300ms,
-          .partition_timeout = 10s};
+detail::node_settings simulated(std::uint64_t replicas) {
+  return {{.replicas = static_cast<unsigned>(replicas),
+           .request_timeout = 2s,
+           .peer_timeout = 200ms,
+           .lease = 300ms,
+           .partition_timeout = 10s},
+          /*shard_bits=*/3};
 }
 
 /// Half of the runs copy slowly, so that faults hit copies under way. The same faults last for many
 /// leases in one run, and for hardly one in another.
-lifering::cache_node_options varied(std::uint64_t seed, std::uint64_t min_replicas) {
+detail::node_settings varied(std::uint64_t seed, std::uint64_t min_replicas) {
   auto settings = simulated(min_replicas + seed % (4 - min_replicas));
   lifering::base::rng random(~seed);
   settings.move_bytes_per_second = random.below(2) * 1200;  // About 50 entries.
@@ -946,6 +946,22 @@ TEST_CASE("a move over slow links sends each entry once") {
   CHECK(sent == held);
 }
 
+TEST_CASE("a node copies hundreds of small shards in one round trip") {
+  auto settings = simulated(1);
+  settings.shard_bits = 10;
+  shard_simulator world(1, settings, 2);
+  for (int key = 0; key < 500; ++key)
+    world.submit(0, std::to_string(key), "value");
+  world.run_for(2s);
+  const std::size_t held = world.hosts[1].entries.used().entries;
+  REQUIRE(held > 200);
+  const lifering::cache_node_stats& counters = world.hosts[1].counters;
+  world.hosts[1].leaving = true;
+  for (int steps = 0; counters.entries_sent == 0 && steps < 10'000; ++steps)
+    world.run_for(1us);
+  CHECK(counters.entries_sent == held);
+}
+
 TEST_CASE("the hot keys of a full cache survive a rolling restart") {
   const auto replicas = GENERATE(1U, 2U, 3U);
   const bool crashes = GENERATE(false, true);
@@ -1234,8 +1250,8 @@ TEST_CASE("large writes that wait for a frozen backup don't delay writes to othe
   settings.shard_bits = 6;
   shard_simulator world(1, settings, 4);
   const auto key_with_backup = [&](std::size_t backup) {
-    const detail::node_list wanted{world.hosts[0].node->group().self(),
-                                   world.hosts[backup].node->group().self()};
+    const detail::replica_list wanted{world.hosts[0].node->group().self(),
+                                      world.hosts[backup].node->group().self()};
     std::string key = "k";
     while (world.hosts[0].node->assignments()[detail::shard_of(key, settings)].replicas != wanted)
       key += 'k';

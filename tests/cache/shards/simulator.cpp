@@ -93,7 +93,7 @@ detail::entry_source shard_simulator::usual_source() {
                                                           : detail::entry_source::loader;
 }
 
-shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_options given,
+shard_simulator::shard_simulator(std::uint64_t seed, detail::node_settings given,
                                  std::size_t running, detail::entry_source kind,
                                  const std::function<void(host&)>& prepare)
     : settings(std::move(given)), source(kind), random(seed), seed_(seed) {
@@ -388,11 +388,14 @@ void shard_simulator::check_single_owner() {
   std::vector<bool> served(std::size_t{1} << settings.shard_bits);
   for (host& each : hosts) {
     if (!each.node || !each.node->group().has_lease()) continue;
+    std::size_t owned = 0;
     for (const detail::assignment& shard : each.node->assignments()) {
       if (shard.owner() != node_id_of(each)) continue;
       ensure(!served[shard.shard], "two nodes serve one shard");
       served[shard.shard] = true;
+      ++owned;
     }
+    ensure(each.node->stats().shards_owned == owned, "a node miscounts its shards");
   }
 }
 

@@ -55,7 +55,7 @@ class shard_simulator {
     int clock_rate = 1000;  ///< It must not change once the host has started.
     register_store entries{max_bytes};
     detail::memory_store* store = &entries;  ///< What the next node uses.
-    lifering::cache_node_options settings;  ///< Likewise, so they may change only while it is down.
+    detail::node_settings settings;  ///< Likewise, so they may change only while it is down.
     lifering::cache_node_stats counters;
     std::optional<detail::machine> node;
     std::size_t pings_sent = 0;
@@ -97,7 +97,7 @@ class shard_simulator {
 
   /// Starts that many hosts, and runs until they are balanced. `prepare` is called for each host
   /// before that.
-  shard_simulator(std::uint64_t seed, lifering::cache_node_options given, std::size_t running,
+  shard_simulator(std::uint64_t seed, detail::node_settings given, std::size_t running,
                   detail::entry_source kind = usual_source(),
                   const std::function<void(host&)>& prepare = {});
   ~shard_simulator();
@@ -128,7 +128,7 @@ class shard_simulator {
   /// replicas must have its entry.
   void verify(loss rule);
 
-  const lifering::cache_node_options settings;
+  const detail::node_settings settings;
   const detail::entry_source source;
   lifering::base::rng random;
   trace_checksum trace;  ///< Of all messages, responses, deadlines, counters and health reports.

@@ -10,10 +10,15 @@
 namespace lifering_test {
 namespace {
 
+lifering::options with_few_segments(lifering::options given) {
+  given.placement = few_segments;
+  return given;
+}
+
 struct node_in_memory {
   node_in_memory(lifering::testing::network& network, std::string name,
                  lifering::cache_node_options settings)
-      : member(network.options(std::move(name))) {
+      : member(with_few_segments(network.options(std::move(name)))) {
     member.start();
     node.emplace(member, entries, std::move(settings));
   }
@@ -83,7 +88,7 @@ TEST_CASE("leave() fails if the node is removed before its handoff is complete")
 TEST_CASE("on the in-memory network, each cache node of a member needs a separate port") {
   lifering::testing::network network;
   node_in_memory a(network, "a", {.bind = "0.0.0.0:9000"});
-  CHECK(a.member.self().services["cache"] == "10.0.0.1:9000");
+  CHECK(a.member.self().services["lifering.port.cache"] == "10.0.0.1:9000");
   register_store entries;
   CHECK_THROWS_WITH(
       detail::node_driver(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),

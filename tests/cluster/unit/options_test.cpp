@@ -218,7 +218,8 @@ TEST_CASE("a number just outside its range, or in conflict with another option, 
        "is 999 ms"},
       {"no time for indirect probes", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid,
        "must be less than protocol.probe_interval"},
-      {"few segments", [](options& o) { o.placement.segments = 0; }, errc::invalid_placement, "0"},
+      {"few segments", [](options& o) { o.placement.segment_bits = 0; }, errc::invalid_placement,
+       "0"},
   });
 }
 
@@ -247,11 +248,8 @@ TEST_CASE("named services, pins and seeds that exceed their limits are rejected"
          o.services = {{"a", longest}, {"b", longest}, {"c", longest}};
        },
        errc::service_too_long, "774 bytes): the total size must be at most 750"},
-      {"ring's name",
-       [&](options& o) {
-         o.pins = {{"key", longest + 'x'}};
-       },
-       errc::invalid_claim, "ring name has 256 bytes"},
+      {"pinned key", [&](options& o) { o.pins = {longest + 'x'}; }, errc::invalid_claim,
+       "pinned key of 256 bytes"},
       {"seed", [](options& o) { o.seeds = {"host:65536"}; }, errc::invalid_seed,
        "invalid seed \"host:65536\" (port is above 65535):"},
       {"IPv6 seed", [](options& o) { o.seeds = {"::1:65536"}; }, errc::invalid_seed,

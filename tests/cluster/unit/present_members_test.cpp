@@ -123,7 +123,7 @@ TEST_CASE("ring_nodes() includes only members in the serving phase", "[present_m
 }
 
 TEST_CASE(
-    "the checksum of the service rings changes with a member's services and pins, but not with "
+    "the checksum of the service rings changes with a member's services, but not with "
     "their addresses",
     "[present_members]") {
   present_members present;
@@ -140,10 +140,6 @@ TEST_CASE(
   CHECK_FALSE(changes_digest());
   fields.services = {{"web", "a:2"}};
   CHECK(changes_digest());
-  fields.claims["web"].segment_bits = 4;
-  CHECK(changes_digest());
-  fields.claims["web"].pins = {{"key", 1}};
-  CHECK(changes_digest());
   CHECK(present.take_ring_changes() == 1);  // Only the join has changed the cluster ring.
   fields.state = member_state::left;
   apply(present, fields);
@@ -153,13 +149,12 @@ TEST_CASE(
 TEST_CASE("ring_nodes() ignores claims that are invalid for the placement", "[present_members]") {
   present_members present;
   auto fields = make("a");
-  fields.claims[""] = {.pins = {{"key", 1}}, .segments = {16}};
+  fields.claims = {.pins = {{"key", 1}}, .segments = {16}};
   apply(present, fields);
   const auto claims_with = [&](lifering::placement_options placement) {
     return ring_nodes(*present.publish(), {}, placement).at(0).claims;
   };
-  CHECK((claims_with(lifering::placement_options::slots(5)) == fields.claims[""]));
-  fields.claims[""].segments.clear();
-  CHECK((claims_with(lifering::placement_options::slots(4)) == fields.claims[""]));
+  CHECK((claims_with(lifering::placement_options::slots(5)) == fields.claims));
+  CHECK((claims_with(lifering::placement_options::slots(4)) == lifering::ring_claims{}));
   CHECK((claims_with(lifering::placement_options::classic()) == lifering::ring_claims{}));
 }

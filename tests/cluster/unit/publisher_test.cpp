@@ -159,7 +159,7 @@ TEST_CASE(
     "together",
     "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;  // Two changes then make a long build.
+  placement.segment_bits = 20;  // Two changes then make a long build.
   publisher_fixture test(placement);
   int completed = 0;
   const auto batch_of = [&](const std::vector<std::string>& names) {
@@ -187,7 +187,7 @@ TEST_CASE(
 TEST_CASE("record_in_rings() returns a member's old record until the new one is published",
           "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;
+  placement.segment_bits = 20;
   publisher_fixture test(placement);
   const auto metadata_in_rings = [&test] {
     const auto found = test.published->record_in_rings("a");
@@ -213,7 +213,7 @@ TEST_CASE(
     "changes that arrive while a build waits for the shared builder thread are included in it",
     "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;
+  placement.segment_bits = 20;
   publisher_fixture test(placement);
   auto other_build = test.begin_other_build();
   test.published->submit(test.joining({"a", "b"}));
@@ -236,7 +236,7 @@ TEST_CASE(
 #if defined(__GLIBC__)
 TEST_CASE("if no thread can be started, a ring is built on the protocol's thread", "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;
+  placement.segment_bits = 20;
   publisher_fixture test(placement);
   pthread_attr_t usual;
   pthread_attr_t huge;
@@ -303,7 +303,7 @@ TEST_CASE(
           {{1ms, 300ms}, {30ms, 300ms}, {50ms, 500ms}, {300ms, 3000ms}, {10s, 3000ms}}));
   const bool pauses = GENERATE(true, false);
   auto placement = placement_options::slots();
-  placement.segments = 20;
+  placement.segment_bits = 20;
   publisher_fixture test(placement);
   test.published->submit(test.joining({"a", "b"}));
   test.at(test.now + build);
@@ -447,7 +447,7 @@ TEST_CASE(
     "closing the ring publisher waits for a running build, and the build's callbacks still run",
     "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;
+  placement.segment_bits = 20;
   publisher_fixture test(placement);
   int completed = 0;
   auto next = test.joining({"a", "b"});
@@ -464,7 +464,7 @@ TEST_CASE(
 TEST_CASE("close() builds the ring itself instead of waiting for a busy builder thread",
           "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;
+  placement.segment_bits = 20;
   publisher_fixture test(placement);
   auto other_build = test.begin_other_build();
   int completed = 0;

@@ -20,9 +20,8 @@ using namespace lifering::cluster_detail;
 
 TEST_CASE("a recorded pins file is read and written back unchanged", "[stable]") {
   const std::string recording =
-      "lifering pins of \"a\" in \"shop\", checksum 17872834718208026329\n"
-      "\0\x80\0\3big\0\0\0\0\1\2\0"  // The cluster ring.
-      "\2db\0\0\1k\0\0\0\0\0\7\0"s;
+      "lifering pins of \"a\" in \"shop\", checksum 4543098162897452724\n"
+      "\x80\0\3big\0\0\0\0\1\2\1k\0\0\0\0\0\7"s;
   const scratch_file file(recording);
   lifering::options given{.name = "a", .cluster = "shop"};
   given.pins_file = file.path();
@@ -31,8 +30,7 @@ TEST_CASE("a recorded pins file is read and written back unchanged", "[stable]")
   const auto self =
       pins_file(given, logger).restore(lifering::swim::make_record(initial_record(given)));
   CHECK((lifering::swim::to_member(*self).claims ==
-         lifering::claim_map{{"", {.pins = {{"big", 258}}, .dedicated = true}},
-                             {"db", {.pins = {{"k", 7}}}}}));
+         lifering::ring_claims{.pins = {{"big", 258}, {"k", 7}}, .dedicated = true}));
 
   std::filesystem::remove(file.path());
   pins_file(given, logger).save(*self, [] {});  // The destructor waits for the write.
@@ -58,17 +56,16 @@ TEST_CASE("recorded pin requests are still encoded and applied in the same way",
                                        const std::string& written_today) {
     CHECK(written_today == recording);
     const claim_change change = read_pin_request(recording).value();
-    change.edit(claims);
-    return change.ring;
+    change(claims);
   };
   CHECK(pin_topic == "lifering.pin");
-  CHECK(apply_request("p\2db258 a key", pin_request(pin_action::pin, "db", "a key", 258)) == "db");
-  CHECK(apply_request("d\0"s + "0 ", pin_request(pin_action::dedicate, "", "")).empty());
+  apply_request("p258 a key", pin_request(pin_action::pin, "a key", 258));
+  apply_request("d0 ", pin_request(pin_action::dedicate, ""));
   CHECK((claims == lifering::ring_claims{.pins = {{"a key", 258}}, .dedicated = true}));
-  CHECK(apply_request("u\2db0 a key", pin_request(pin_action::unpin, "db", "a key")) == "db");
-  CHECK(apply_request("n\0"s + "0 ", pin_request(pin_action::undedicate, "", "")).empty());
+  apply_request("u0 a key", pin_request(pin_action::unpin, "a key"));
+  apply_request("n0 ", pin_request(pin_action::undedicate, ""));
   CHECK((claims == lifering::ring_claims{}));
-  CHECK(!read_pin_request("x\2db0 a request of a later version"));
+  CHECK(!read_pin_request("x0 a request of a later version"));
 }
 
 }  // namespace

@@ -23,7 +23,7 @@ cluster_options cluster_options_of(const balancing_setup& setup) {
 
 placement_options placement_of(const balancing_setup& setup) {
   auto placement = placement_options::slots();
-  placement.segments = setup.segments;
+  placement.segment_bits = setup.segment_bits;
   return placement;
 }
 
@@ -76,7 +76,7 @@ ring_snapshot balanced_cluster::ring_of(member_id at) {
   std::vector<ring_node> nodes;
   for_each_present([&](const swim::record& each) {
     nodes.push_back(ring_node_of(each));
-    nodes.back().claims = swim::to_member(each).claims_on();
+    nodes.back().claims = swim::to_member(each).claims;
   });
   std::ranges::sort(nodes, {}, &ring_node::name);
   builder_.assign(std::move(nodes));
@@ -138,7 +138,7 @@ void balanced_cluster::set_claims(member_id at, const ring_claims& claims) {
   self.claims.claims_only = self.published.claims_only;
   swim::update_command change{};
   change.id = net.at(at).next_command();
-  change.claims = self.claims == ring_claims{} ? claim_map{} : claim_map{{"", self.claims}};
+  change.claims = self.claims;
   net.at(at).handle(change);
 }
 

@@ -25,7 +25,7 @@ struct balancing_setup {
   double rate = 1000;  ///< Requests a second for each member, in the mean.
   bool drifts = false;
   std::uint64_t seed = 1;
-  std::uint32_t segments = 18;
+  std::uint32_t segment_bits = placement_options().segment_bits;
   ppm loss = 0;
   bool spans_continents = false;  ///< The profile `wan`, with round trips of 0.6 to 1 s.
   std::optional<balancer_options> options = balancer_options{};  ///< If empty, no balancer runs.

@@ -16,7 +16,7 @@ balancing_setup small_cluster(std::uint32_t max_width, std::uint64_t seed = 1) {
           .tenants = 1000,
           .skew = 1.1,
           .seed = seed,
-          .segments = 14,
+          .segment_bits = 14,
           .options = balancer_options{.max_width = max_width}};
 }
 
@@ -299,7 +299,8 @@ TEST_CASE("two large tenants on the same member are moved to different members",
 
 TEST_CASE("a small cluster with large tenants rebalances after a crash, and then stays stable",
           "[balancer]") {
-  balancing_setup setup{.members = 5, .skew = 1.2, .seed = GENERATE(range(1u, 7u)), .segments = 14};
+  balancing_setup setup{
+      .members = 5, .skew = 1.2, .seed = GENERATE(range(1u, 7u)), .segment_bits = 14};
   CAPTURE(setup.seed);
   balanced_cluster simulation(setup);
   simulation.jump(simulation.tenants().size() - 1, 1);

@@ -76,7 +76,6 @@ fault_case_figures run_fault_case(const fault_case& kind, member_id members, std
                                .skew = kind.skew,
                                .drifts = kind.drifts,
                                .seed = seed,
-                               .segments = members > 12 ? 16U : 14U,
                                .options = options,
                                .cold_seconds = kind.cold_seconds});
   if (kind.quiet_seconds > 0) simulation.run(kind.quiet_seconds);

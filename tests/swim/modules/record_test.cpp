@@ -18,7 +18,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   result.service.assign(service, 's');
   if (service != 0) result.services = {{std::string(service, 'k'), result.service}};
   result.metadata.assign(metadata, 'm');
-  if (metadata != 0) result.claims = {{"", {.pins = {{"key", 1}}, .segments = {7, 70000}}}};
+  if (metadata != 0) result.claims = {.pins = {{"key", 1}}, .segments = {7, 70000}};
   if (zone != 0) result.version.assign(max_version, 'v');
   result.unknown_fields.assign(unknown, 'u');
   return result;
@@ -94,11 +94,10 @@ TEST_CASE(
     "claims survive a round trip, and corrupt encodings are rejected or re-encode identically",
     "[swim][record]") {
   record_fields original;
-  original.claims = {{"",
-                      {.pins = {{"a", 0}, {"b", 258}, {"key", max_pin_generation}},
-                       .segments = {0, 0x3fffff},
-                       .dedicated = true}},
-                     {"history", {.claims_only = true, .segment_bits = 18}}};
+  original.claims = {.pins = {{"a", 0}, {"b", 258}, {"key", max_pin_generation}},
+                     .segments = {0, 0x3fffff},
+                     .dedicated = true,
+                     .claims_only = true};
   const std::string text(make_record(original)->text(text_field::claims));
   CHECK(text.size() == encoded_claims_size(original.claims));
   CHECK((fields_of(*make_record(original)) == original));
@@ -133,11 +132,9 @@ TEST_CASE("same_for_application() detects a change to any text field, and ignore
 TEST_CASE("encoded claims are accepted up to each limit, and only in ascending order",
           "[swim][record]") {
   using namespace std::string_literals;
-  // The claims on the ring with that one-letter name.
-  const auto ring = [](char name, unsigned bits, const std::string& segments,
-                       const std::string& pins) {
-    return "\1"s + name + static_cast<char>(bits) + static_cast<char>(segments.size()) + segments +
-           pins + '\0';
+  const auto encoded = [](unsigned flags, const std::string& segments, const std::string& pins) {
+    return std::string{static_cast<char>(flags), static_cast<char>(segments.size())} + segments +
+           pins;
   };
   const auto segments = [](std::size_t count) {
     std::string text;
@@ -147,18 +144,19 @@ TEST_CASE("encoded claims are accepted up to each limit, and only in ascending o
   };
   const auto pin = [](char key) { return "\1"s + key + std::string(6, '\1'); };
   const std::pair<std::string, bool> cases[] = {
-      {ring('a', max_named_ring_bits, "", ""), true},
-      {ring('a', max_named_ring_bits + 1, "", ""), false},
-      {ring('a', 0, segments(max_claimed_segments), ""), true},
-      {ring('a', 0, segments(max_claimed_segments + 1), ""), false},
-      {ring('a', 0, segments(1) + segments(1), ""), false},
-      {ring('a', 0, "", pin('k') + pin('l')), true},
-      {ring('a', 0, "", pin('k') + pin('k')), false},
-      {ring('a', 0, "", "") + ring('b', 0, "", ""), true},
-      {ring('a', 0, "", "") + ring('a', 0, "", ""), false}};
+      {encoded(0xc0, "", ""), true},
+      {encoded(0xc1, "", ""), false},
+      {encoded(0, segments(max_claimed_segments), ""), true},
+      {encoded(0, segments(max_claimed_segments + 1), ""), false},
+      {encoded(0, segments(1) + segments(1), ""), false},
+      {encoded(0, "", pin('k') + pin('l')), true},
+      {encoded(0, "", pin('k') + pin('k')), false},
+      {encoded(0, "", '\0' + std::string(6, '\1')), false},  // An empty key.
+      {"", true},
+      {encoded(0, "", ""), false}};
   for (std::size_t i = 0; i < std::size(cases); ++i) {
     CAPTURE(i);
-    claim_map claims{{"left from before", {}}};
+    ring_claims claims{.pins = {{"left from before", 0}}};
     CHECK(from_text(cases[i].first, claims) == cases[i].second);
   }
 }
@@ -184,13 +182,4 @@ TEST_CASE("services are accepted up to each limit, and each name only once", "[s
   CHECK((from_text("\001a\1x\001b\1y", read) && read == service_map{{"a", "x"}, {"b", "y"}}));
   CHECK_FALSE(from_text("\001a\1x\001a\1y", read));
   CHECK_FALSE(from_text("\001a\2x", read));
-}
-
-TEST_CASE("a member that is dedicated on the cluster ring is dedicated on every ring",
-          "[swim][record]") {
-  member claimant;
-  CHECK_FALSE(claimant.claims_on("history").dedicated);
-  claimant.claims = {{"", {.dedicated = true}}, {"history", {.segments = {7}}}};
-  CHECK((claimant.claims_on("history") == ring_claims{.segments = {7}, .dedicated = true}));
-  CHECK((claimant.claims_on("other") == ring_claims{.dedicated = true}));
 }

@@ -267,7 +267,7 @@ void random_run::add_commands() {
     if (one_in(4)) change.metadata = std::string(below(100), 'm');
     if (one_in(8)) change.service = std::string(below(9), 's');
     if (one_in(8)) change.services = service_map{{"http", std::string(below(9), 's')}};
-    if (one_in(8)) change.claims = claim_map{{"", {.segments = {7}}}};
+    if (one_in(8)) change.claims = ring_claims{.segments = {7}};
     if (one_in(4)) {
       change.address = endpoint::v4({10, 1, 0, static_cast<std::uint8_t>(last_id_)}, 7946);
       if (!one_in(3)) cluster_.at(member).address = *change.address;
