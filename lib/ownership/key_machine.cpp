@@ -78,6 +78,7 @@ key_machine::key_machine(const settings& given, leases& shards, base::rng random
     : settings_(given),
       leases_(shards),
       random_(random),
+      tracked_(given.shard_bits),
       shards_(std::size_t{1} << given.shard_bits),
       exhausted_(given.shard_bits) {}
 
@@ -99,9 +100,10 @@ void key_machine::enter(request_id id, std::string_view key, time_point now, tim
 }
 
 bool key_machine::is_served_here(std::string_view key) {
-  shard_state& shard = shards_[hash_of(key) >> (32 - settings_.shard_bits)];
-  const base::unique_lock lock(shard.mutex);
-  return shard.is_served() && !shard.holder;
+  shard_state* const shard = shards_[shard_of(key, settings_.shard_bits)];
+  if (shard == nullptr) return false;
+  const base::unique_lock lock(shard->mutex);
+  return shard->is_served() && !shard->holder;
 }
 
 void key_machine::reject(request_id id, const result<>& reason, time_point now) {
@@ -167,7 +169,7 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
       key.start_backoff = {};
       // The requests that have waited for this start are admitted, even if the shard is draining by
       // now.
-      if (data.is_live && shards_[key.shard].phase != shard_phase::closing) admit_all(key);
+      if (data.is_live && shard_at(key.shard).phase != shard_phase::closing) admit_all(key);
       break;
     case stage::releasing:
       if (outcome) return release_succeeded(key, now);
@@ -229,6 +231,24 @@ void key_machine::visit_keys(shard_state& shard, time_point now, Change change) 
   }
 }
 
+key_machine::shard_state& key_machine::find_or_add_shard(shard_id id) {
+  if (!tracked_.contains(id)) {
+    shards_[id] = &shard_states_.emplace_back();
+    tracked_.insert(id);
+    update_holder(id);
+  }
+  return shard_at(id);
+}
+
+void key_machine::update_holder(shard_id id) {
+  shard_state& shard = shard_at(id);
+  route path = leases_.route_of(id, has_lease_);
+  if (path.needs_fresh_list) path.to = nullptr;
+  if (path.to == shard.holder) return;
+  const base::unique_lock lock(shard.mutex);
+  shard.holder = std::move(path.to);
+}
+
 void key_machine::follow_lease(time_point now) {
   if (has_lease_ && validity_->extend(valid_until(), now)) return;
   if (std::exchange(has_lease_, false)) {
@@ -240,7 +260,7 @@ void key_machine::follow_lease(time_point now) {
                                            std::to_string(counters_.active) +
                                            " keys until the lease is renewed.");
     }
-    for (shard_state& shard : shards_) {
+    for (shard_state& shard : shard_states_) {
       visit_keys(shard, now, [this](key_state& key) {
         key.tenure->data->is_live = false;
         request_stop(*key.tenure);
@@ -251,7 +271,7 @@ void key_machine::follow_lease(time_point now) {
   validity_->restart(valid_until());
   has_lease_ = true;
   followed_revision_.reset();
-  for (shard_state& shard : shards_) {
+  for (shard_state& shard : shard_states_) {
     // No `release` could run without a lease, so restart the timeout of the shard's move.
     if (shard.phase == shard_phase::closing) shard.since = now;
     visit_keys(shard, now);
@@ -259,20 +279,17 @@ void key_machine::follow_lease(time_point now) {
 }
 
 void key_machine::follow_shards(time_point now) {
-  for (shard_id id = 0; id < shards_.size(); ++id) {
-    shard_state& shard = shards_[id];
-    const route path = leases_.route_of(id, has_lease_);
-    if (const auto holder = path.needs_fresh_list ? nullptr : path.to; holder != shard.holder) {
-      const base::unique_lock lock(shard.mutex);
-      shard.holder = holder;
-    }
+  (leases_.held() - tracked_).for_each([this](shard_id id) { find_or_add_shard(id); });
+  tracked_.for_each([&](shard_id id) {
+    update_holder(id);
+    shard_state& shard = shard_at(id);
     const std::uint64_t term = leases_.term(id);
-    if (std::exchange(shard.term, term) == term) continue;
+    if (std::exchange(shard.term, term) == term) return;
     shard.tenures_begun = 0;
     exhausted_.erase(id);
     set_phase(id, term != 0 ? shard_phase::open : shard_phase::not_held, now);
     visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
-  }
+  });
   for (auto each = requests_.begin(); each != requests_.end();) {
     const request_id id = each->first;
     advance_key(*each->second.key, now);
@@ -281,7 +298,7 @@ void key_machine::follow_shards(time_point now) {
 }
 
 void key_machine::set_phase(shard_id id, shard_phase phase, time_point now) {
-  shard_state& shard = shards_[id];
+  shard_state& shard = shard_at(id);
   shard.since = now;
   shard.unreleased_key = nullptr;
   if (phase == shard_phase::not_held || phase == shard_phase::open) {
@@ -309,7 +326,7 @@ time_point key_machine::release_deadline() const {
 void key_machine::abandon_unreleased_keys(time_point now) {
   const std::uint64_t lost_before = counters_.lost;
   leases_.held().for_each([&](shard_id id) {
-    shard_state& shard = shards_[id];
+    shard_state& shard = shard_at(id);
     if (shard.phase == shard_phase::closing && shard.tenures_held == 0) return;
     set_phase(id, shard_phase::closing, now);
     visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
@@ -344,11 +361,11 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
            (waiting >= capacity || releases.running.size() + waiting + draining >= max_keys);
   };
   for (const shard_id id : moving_shards_)
-    count(shards_[id]);
+    count(shard_at(id));
   if (is_full()) return;
 
   shards_to_move.for_each([&](shard_id id) {
-    const shard_state& shard = shards_[id];
+    const shard_state& shard = shard_at(id);
     const bool may_begin = has_deadline() ? shard.is_served() : shard.phase == shard_phase::open;
     if (!may_begin || (shard.tenures_held > 0 && (is_full() || !has_lease_))) return;
     begin_move(id, now);
@@ -358,14 +375,14 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
 
 void key_machine::begin_move(shard_id id, time_point now) {
   set_phase(id, shard_phase::draining, now);
-  shards_[id].gate_toggles_at = now;
-  shards_[id].gate_toggles = 0;
+  shard_at(id).gate_toggles_at = now;
+  shard_at(id).gate_toggles = 0;
   drain(id, now);
 }
 
 /// Does what is due for a moving shard, and returns when to call this function again.
 time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_move, time_point now) {
-  shard_state& shard = shards_[id];
+  shard_state& shard = shard_at(id);
   if (shard.phase == shard_phase::deferred) {
     if (!shards_to_move.contains(id)) set_phase(id, shard_phase::open, now);
     return base::never;
@@ -409,7 +426,7 @@ duration key_machine::drain_time_limit(time_point since) const {
 /// Checks whether the requests that are running on the shard's keys have ended or timed out. If so,
 /// it begins to release the keys (phase `closing`). Otherwise it returns when to check again.
 time_point key_machine::drain(shard_id id, time_point now) {
-  shard_state& shard = shards_[id];
+  shard_state& shard = shard_at(id);
   const auto is_busy = [this](const auto& each) {
     const auto& tenure = each.second.tenure;
     if (!tenure || tenure->status == tenure_status::lost) return false;
@@ -465,7 +482,7 @@ void key_machine::defer_move(key_state& key, time_point now) {
   log(notice::kind::move_is_deferred,
       "Failed to release key " + base::quoted(*key.name) +
           "; its handoff is deferred until the release handler succeeds.");
-  shard_state& shard = shards_[key.shard];
+  shard_state& shard = shard_at(key.shard);
   set_phase(key.shard, shard_phase::deferred, now);
   shard.unreleased_key = &key;
   visit_keys(shard, now);
@@ -475,7 +492,7 @@ void key_machine::defer_move(key_state& key, time_point now) {
 
 key_machine::key_state& key_machine::find_or_add(std::string_view key) {
   const shard_id id = shard_of(key, settings_.shard_bits);
-  shard_state& shard = shards_[id];
+  shard_state& shard = find_or_add_shard(id);
   if (const auto found = shard.keys.find(key); found != shard.keys.end()) return found->second;
   const base::unique_lock lock(shard.mutex);
   auto& [name, state] = *shard.keys.try_emplace(std::string(key)).first;
@@ -488,7 +505,7 @@ key_machine::key_state& key_machine::find_or_add(std::string_view key) {
 
 /// Does all that is due for the key, and sets its timer. Erases the key if it is no longer needed.
 void key_machine::advance_key(key_state& key, time_point now) {
-  shard_state& shard = shards_[key.shard];
+  shard_state& shard = shard_at(key.shard);
   if (key.tenure) advance_tenure(key, now);
   respond_to_requests(key, now);
   if (const auto due = due_queue(key, now)) {
@@ -512,7 +529,7 @@ void key_machine::advance_key(key_state& key, time_point now) {
 
 void key_machine::advance_tenure(key_state& key, time_point now) {
   tenure_state& tenure = *key.tenure;
-  const shard_state& shard = shards_[key.shard];
+  const shard_state& shard = shard_at(key.shard);
   if (tenure.stage == stage::paused && tenure.status == tenure_status::lost) {
     out_.dropped.push_back(tenure.data);
     return end_tenure(key);
@@ -537,7 +554,7 @@ void key_machine::advance_tenure(key_state& key, time_point now) {
 
 void key_machine::note_use(key_state& key, time_point now) {
   if (settings_.idle_timeout == duration{} || !key.tenure) return;
-  const base::unique_lock lock(shards_[key.shard].mutex);
+  const base::unique_lock lock(shard_at(key.shard).mutex);
   // A request that is running now may end just after this check. Keep `was_used` set, so that the
   // next check still counts the key as used.
   const bool is_in_use = key.tenure->data->guards != 0 || !key.requests.empty();
@@ -546,7 +563,7 @@ void key_machine::note_use(key_state& key, time_point now) {
 
 bool key_machine::needs_release(const key_state& key, time_point now) const {
   const tenure_state& tenure = *key.tenure;
-  const shard_state& shard = shards_[key.shard];
+  const shard_state& shard = shard_at(key.shard);
   const bool is_idle = settings_.idle_timeout != duration{} && !key.is_kept_active &&
                        now >= tenure.used_at + settings_.idle_timeout;
   return now >= tenure.release_backoff.until &&
@@ -557,7 +574,7 @@ bool key_machine::needs_release(const key_state& key, time_point now) const {
 void key_machine::set_open(key_state& key, bool is_open) {
   if (is_open == (key.open_tenure != nullptr)) return;
   if (is_open) key.tenure->data->are_guards_valid = true;
-  const base::unique_lock lock(shards_[key.shard].mutex);
+  const base::unique_lock lock(shard_at(key.shard).mutex);
   key.open_tenure = is_open ? key.tenure->data : nullptr;
 }
 
@@ -611,7 +628,7 @@ void key_machine::mark_lost(key_state& key, time_point now) {
   note_tenure_gone(key.shard);
   // Delay the handoff of the shard, so that the application's background job for this key can stop
   // before another member starts the same job.
-  if (tenure.stage != stage::paused) shards_[key.shard].no_move_before = now + settings_.lease / 8;
+  if (tenure.stage != stage::paused) shard_at(key.shard).no_move_before = now + settings_.lease / 8;
   if (tenure.stage == stage::acquiring) return;
   ++counters_.lost;
   if (leases_.is_leaving()) ++counters_.lost_in_leave;
@@ -626,7 +643,7 @@ void key_machine::end_tenure(key_state& key) {
 }
 
 void key_machine::note_tenure_gone(shard_id id) {
-  if (--shards_[id].tenures_held == 0 && shards_[id].phase == shard_phase::closing)
+  if (--shard_at(id).tenures_held == 0 && shard_at(id).phase == shard_phase::closing)
     moving_shards_.insert(id);
 }
 
@@ -701,7 +718,7 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   leave_lane(tenure, stage::paused, now);
   // Don't count the failure if our lease has ended, since that may have caused it.
   if (!tenure.data->is_live) return;
-  const shard_state& shard = shards_[key.shard];
+  const shard_state& shard = shard_at(key.shard);
   const bool may_be_transient = retry.failures + 1 < max_release_attempts &&
                                 (took < max_quick_failure || pace_.succeeded_at() > now - took);
   if (shard.phase == shard_phase::closing && (has_deadline() || may_be_transient))
@@ -715,7 +732,7 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
 
 void key_machine::release_succeeded(key_state& key, time_point now) {
   const shard_id id = key.shard;
-  shard_state& shard = shards_[id];
+  shard_state& shard = shard_at(id);
   const duration took = now - key.tenure->entered_lane_at;
   pace_.note_success(took, now);
   if (key.tenure->status != tenure_status::lost) ++counters_.released;
@@ -737,7 +754,7 @@ void key_machine::release_succeeded(key_state& key, time_point now) {
 /// The queue in which the key should wait for its next handler call, or nothing if no call is due.
 auto key_machine::due_queue(const key_state& key, time_point now) const
     -> std::optional<std::pair<lane_id, priority>> {
-  const shard_state& shard = shards_[key.shard];
+  const shard_state& shard = shard_at(key.shard);
   const priority rank = key.requests.empty() ? without_requests : with_requests;
   const bool may_start = has_lease_ && !shard.is_gate_closed && now >= key.start_backoff.until;
   if (!key.tenure) {
@@ -811,7 +828,7 @@ void key_machine::start_queued_calls(lane_id id, time_point now) {
 
 void key_machine::enter_lane(key_state& key, lane_id id, time_point now) {
   if (id == acquire_lane) {
-    shard_state& shard = shards_[key.shard];
+    shard_state& shard = shard_at(key.shard);
     if (++shard.tenures_begun == settings_.tenures_per_term) exhausted_.insert(key.shard);
     const std::uint64_t fencing_token = shard.term << tenure_bits | shard.tenures_begun;
     key.tenure = {.data = std::make_shared<tenure_data>(*key.name, fencing_token, validity_),
@@ -854,7 +871,7 @@ bool key_machine::has_calls() const {
 
 void key_machine::respond_to_requests(key_state& key, time_point now) {
   if (key.requests.empty()) return;
-  const shard_state& shard = shards_[key.shard];
+  const shard_state& shard = shard_at(key.shard);
   if (key.open_tenure && !shard.is_gate_closed) return admit_all(key);
 
   const route path = leases_.route_of(key.shard, has_lease_);
@@ -888,10 +905,10 @@ void key_machine::respond_to_all(key_state& key, const result<enter_result>& giv
 void key_machine::admit_all(key_state& key) {
   if (key.requests.empty()) return;
   {
-    const base::unique_lock lock(shards_[key.shard].mutex);
+    const base::unique_lock lock(shard_at(key.shard).mutex);
     key.was_used = true;
   }
-  const bool is_late = shards_[key.shard].phase == shard_phase::draining;
+  const bool is_late = shard_at(key.shard).phase == shard_phase::draining;
   key.tenure->data->are_guards_valid = true;
   key.tenure->data->add_guards(key.requests.size(), is_late);
   respond_to_all(key, {{}, {.tenure = key.tenure->data, .is_late = is_late}});
@@ -901,7 +918,7 @@ result<> key_machine::reason_of_timeout(const key_state& key, time_point now) co
   const std::string error = leases_.error_message(now);
   const std::string cause = error.empty() ? "" : "; " + error;
   if (!has_lease_) return {errc::unreachable, "this member has no lease" + cause};
-  if (shards_[key.shard].is_served())
+  if (shard_at(key.shard).is_served())
     return {errc::timed_out, "timed out waiting for the key to be acquired or released"};
   if (leases_.sessions().location_of(key.shard).target == nullptr)
     return {errc::timed_out, "no member is currently available to hold keys" + cause};
@@ -915,23 +932,23 @@ result<> key_machine::reason_of_timeout(const key_state& key, time_point now) co
 std::vector<std::string> key_machine::unreleased_keys() const {
   std::vector<std::string> keys;
   for (const shard_id id : moving_shards_) {
-    if (const key_state* key = shards_[id].unreleased_key) keys.push_back(*key->name);
+    if (const key_state* key = shard_at(id).unreleased_key) keys.push_back(*key->name);
   }
   return keys;
 }
 
 std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) const {
   std::vector<const key_state*> keys;
-  for (const shard_state& shard : shards_) {
+  for (const shard_state& shard : shard_states_) {
     for (const auto& [name, key] : shard.keys) {
       if (key.tenure) keys.push_back(&key);
     }
   }
   const auto is_active = [this](const key_state& key) {
-    return key.open_tenure && shards_[key.shard].is_served();
+    return key.open_tenure && shard_at(key.shard).is_served();
   };
   const auto is_unreleased = [this](const key_state& key) {
-    return shards_[key.shard].unreleased_key == &key ||
+    return shard_at(key.shard).unreleased_key == &key ||
            (key.tenure->is_deactivated && key.tenure->release_backoff.failures > 0);
   };
   const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));

@@ -21,6 +21,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -104,8 +105,8 @@ class key_machine {
   key_machine(const settings& given, leases& shards, base::rng random);
 
   /// Responds to a request immediately, if its key is active here, or if another member holds its
-  /// shard and that shard is not moving. Otherwise the result is empty. `now()` is called only if
-  /// needed.
+  /// shard, that shard is not moving, and enter() has been called for it before. Otherwise the
+  /// result is empty. `now()` is called only if needed.
   template <class Clock>
   enter_result try_enter(std::string_view key, Clock now);
   /// Whether we hold the key's shard, and are not handing it off.
@@ -284,6 +285,10 @@ class key_machine {
   void log(notice::kind type, const std::string& text) { out_.notices.push_back({type, text}); }
 
   // The lease and the shards.
+  /// The state of a shard in `tracked_`.
+  shard_state& shard_at(shard_id id) const { return *shards_[id]; }
+  shard_state& find_or_add_shard(shard_id id);
+  void update_holder(shard_id id);
   /// When our keys become invalid: a little before the lease ends, so that `stop` has time to run.
   time_point valid_until() const { return leases_.lease_end() - settings_.lease / 16; }
   /// Pauses all keys when our lease has expired, and resumes them when it is renewed.
@@ -389,7 +394,12 @@ class key_machine {
   /// The value of leases::revision() that follow_shards() has last applied.
   std::optional<std::uint64_t> followed_revision_;
 
-  std::vector<shard_state> shards_;
+  /// The shards that we have ever held, or had a request for. Only they have a state, and take time
+  /// when the leases change.
+  shard_set tracked_;
+  std::deque<shard_state> shard_states_;
+  /// Points into `shard_states_` for each shard in `tracked_`. try_enter() reads it without a lock.
+  std::vector<std::atomic<shard_state*>> shards_;
   std::set<shard_id> moving_shards_;  ///< The shards that advance_move() has to look at.
   /// The shards that have run out of fencing tokens, and must be released and acquired again.
   shard_set exhausted_;
@@ -410,7 +420,9 @@ class key_machine {
 template <class Clock>
 enter_result key_machine::try_enter(std::string_view key, Clock now) {
   const std::uint32_t hash = hash_of(key);
-  shard_state& shard = shards_[hash >> (32 - settings_.shard_bits)];
+  shard_state* const tracked = shards_[hash >> (32 - settings_.shard_bits)];
+  if (tracked == nullptr) return {};
+  shard_state& shard = *tracked;
   const base::unique_lock lock(shard.mutex);
   if (shard.is_gate_closed || shard.holder || shard.keys.empty()) return {.holder = shard.holder};
   key_state*& cached = shard.lookup_cache[hash & (shard.lookup_cache.size() - 1)];

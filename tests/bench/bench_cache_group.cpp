@@ -37,7 +37,7 @@ void measure(large_cache& world, const char* name, std::size_t times, auto chang
   const double milliseconds = 1e3 * static_cast<double>(std::clock() - cpu_start) / CLOCKS_PER_SEC;
   std::printf("%-8s %10.1f %10.1f %10.1f %14.1f %10.2f\n", name, took.count(), sum / running, most,
               milliseconds / running / static_cast<double>(times),
-              static_cast<double>(mallinfo2().uordblks) / 0x1p20 / running);
+              static_cast<double>(mallinfo2().uordblks + mallinfo2().hblkhd) / 0x1p20 / running);
   std::fflush(stdout);
 }
 
