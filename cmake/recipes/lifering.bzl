@@ -144,7 +144,7 @@ def _ownership():
 def _tenants():
     machine = ["lib/tenants/%s.cpp" % name for name in ["caller", "format", "health", "holder", "request_stats", "scheduler", "send_buffer"]]
     layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
-    _component("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
+    _component("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@protobuf//:protobuf_lite"], base = ":ownership")
     _component("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
 
 def lifering_targets():

@@ -17,7 +17,7 @@ lifering_layer(cache SOURCES driver/cache.cpp driver/cache_driver.cpp LINKS life
 set(lower_layers
   $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)
 if(BUILD_SHARED_LIBS)
-  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers>)
+  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers> $<TARGET_OBJECTS:lifering_wire_channel>)
 endif()
 lifering_companion(cache LINKS lifering::sodium)
 target_sources(lifering-cache PRIVATE ${lower_layers})

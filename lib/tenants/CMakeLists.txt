@@ -5,12 +5,12 @@ lifering_messages(messages tenants tenants)
 lifering_layer(tenants_machine SOURCES caller.cpp format.cpp health.cpp holder.cpp request_stats.cpp scheduler.cpp send_buffer.cpp ${messages}
   LINKS lifering::protobuf)
 
-lifering_layer(tenants SOURCES connections.cpp driver.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
+lifering_layer(tenants SOURCES connections.cpp driver.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering)
 
 lifering_companion(tenants LINKS lifering::protobuf lifering::sodium)
 target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_tenants_machine>)
 if(BUILD_SHARED_LIBS)
-  target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_net_carriers>)
+  target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_net_carriers> $<TARGET_OBJECTS:lifering_wire_channel>)
 endif()
 target_link_libraries(lifering-tenants PUBLIC lifering-ownership)
 

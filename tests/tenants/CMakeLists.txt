@@ -12,7 +12,7 @@ endif()
 lifering_test(tenants SOURCES port_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
 
 lifering_test(tenants_connections SOURCES connections_test.cpp LAYERS base tenants tenants_machine
-  LINKS lifering::ownership $<$<BOOL:${BUILD_SHARED_LIBS}>:lifering_net_carriers> WAITS)
+  LINKS lifering::ownership $<$<BOOL:${BUILD_SHARED_LIBS}>:lifering_net_carriers> $<$<BOOL:${BUILD_SHARED_LIBS}>:lifering_wire_channel> WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres)

@@ -58,12 +58,12 @@ async def http_request(host, line, body=b"", headers=""):
 
 
 async def read_frame(reader):
-    return await reader.readexactly(int.from_bytes(await reader.readexactly(4), "big"))
+    return await reader.readexactly(int.from_bytes(await reader.readexactly(8), "little"))
 
 
 def write_frame(writer, message):
     if not writer.is_closing():
-        writer.write(len(message).to_bytes(4, "big") + message)
+        writer.write(len(message).to_bytes(8, "little") + message)
 
 
 class Proxy:

@@ -1,12 +1,15 @@
 // The tenants' own port, on real sockets: its address, its allow list, and unresponsive peers.
 #include <asio.hpp>
+#include <atomic>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
+#include <thread>
 
+#include "base/bytes.hpp"
 #include "notebook.hpp"
 #include "support/catch.hpp"
 #include "support/own_host.hpp"
@@ -105,6 +108,40 @@ TEST_CASE("large requests and responses are delivered, and a hung read delays no
   CHECK(b.change("acme", text, long_timeout));
   CHECK((b.read("acme", "", long_timeout).value == text));
   alarm.set_value();
+}
+
+TEST_CASE("no change fails or is applied twice while the encryption key is rotated") {
+  const auto keys = std::make_shared<keyring>();
+  keys->add(std::string(64, '0'));
+  two_members all;
+  all.add({}, {.keys = keys});
+  tenants& b = all.add({}, {.keys = keys});
+  REQUIRE(b.read("acme", "", long_timeout));
+
+  std::atomic<std::size_t> successes = 0, failures = 0;
+  std::vector<std::jthread> clients;
+  while (clients.size() < 4) {
+    clients.emplace_back([&](const std::stop_token& stop) {
+      while (!stop.stop_requested())
+        ++(b.change("acme", "x", long_timeout) ? successes : failures);
+    });
+  }
+  // This connection uses the old key too, so it shows when the holder closes such connections.
+  const std::string greeting = "lifering-tenants\1\1" + std::string(16, 'r') + keys->ids().at(0);
+  std::string frame;
+  base::append_little_endian(frame, greeting.size(), 8);
+  tcp::socket witness = all.connect();
+  asio::write(witness, asio::buffer(frame += greeting));
+  witness.wait(tcp::socket::wait_read);
+
+  keys->add(std::string(64, '1'));
+  keys->use(keys->ids().at(1));
+  keys->remove(keys->ids().at(1));
+  CHECK(is_eventually_closed(witness));
+  CHECK(eventually([&, before = successes.load()] { return successes > before + 20; }));
+  clients.clear();
+  CHECK(failures == 0);
+  CHECK(b.read("acme", "", long_timeout).value.size() == successes);
 }
 
 TEST_CASE("the port enforces the allow list, and reports the address that it rejects") {

@@ -1,4 +1,5 @@
-// The handshake, encryption and the codec, between two ends in memory.
+// The cache's hello, frames and codec, between two ends in memory. tests/wire has the tests of the
+// secure channel itself.
 #include "cache/wire/framing.hpp"
 
 #include <filesystem>
@@ -15,10 +16,9 @@
 namespace lifering::cache_detail {
 namespace {
 
-std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryption_mode::require) {
+std::shared_ptr<keyring> keyring_of(char digit) {
   auto keys = std::make_shared<keyring>();
   keys->add(std::string(64, digit));
-  keys->set_mode(mode);
   return keys;
 }
 
@@ -28,7 +28,6 @@ struct two_ends {
       : first{"shop", {}, std::move(dialing), 1, 11}, second{"shop", other, std::move(accepting),
                                                              2,      22,    true} {
     for (int round = 0; round < 2; ++round) {
-      transcript += dialer.output();
       deliver(std::exchange(dialer.output(), {}), acceptor);
       deliver(std::exchange(acceptor.output(), {}), dialer);
     }
@@ -45,42 +44,23 @@ struct two_ends {
   credentials second;
   framing dialer{first, true};
   framing acceptor{second, false};
-  std::string transcript;
 };
 
-TEST_CASE("an encrypted connection hides its messages, and rejects modified or replayed frames") {
-  two_ends ends(keyring_of('a'), keyring_of('a'));
+TEST_CASE("a node with an encryption key hides its messages, and notices when the key changes") {
+  const auto keys = keyring_of('a');
+  two_ends ends(keys, keys);
   ends.dialer.send({1, response{.body = "a secret"}});
-  std::string frame = ends.dialer.output();
+  const std::string frame = ends.dialer.output();
   CHECK(frame.find("a secret") == std::string::npos);
-  framing outsider(ends.second, false);
-  framing* receiver = &ends.acceptor;
-
-  SECTION("the frame is replayed") {
-    CHECK(ends.deliver(frame.substr(0, frame.size() - 1), *receiver).empty());
-    CHECK(std::get<response>(ends.deliver(frame, *receiver).at(0).body).body == "a secret");
-  }
-  SECTION("the frame is modified") {
-    frame[12] ^= 1;
-  }
-  SECTION("the frame is reflected to its sender") {
-    receiver = &ends.dialer;
-  }
-  SECTION("the frame is replayed on a new connection") {
-    frame = ends.transcript + frame;
-    receiver = &outsider;
-  }
-  CHECK(ends.deliver(frame, *receiver).empty());
-  CHECK(receiver->error() == "failed to authenticate an encrypted frame");
+  CHECK(std::get<response>(ends.deliver(frame, ends.acceptor).at(0).body).body == "a secret");
+  CHECK(ends.dialer.encryption_is_current());
+  keys->add(std::string(64, 'b'));
+  keys->use(keys->ids()[1]);
+  CHECK(!ends.dialer.encryption_is_current());
 }
 
 TEST_CASE("a handshake requires compatible encryption keys and equal shard_bits") {
   CHECK(two_ends(nullptr, nullptr).acceptor.peer() == 1);
-  CHECK(two_ends(nullptr, keyring_of('a', encryption_mode::accept)).acceptor.peer() == 1);
-  CHECK(two_ends(keyring_of('a'), keyring_of('a', encryption_mode::off)).dialer.peer() == 2);
-  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.error() ==
-        "the peer does not use encryption, but this node requires it");
-  CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
   CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
   CHECK(
       two_ends(nullptr, nullptr, {.replicas = 2, .lease = std::chrono::seconds{3}}).dialer.peer() ==
@@ -110,18 +90,6 @@ TEST_CASE(
   CHECK(two_ends::deliver(dialer.output(), acceptor).empty());
   acceptor.authenticate(commitment_to(11));
   CHECK(two_ends::deliver(dialer.output(), acceptor).size() == (stolen.secret == 11 ? 1 : 0));
-}
-
-TEST_CASE("a connection detects that its encryption key has been replaced or removed") {
-  const auto keys = keyring_of('a');
-  const two_ends ends(keys, keys);
-  keys->add(std::string(64, 'b'));
-  CHECK(ends.dialer.encryption_is_current());
-  keys->use(keys->ids()[1]);
-  CHECK(!ends.dialer.encryption_is_current());
-  CHECK(ends.acceptor.encryption_is_current());
-  keys->remove(keys->ids()[1]);
-  CHECK(!ends.acceptor.encryption_is_current());
 }
 
 std::string from_hex(std::string_view digits) {
@@ -319,10 +287,8 @@ TEST_CASE(
   }
 }
 
-TEST_CASE(
-    "each handshake uses a new nonce, and release_buffers() frees a connection's empty buffer") {
+TEST_CASE("release_buffers() frees a connection's empty buffer") {
   two_ends ends(nullptr, nullptr);
-  CHECK(ends.transcript != two_ends(nullptr, nullptr).transcript);
   ends.dialer.send({1, response{.body = std::string(1000, 'x')}});
   ends.dialer.output().clear();
   ends.dialer.release_buffers();
