@@ -265,16 +265,11 @@ reply holder::change(const request& req, pass& current) {
     current.has_changes = !current.is_careful;
   } else if (current.has_changes) {
     current.must_rerun = true;
-  } else if (made.type != reply_type::rejected || !is_object_unchanged()) {
+  } else {
+    // Even if its encoding is unchanged, the object may have changed a field that encode() omits.
     discard_object();
   }
   return made;
-}
-
-/// Most rejections come before any modification, and encoding is cheaper than a new object.
-bool holder::is_object_unchanged() const {
-  bool is_same = false;
-  return base::run_catching([&] { is_same = object_->encode() == state(); }) && is_same;
 }
 
 reply holder::erase(pass& current) {

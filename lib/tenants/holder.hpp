@@ -162,8 +162,6 @@ class holder {
   /// Reports a failure of the application's code, and returns the reply. `what` completes the
   /// sentence "a method of tenant KEY ...".
   reply internal_error_reply(const char* what, const std::string& details);
-  /// Whether the tenant object still encodes to state().
-  bool is_object_unchanged() const;
   /// Encodes the tenant object into `unsaved_`. If that fails, returns the error reply.
   std::optional<reply> encode_state(pass& current);
   /// Creates the application's tenant object from state(), unless it exists. Returns false if the

@@ -54,6 +54,7 @@ TEST_CASE("the simulator detects a violation when any one consistency rule is br
       {rule::lease_for_reads, "the history is not linearizable"},
       {rule::reply_names_request, "a change has a wrong response"},
       {rule::stored_rejections, "a rejected change was applied"},
+      {rule::new_object_after_failure, "a change has a wrong response"},
       {rule::busy_is_never_applied, "a change that failed with busy was applied"}};
   for (const auto& [broken, violation] : controls) {
     std::uint64_t seed = 1;
@@ -185,19 +186,12 @@ TEST_CASE("a duplicate of a rejected request gets the rejection, even if it woul
 TEST_CASE(
     "if a change is rejected or throws, its response is saved but the state is not rewritten") {
   holder_fixture at;
-  int objects = 0;
-  at.make = [&](const std::string& key, std::string_view stored) {
-    ++objects;
-    return make_tenant<notebook>(key, stored);
-  };
   at.apply(std::string(5000, 'x'));
   for (const char* body : {"decline", "reject", "throw"}) {
     const std::int64_t version = at.store.version;
     at.apply(body);
     CHECK(at.written_bytes < 200);
     CHECK(at.store.version > version);  // So no write of a former holder can succeed any more.
-    if (body == std::string_view("decline")) at.read();
-    if (body == std::string_view("decline")) CHECK(objects == 1);
   }
   CHECK(at.read().text.size() == 5000);
 }

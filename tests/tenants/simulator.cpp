@@ -19,18 +19,22 @@ std::uint64_t task_clock = 0, function_time = 0;
 /// Whether this is simulator::run(). Otherwise, tenants accept all changes.
 bool is_strict = false;
 
-/// It fails every seventh change, after it has made it. That depends on the state, so a duplicate
-/// of such a change would probably succeed.
+/// It fails every seventh change, after it has made all or part of it. That depends on the state,
+/// so a duplicate of such a change would probably succeed.
 struct log_tenant final : tenant {
-  explicit log_tenant(std::string_view stored) : log(stored) {}
+  explicit log_tenant(std::string_view stored)
+      : log(stored), length(static_cast<std::size_t>(std::ranges::count(log, ' '))) {}
+  ~log_tenant() override {
+    if (lengths_by_log) (*lengths_by_log)[log] = length;
+  }
   result<std::string> change(std::string_view request) override {
     task_clock += function_time;
     const std::string number(request.substr(0, request.find('.')));
-    (log += number) += ' ';
-    const std::size_t length = static_cast<std::size_t>(std::ranges::count(log, ' '));
-    const std::size_t kind = is_strict ? (std::stoul(number) + length) % 14 : 2;
-    if (kind == 0) throw std::runtime_error("a bug");
-    if (kind == 1) return reject(std::errc::invalid_argument, "no");
+    ++length;
+    const std::size_t kind = is_strict ? (std::stoul(number) + length) % 28 : 4;
+    if (kind >= 2) (log += number) += ' ';
+    if (kind == 0 || kind == 2) throw std::runtime_error("a bug");
+    if (kind == 1 || kind == 3) return reject(std::errc::invalid_argument, "no");
     return {{}, std::to_string(length)};
   }
   result<std::string> read(std::string_view size) const override {
@@ -39,7 +43,21 @@ struct log_tenant final : tenant {
   }
   std::string encode() const override { return log; }
   std::string log;
+  std::size_t length;  ///< A derived field, which encode() omits.
+  std::shared_ptr<std::map<std::string, std::size_t>> lengths_by_log;  ///< See reusing_factory().
 };
+
+/// Breaks rule::new_object_after_failure: a new object inherits the derived field of the last one
+/// that had the same encoding, as if that object were reused.
+tenant_factory reusing_factory() {
+  return [lengths = std::make_shared<std::map<std::string, std::size_t>>()](
+             const std::string&, std::string_view stored) {
+    auto made = std::make_unique<log_tenant>(stored);
+    if (lengths->contains(made->log)) made->length = lengths->at(made->log);
+    made->lengths_by_log = lengths;
+    return made;
+  };
+}
 
 template <class Message>
 Message passed_on(const Message& sent) {
@@ -105,6 +123,7 @@ std::string check(const std::vector<observation>& history, const std::string& lo
 
 simulator::simulator(run_config scenario)
     : scenario_(scenario), rng_(scenario.seed), make_(make_tenant<log_tenant>) {
+  if (scenario.broken == rule::new_object_after_failure) make_ = reusing_factory();
   for (member& each : members_)
     restart(each);
 }

@@ -46,6 +46,7 @@ enum class rule {
   lease_for_reads,
   reply_names_request,
   stored_rejections,
+  new_object_after_failure,
   busy_is_never_applied,
   no_resend,
   drop_late_messages,
