@@ -64,6 +64,7 @@ activation& scheduler::open(std::string key) {
   activation& tenant = idle_.back();
   tenant.list = &idle_;
   tenant.position = std::prev(idle_.end());
+  tenant.batch_capacity = max_batch;
   set_memory(tenant, memory_of(tenant.machine));
   return tenant;
 }
@@ -155,9 +156,9 @@ std::optional<reply> scheduler::check(const activation* tenant, const request& r
   if (!may_execute(req, member_, steady_of(now))) return reply{reply_type::needs_clock_reading};
   if (tenant != nullptr && tenant->queued_bytes >= options_.max_queue_size)
     return reply{reply_type::busy, "the tenant's request queue is full (max_queue_size reached)"};
-  const auto [ahead, bottleneck] = forecast_for(tenant, req, now);
+  const auto [ahead, shared_age, bottleneck] = forecast_for(tenant, req, now);
   if (admits(ahead, time_until(req.deadline, now))) return std::nullopt;
-  if (bottleneck != tenant_overloaded) last_overload_ = {ahead.delay, now};
+  if (bottleneck != tenant_overloaded) last_overload_ = {shared_age, now};
   return reply{reply_type::busy, bottleneck};
 }
 
@@ -166,30 +167,29 @@ std::optional<reply> scheduler::check(const activation* tenant, const request& r
 scheduler::forecast scheduler::forecast_for(const activation* tenant, const request& req,
                                             time_point now) const {
   // As in CoDel, an overload that was just detected is not taken for a new burst whenever the
-  // queues have drained.
+  // queues have drained. Only the backlog's age is proven. Its delay is a guess, which must not let
+  // a request with a short timeout cause rejections of those with long ones.
   const bool is_overloaded = now < last_overload_.at + 1s;
-  const base::duration proven = is_overloaded ? last_overload_.delay : base::duration();
+  const base::duration proven = is_overloaded ? last_overload_.age : base::duration();
   const bool needs_store = req.type != operation::read || tenant == nullptr || !tenant->is_loaded;
   backlog workers, store, own;
   if (!ready_.empty()) {
-    // The tasks that occupy the CPUs count too, which matters if each takes much of the timeout.
-    const std::size_t tasks = ready_.size() + std::min(running_tasks_, max_computing_tasks_);
+    // The running tasks count too, which matters if each takes much of the timeout.
+    const std::size_t tasks = ready_.size() + running_tasks_;
     workers = {now - ready_.front()->batch_began, ready_drain_.time_for(tasks, now)};
   }
   if (needs_store && (is_overloaded || !store_queue_.keeps_up())) store = store_queue_.ahead(now);
   const base::duration shared = workers.delay + store.delay;
-  base::duration delay = shared;
+  const base::duration shared_age = std::max({workers.age, store.age, proven});
   if (tenant != nullptr && !tenant->origins.empty()) {
     const auto& oldest = tenant->batch.empty() ? tenant->queue.front() : tenant->batch.front();
-    const std::size_t capacity = tenant->batch_capacity != 0 ? tenant->batch_capacity : max_batch;
     own = {now - oldest.arrived,
-           tenant->drain.time_for(1 + tenant->origins.size() / capacity, now)};
-    // A batch that has begun must finish its way through the shared queues before the next begins.
-    if (!tenant->batch.empty()) delay += shared - std::min(shared, now - tenant->batch_began);
+           tenant->drain.time_for(1 + tenant->origins.size() / tenant->batch_capacity, now)};
   }
 
   // The tenant's batches wait in the shared queues too, so its own delay already includes theirs.
-  return {{std::max({workers.age, store.age, own.age, proven}), std::max(delay, own.delay)},
+  return {{std::max(shared_age, own.age), std::max(shared, own.delay)},
+          shared_age,
           own.delay >= 2 * shared       ? tenant_overloaded
           : store.delay > workers.delay ? store_bottleneck()
                                         : workers_overloaded};
@@ -370,17 +370,21 @@ void scheduler::report_notices(activation& tenant) {
 
 void scheduler::proceed(activation& tenant, holder::need next, time_point now) {
   report_notices(tenant);
+  const time_point arrived = tenant.batch.front().arrived;
   if (next == holder::need::load) {
     const auto is_read = [](const request& each) { return each.type == operation::read; };
     const bool is_final = std::ranges::all_of(tenant.machine.batch(), is_read);
-    store_queue_.add({&tenant, memory_for_load(tenant), is_final, tenant.batch_began, now},
+    store_queue_.add({&tenant, memory_for_load(tenant), is_final, arrived, tenant.batch_began, now},
                      {false, tenant.has_load_failed});
   } else if (next == holder::need::save) {
-    store_queue_.add({&tenant, size_of(tenant.machine.write()), true, tenant.batch_began, now},
-                     {true, tenant.has_save_failed});
+    store_queue_.add(
+        {&tenant, size_of(tenant.machine.write()), true, arrived, tenant.batch_began, now},
+        {true, tenant.has_save_failed});
   } else {
     const std::size_t served = tenant.machine.replies().size();
-    tenant.batch_capacity = served < tenant.batch.size() ? served : 0;
+    // The estimate decreases gradually, because a single slow request can cut a batch short.
+    tenant.batch_capacity =
+        served < tenant.batch.size() ? std::max(served, tenant.batch_capacity * 3 / 4) : max_batch;
     tenant.drain.count(1, now);
     end_batch(tenant, now);
   }

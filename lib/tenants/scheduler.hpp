@@ -70,8 +70,8 @@ struct activation {
   /// of its attempts.
   std::map<std::pair<std::uint64_t, std::uint64_t>, std::vector<origin_id>> origins{};
   drain_rate drain{};  ///< In batches, because the requests of a batch share one save.
-  /// How many requests its last batch has served before it reached a limit, or 0 if it served all.
-  std::size_t batch_capacity = 0;
+  /// How many requests one batch is expected to serve before it reaches a limit of the holder.
+  std::size_t batch_capacity = 1;
   bool is_loaded = false;          ///< holder::is_loaded() after the last batch.
   base::time_point batch_began{};  ///< When it became ready for its current batch.
   base::time_point since{};        ///< When it became ready, or began to run.
@@ -171,7 +171,8 @@ class scheduler {
   /// The queues that a request has to pass, and what it would wait for in them.
   struct forecast {
     backlog ahead;
-    const char* bottleneck;  ///< The reason for a rejection.
+    base::duration shared_age;  ///< The age of that backlog, without the tenant's own queue.
+    const char* bottleneck;     ///< The reason for a rejection.
   };
 
   forecast forecast_for(const activation* tenant, const request& req, base::time_point now) const;
@@ -220,7 +221,7 @@ class scheduler {
   store_queue store_queue_;
   /// The last rejection that a shared queue has caused.
   struct {
-    base::duration delay{};
+    base::duration age{};  ///< See forecast::shared_age.
     base::time_point at = base::time_point::min();
   } last_overload_;
   std::size_t queued_requests_ = 0;

@@ -42,14 +42,19 @@ class store_queue {
     /// The size of a save. For a load, the memory to reserve when the load begins. It stays
     /// reserved until change_reservation() releases it.
     std::size_t bytes;
-    bool is_final;                 ///< Whether the batch needs no further call after this one.
-    base::time_point batch_began;  ///< When the tenant began to wait for a worker.
+    bool is_final;  ///< Whether the batch needs no further call after this one.
+    /// When the batch's oldest request arrived. Jobs are served in this order, so a request that
+    /// has waited for its tenant's previous batch doesn't wait for the whole queue again.
+    base::time_point arrived;
+    /// When the tenant began to wait for a worker. The backlog's age counts from here, because one
+    /// flooded tenant's old requests must not make a burst of the others look like an overload.
+    base::time_point batch_began;
     base::time_point queued;
   };
   struct call {
     lane_id lane{};
     std::vector<activation*> tenants{};
-    base::time_point batch_began{};  ///< Of its first tenant.
+    base::time_point batch_began{};  ///< The earliest among its jobs.
     std::size_t final_jobs = 0;
   };
 
@@ -57,7 +62,8 @@ class store_queue {
 
   void add(const job& added, lane_id to) {
     if (size_++ == 0) drain_.start(added.queued);
-    lane_of(to).jobs.push_back(added);
+    auto& jobs = lane_of(to).jobs;
+    jobs.insert(std::ranges::upper_bound(jobs, added.arrived, {}, &job::arrived), added);
   }
 
   /// Removes the waiting tenants for which `is_unwanted` returns true.
@@ -103,9 +109,9 @@ class store_queue {
   /// for its load doesn't wait again for its save.
   call begin_call(base::time_point now) {
     lane& from = *std::ranges::min_element(lanes_, {}, [&](const lane& each) {
-      return ready_at(each) <= now ? each.jobs.front().batch_began : base::never;
+      return ready_at(each) <= now ? each.jobs.front().arrived : base::never;
     });
-    call made{from.id, {}, from.jobs.front().batch_began};
+    call made{from.id, {}, now};
     // A call takes only its share of the work, because all its tenants wait for the whole call.
     const std::size_t share = std::max(size_ / options_.store_threads, tenants_to_coalesce);
     std::size_t bytes = 0;
@@ -113,6 +119,7 @@ class store_queue {
            bytes < max_bytes_per_call && !lacks_memory(from)) {
       const job& next = from.jobs.front();
       made.tenants.push_back(next.tenant);
+      made.batch_began = std::min(made.batch_began, next.batch_began);
       (from.id.is_save ? bytes : reserved_bytes_) += next.bytes;
       made.final_jobs += next.is_final;
       from.jobs.pop_front();
@@ -138,7 +145,7 @@ class store_queue {
  private:
   struct lane {
     lane_id id;
-    std::deque<job> jobs{};
+    std::deque<job> jobs{};  ///< Sorted by job::arrived.
     unsigned running_calls = 0;
     /// For suspects, each failed call halves it and each successful call doubles it. So a tenant
     /// that the store rejects is soon alone, and the many suspects of an outage soon share calls
@@ -164,7 +171,8 @@ class store_queue {
     if (from.id.is_suspect)
       return 2 * suspect_calls < options_.store_threads ? queued : base::never;
     const bool must_coalesce = from.running_calls > 0 && from.jobs.size() < tenants_to_coalesce;
-    return must_coalesce ? queued + coalesce_time : queued;
+    if (!must_coalesce) return queued;
+    return std::ranges::min_element(from.jobs, {}, &job::queued)->queued + coalesce_time;
   }
 
   const tenants_options& options_;

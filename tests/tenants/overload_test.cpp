@@ -20,6 +20,7 @@ struct outcomes {
     return static_cast<std::size_t>(std::ranges::count(all, error, &observation::error));
   }
   std::size_t failures() const { return all.size() - count({}); }
+  std::size_t percent_of(std::error_code error) const { return 100 * count(error) / all.size(); }
   /// The successes per second that have ended in this period.
   std::uint64_t throughput(std::uint64_t from, std::uint64_t to) const {
     const auto successes = std::ranges::count_if(all, [&](const observation& each) {
@@ -197,6 +198,86 @@ TEST_CASE("with mixed timeouts, an overloaded member still serves at its capacit
                                               {{100, 0, 30'000, 1000}, {100, 0, 30'000, 15'000}});
   CHECK(outcomes(history).throughput(0, 30'000) >= 45);
   CHECK(outcomes(history).count(errc::timed_out) < 60);
+}
+
+stream at_random_times(stream client) {
+  client.is_poisson = true;
+  return client;
+}
+
+/// Runs the rest of the test case with each of LIFERING_RUNS seeds, or only with LIFERING_SEED.
+std::uint64_t generate_seed() {
+  if (const char* given = std::getenv("LIFERING_SEED")) return std::stoull(given);
+  const char* const runs = std::getenv("LIFERING_RUNS");
+  return GENERATE_COPY(range<std::uint64_t>(1, 1 + (runs ? std::stoull(runs) : 1)));
+}
+
+TEST_CASE("while the store is overloaded, a busy tenant is served about as often as small ones") {
+  const std::uint64_t seed = generate_seed();
+  INFO("LIFERING_SEED=" << seed);
+  const stream small = at_random_times({300, 0, 20'000, 3000});
+  const stream busy = at_random_times({20, 8000, 20'000, 3000, 1, small.tenants});
+  const auto history = simulator({seed}).run_load(slow_saves.resources, {small, busy});
+  CHECK(outcomes(history, 1).percent_of({}) >= outcomes(history, 0).percent_of({}) * 2 / 3);
+}
+
+TEST_CASE("a client with a short timeout causes no rejections of another client's bursts") {
+  const std::uint64_t seed = generate_seed();
+  INFO("LIFERING_SEED=" << seed);
+  const auto history = simulator({seed}).run_load(
+      slow_saves.resources,
+      {at_random_times({20, 0, 17'000, 1000}), {1200, 3000, 4000}, {1200, 15'000, 16'000}});
+  CHECK(outcomes(history, 0).count(errc::busy) > 0);
+  CHECK(outcomes(history, 1).failures() + outcomes(history, 2).failures() == 0);
+}
+
+TEST_CASE("a flooded tenant causes no rejections of another client's burst") {
+  const std::uint64_t seed = generate_seed();
+  INFO("LIFERING_SEED=" << seed);
+  stream flood = at_random_times({100, 0, 12'000, 15'000, 1, 100'000});
+  flood.extra_time = 20;
+  const auto history = simulator({seed}).run_load({.functions_block = true, .save_time = 20},
+                                                  {flood, {1200, 10'000, 11'000}});
+  CHECK(outcomes(history, 1).failures() == 0);
+}
+
+TEST_CASE("occasional slow requests cause almost no rejections for a tenant at 40% load") {
+  const std::uint64_t seed = generate_seed();
+  INFO("LIFERING_SEED=" << seed);
+  stream slow = at_random_times({4, 0, 30'000, 1500, 1});
+  slow.extra_time = 100;
+  const outcomes got = simulator({seed}).run_load(
+      {.store_time = 10}, {at_random_times({96, 0, 30'000, 1500, 1}), slow});
+  CHECK(got.failures() <= got.all.size() / 100);
+}
+
+TEST_CASE("throughput stays near capacity even if each function blocks for much of the timeout") {
+  const std::uint64_t seed = generate_seed();
+  INFO("LIFERING_SEED=" << seed);
+  // The capacity is almost 18 requests a second.
+  const outcomes got =
+      simulator({seed}).run_load({.max_threads = 8, .function_time = 450, .functions_block = true},
+                                 {at_random_times({36, 0, 30'000, 1000})});
+  CHECK(got.throughput(10'000, 30'000) >= 14);
+}
+
+TEST_CASE("with random arrivals, skewed tenants and mixed timeouts, a member serves at capacity",
+          "[long]") {
+  if (is_sanitized) return;
+  const std::uint64_t seed = generate_seed();
+  for (const limit& member : {slow_saves, slow_cpu, few_threads}) {
+    INFO(member.name << ", LIFERING_SEED=" << seed);
+    const auto run = [&](std::uint64_t per_client) {
+      std::vector<stream> clients;
+      for (const std::uint64_t timeout : {1000U, 3000U, 5000U})
+        clients.emplace_back(at_random_times({per_client, 0, 20'000, timeout})).is_zipf = true;
+      return outcomes(simulator({seed}).run_load(member.resources, clients));
+    };
+    const outcomes light = run(member.per_second / 8), overloaded = run(member.per_second);
+    CHECK(light.percent_of({}) >= 99);
+    CHECK(overloaded.throughput(5000, 20'000) >= member.per_second * 3 / 4);
+    CHECK(overloaded.percent_of(errc::timed_out) < 10);
+  }
 }
 
 TEST_CASE("a handoff causes no rejections, and doesn't wait for an overloaded member's queue") {

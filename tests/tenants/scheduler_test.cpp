@@ -306,18 +306,18 @@ TEST_CASE("rejecting one tenant's request doesn't cause a burst for other tenant
   CHECK(at.replies() == strings{});
 }
 
-TEST_CASE(
-    "a request is rejected if waiting for its tenant's current batch would make it too slow") {
-  member_fixture at;
-  at.measure_slow_tasks();
-  at.submit("a");
-  at.run_tasks();  // The batch now waits for its load, and then for a worker.
-  at.submit_many(7, "");
-  at.now += 2s;
-  at.submit("b");
-  CHECK(at.replies() == strings{});
-  at.submit("a");
-  CHECK(at.replies() == strings{"1:the holder's worker threads are overloaded"});
+TEST_CASE("a request that has waited for its tenant's last batch goes ahead of newer requests") {
+  member_fixture at({.store_threads = 1});
+  at.submit("b", "x");
+  at.run();
+  at.submit("a", "x");
+  const scheduler::store_call running = at.next_save().value();
+  at.submit("a", "x");
+  at.now += 1s;
+  at.submit("b", "x");
+  at.run_tasks();
+  at.finish(running);
+  CHECK(at.next_save().value().writes.at(0).key == "a");
 }
 
 TEST_CASE(

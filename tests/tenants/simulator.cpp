@@ -28,8 +28,9 @@ struct log_tenant final : tenant {
     if (lengths_by_log) (*lengths_by_log)[log] = length;
   }
   result<std::string> change(std::string_view request) override {
-    task_clock += function_time;
-    const std::string number(request.substr(0, request.find('.')));
+    // A request is a number, then dots as padding, and a '+' for each millisecond of extra time.
+    task_clock += function_time + request.size() - std::min(request.find('+'), request.size());
+    const std::string number(request.substr(0, request.find_first_of(".+")));
     ++length;
     const std::size_t kind = is_strict ? (std::stoul(number) + length) % 28 : 4;
     if (kind >= 2) (log += number) += ' ';
@@ -57,6 +58,16 @@ tenant_factory reusing_factory() {
     made->lengths_by_log = lengths;
     return made;
   };
+}
+
+/// Returns N with a probability that is proportional to 1 / (N + 1). It uses rejection sampling,
+/// because floating point could make a run differ between machines.
+std::uint64_t zipf_below(std::uint64_t bound, base::rng& rng) {
+  for (;;) {
+    const std::uint64_t power = std::uint64_t{1} << rng.below(64);
+    const std::uint64_t rank = power + rng.below(power);
+    if (rank <= bound && rng.chance(power, rank)) return rank - 1;
+  }
 }
 
 template <class Message>
@@ -326,15 +337,18 @@ void simulator::submit(std::size_t index, bool has_key, unsigned tries, bool may
   at_member(through, 0, [] {});
 }
 
-void simulator::send_load(const stream& client, std::size_t index, std::uint64_t sent) {
+void simulator::send_load(const stream& client, std::size_t index, std::uint64_t slot) {
   const std::size_t number = history_.size();
   history_.push_back({.type = client.type, .began = now_, .stream = index});
   member& through = members_[rng_.below(3)];
-  const std::uint64_t tenant = client.first_tenant + rng_.below(client.tenants);
+  const std::uint64_t tenant =
+      client.first_tenant +
+      (client.is_zipf ? zipf_below(client.tenants, rng_) : rng_.below(client.tenants));
   const request req{
       client.type, std::to_string(3 * tenant + (client.uses_all_members ? rng_.below(3) : 0)),
       client.type == operation::read ? std::to_string(client.size)
-                                     : std::to_string(number) + std::string(client.size, '.')};
+                                     : std::to_string(number) + std::string(client.size, '.') +
+                                           std::string(client.extra_time, '+')};
   at_member(through, 0, [=, this, &through] {
     const std::uint64_t call =
         through.calls->begin(req, milliseconds(client.timeout), time_at(through));
@@ -343,10 +357,16 @@ void simulator::send_load(const stream& client, std::size_t index, std::uint64_t
       history_[number].error = got.error;
     };
   });
-  const auto time_of = [&](std::uint64_t count) { return count * 1000 / client.per_second; };
-  if (client.begins + time_of(sent + 1) >= client.ends) return;
-  after(time_of(sent + 1) - time_of(sent),
-        [=, this, &client] { send_load(client, index, sent + 1); });
+  // A Poisson process is approximated by short time slots, of which each has a request by chance.
+  const std::uint64_t slots_per_request = client.is_poisson ? 32 : 1;
+  std::uint64_t next = slot + 1;
+  while (client.is_poisson && !rng_.chance(1, slots_per_request))
+    ++next;
+  const auto time_of = [&](std::uint64_t slots) {
+    return slots * 1000 / (client.per_second * slots_per_request);
+  };
+  if (client.begins + time_of(next) >= client.ends) return;
+  after(time_of(next) - time_of(slot), [=, this, &client] { send_load(client, index, next); });
 }
 
 // --- The driver ---

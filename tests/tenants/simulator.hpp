@@ -7,9 +7,9 @@
 // number. So the stored log is the only order that a linearization could have, and check() needs no
 // search.
 //
-// run_load() measures throughput and latency. Clients send at a constant rate, whether or not they
-// are served. CPUs, workers, links and the store have a limited capacity, and a fault may interrupt
-// the service. Messages pass through the real `send_buffer`.
+// run_load() measures throughput and latency. Clients send at regular or random times, whether or
+// not they are served. CPUs, workers, links and the store have a limited capacity, and a fault may
+// interrupt the service. Messages pass through the real `send_buffer`.
 #pragma once
 
 #include <array>
@@ -101,7 +101,10 @@ struct stream {
   std::uint64_t first_tenant = 0;
   bool uses_all_members = false;  ///< Otherwise the first member holds all its tenants.
   operation type = operation::change;
-  std::size_t size = 0;  ///< Of the request for a change, and of the response for a read.
+  std::size_t size = 0;     ///< Of the request for a change, and of the response for a read.
+  bool is_poisson = false;  ///< Requests arrive at random times, instead of at regular intervals.
+  bool is_zipf = false;     ///< The N-th tenant gets 1/N as many requests as the first.
+  std::uint64_t extra_time = 0;  ///< What each change adds to capacities::function_time.
 };
 
 struct timed_fault {
@@ -183,7 +186,7 @@ class simulator {
 
   void begin_operation();
   void submit(std::size_t index, bool has_key, unsigned tries, bool may_be_in_progress);
-  void send_load(const stream& client, std::size_t index, std::uint64_t sent);
+  void send_load(const stream& client, std::size_t index, std::uint64_t slot);
 
   void drive(member& at);
   void send_request(member& from, const caller::attempt& made);
