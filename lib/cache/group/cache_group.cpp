@@ -329,6 +329,7 @@ const channel* cache_group::channel_to(node_id id) const {
 
 bool cache_group::ping_timed_out(node_id id) const {
   const auto has_timed_out = [&](const auto& each) {
+    if (context_.source == entry_source::loader && each.second.seems_crashed()) return true;
     return each.second.awaits_pong_for(context_.settings.peer_timeout, context_.now);
   };
   if (id == self()) return false;

@@ -121,7 +121,8 @@ class cache_group {
   /// instead, because the lease is taking too long; see lease::poll_timeout().
   bool poll_lease_timeout() { return lease_.poll_timeout(); }
   /// Whether the node has not responded to a ping for `peer_timeout`. A node that has been removed
-  /// counts as timed out if its shards can't get new owners promptly.
+  /// counts as timed out if its shards can't get new owners promptly. If the cache has a loader, so
+  /// does a node that seems to have crashed, because loading its keys is faster than waiting.
   bool ping_timed_out(node_id id) const;
   /// Whether the node doesn't respond to pings, or responds to them but acknowledges no other
   /// messages. Requests give up on such a node instead of waiting for their deadline.

@@ -28,6 +28,10 @@ struct peer_state {
     return ack_awaited_since && now >= *ack_awaited_since + time;
   }
 
+  /// Whether the peer's port is closed, and it has not responded through a relay either. A firewall
+  /// can make the port of a running peer look closed.
+  bool seems_crashed() const { return evidence.port_closed_at && !route.has_responded; }
+
   /// Updates the estimated round-trip time. The estimate follows a lower measurement immediately,
   /// but a higher one can at most about double it, so that one late pong changes little.
   void note_round_trip(duration measured) {
