@@ -169,6 +169,16 @@ TEST_CASE("try_read() succeeds only on the key's owner, and only within the size
   CHECK(b.member.self().services.empty());
 }
 
+TEST_CASE("a node reports a warning until there are enough members for its replicas") {
+  nodes_in_memory nodes;
+  cache_node_options settings = long_timeouts();
+  settings.replicas = 2;
+  member_with_node& a = nodes.add("a", settings);
+  CHECK(eventually([&] { return a.report() && a.report()->warning; }));
+  nodes.add("b", settings);
+  CHECK(eventually([&] { return !a.report()->warning; }));
+}
+
 TEST_CASE(
     "while a peer is frozen, writes and waits for rebalancing fail at their timeouts or when the "
     "node stops") {

@@ -597,7 +597,8 @@ void node_driver::report_to_cluster() {
                        .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
                        .waiting_for = std::move(condition->waiting_for),
                        .summary = std::move(condition->summary),
-                       .degraded = condition->degraded});
+                       .degraded = condition->degraded,
+                       .warning = condition->lacks_replicas});
 }
 
 void node_driver::rejoin() {

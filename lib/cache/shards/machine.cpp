@@ -199,6 +199,13 @@ std::optional<node_condition> machine::report_condition() const {
                            .settled = state.balanced && !leaving_,
                            .summary = std::to_string(state.shards_moving) + " shards moving"};
   if (!state.balanced) condition.waiting_for = replicator_.waiting_for();
+  const std::size_t placed = replicator_.placed_replicas();
+  condition.lacks_replicas = placed != 0 && placed < replicator_.configured_replicas();
+  if (condition.lacks_replicas) {
+    condition.summary += ", only " + std::to_string(placed) + " of " +
+                         std::to_string(replicator_.configured_replicas()) +
+                         " replicas (too few members)";
+  }
   if (!difference.empty()) condition.summary = difference;
   if (context_.source == entry_source::clients) return condition;
   condition.unresponsive = group_.unresponsive_names();

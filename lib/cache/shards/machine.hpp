@@ -35,6 +35,8 @@ struct node_condition {
   std::string summary{};  ///< One line about the node's state, for operators.
   /// Requests succeed, but some or all values are loaded without being cached.
   bool degraded = false;
+  /// Too few members can hold shards, so entries have fewer replicas than configured.
+  bool lacks_replicas = false;
   /// The members that don't respond, so that we load their keys locally.
   std::vector<std::string> unresponsive{};
 };

@@ -417,6 +417,13 @@ std::vector<std::string> replicator::waiting_for() const {
   return {names.begin(), names.end()};
 }
 
+std::size_t replicator::placed_replicas() const {
+  std::size_t fewest = replica_count_;
+  for (const shard_state& each : shards_)
+    fewest = std::min(fewest, each.targets.size());
+  return fewest;
+}
+
 void replicator::add_to_stats(cache_node_stats& out) const {
   for (const assignment& each : assignments_) {
     const node_list& targets = shards_[each.shard].targets;

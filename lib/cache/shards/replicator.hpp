@@ -78,6 +78,10 @@ class replicator {
   const node_list& owners() const { return owners_; }
   /// Whether a shard that we own is being moved, or has a write that some backup still lacks.
   bool busy() const { return !busy_shards_.empty(); }
+  /// How many replicas each shard should have.
+  std::size_t configured_replicas() const { return replica_count_; }
+  /// How many replicas the ring provides for every shard. It is 0 while no member can own shards.
+  std::size_t placed_replicas() const;
   /// Adds the numbers of owned, held and moving shards to `out`, and sets `balanced`.
   void add_to_stats(cache_node_stats& out) const;
   /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
