@@ -2,6 +2,7 @@
 // database whose rows are numbers that increase with each write.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <deque>
 #include <functional>
@@ -10,6 +11,7 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <vector>
 
 #include "cache/loading/cache_store.hpp"
 #include "cache/loading/single_flight.hpp"
@@ -99,6 +101,9 @@ class simulated_cache {
   std::size_t value_size = 10;
   std::optional<milliseconds> expiry;
   bool database_is_down = false;
+  /// When each of the database's workers becomes free. Queries wait for a worker in the order of
+  /// their arrival. If this is empty, the database's capacity is unlimited.
+  std::vector<detail::instant> database_workers;
   std::array<loader_fault, shard_simulator::host_count> loader_faults{};
   std::size_t loads = 0;
   std::array<std::size_t, shard_simulator::host_count> loads_at{};
@@ -142,7 +147,7 @@ class simulated_cache {
 
     void call_loader(lifering::cache_detail::loader_call next) override {
       const loader_fault fault = all.loader_faults[index];
-      milliseconds time = all.load_time;
+      detail::duration time = all.queue_query();
       if (fault >= loader_fault::is_slow) time = all.settings.load_timeout * 9 / 10;
       if (fault == loader_fault::hangs) time = std::chrono::hours{1};
       ++all.loader_calls;
@@ -229,6 +234,14 @@ class simulated_cache {
           removed_[key] = std::max(removed_[key], number);
       });
     });
+  }
+
+  /// Returns how long the database takes for a query that arrives now.
+  detail::duration queue_query() {
+    if (database_workers.empty()) return load_time;
+    detail::instant& free_at = *std::ranges::min_element(database_workers);
+    free_at = std::max(free_at, world.now) + load_time;
+    return free_at - world.now;
   }
 
   member& member_at(std::size_t index) {

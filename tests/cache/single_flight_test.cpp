@@ -348,6 +348,104 @@ TEST_CASE(
   CHECK(cache.loads == 6);
 }
 
+TEST_CASE("while the database is slow, each member queries it at most once for a popular key") {
+  simulated_cache cache(1, with_replicas(1), 4, {});
+  cache.load_time = 4s;
+  const auto interval = GENERATE(5ms, 300ms);  // With 300 ms, a member's gets don't overlap.
+  const detail::instant end = cache.world.now + 5s;
+  for (std::size_t step = 0; cache.world.now < end; ++step) {
+    cache.get(step % 4, "key", 1s);
+    cache.world.run_for(interval);
+  }
+  CHECK(std::ranges::max(cache.loads_at) == 1);
+  CHECK(cache.calls.at(cache.calls.size() * 9 / 10)->got.value());
+}
+
+/// Four hosts read keys that keep expiring, which uses about half of the database's capacity. The
+/// database pauses once, for a time that may exceed `load_timeout`.
+void database_pause(std::uint64_t seed) {
+  simulated_cache cache(seed, with_replicas(1), 4,
+                        {.expiry = 8s, .loaders = seed % 3 == 2 ? 8U : 128U});
+  shard_simulator& world = cache.world;
+  const auto read_for = [&](detail::duration time) {
+    for (const detail::instant end = world.now + time; world.now < end; world.run_for(5ms)) {
+      const std::size_t index = world.random.below(4);
+      cache.get(index, std::to_string(world.random.below(100)), 1s);
+    }
+  };
+  cache.load_time = 80ms;
+  read_for(6s);
+  const auto pause = seed % 2 == 0 ? 5s : 15s;
+  cache.database_workers.assign(2, world.now + pause);
+  read_for(pause + 30s);
+  const auto recovered = std::ssize(cache.calls);
+  read_for(8s);
+  world.run_for(2s);
+  const auto has_failed = [](const auto& each) { return !each->got.value(); };
+  const auto first = cache.calls.begin() + recovered;
+  if (std::none_of(cache.calls.begin(), first, has_failed))
+    throw std::logic_error("the pause had no effect");
+  if (const auto failures = std::count_if(first, cache.calls.end(), has_failed); failures > 0)
+    throw std::logic_error(std::to_string(failures) + " gets failed long after the pause");
+}
+
+TEST_CASE("a database of limited capacity recovers from a pause", "[long]") {
+  sweep(0, 3, {database_pause});
+}
+
+TEST_CASE("the error of a get names load_timeout if a longer timeout would not have helped") {
+  simulated_cache cache(1, with_replicas(1), 1, {.load_timeout = 1s});
+  cache.load_time = 1500ms;
+  const auto hasty = cache.get(0, "key", 900ms), patient = cache.get(0, "key", GENERATE(1s, 4s));
+  cache.world.run_for(5s);
+  CHECK(hasty->got.value().message == "timed out waiting for the key to be loaded");
+  CHECK_THAT(patient->got.value().message,
+             Catch::Matchers::EndsWith("load_timeout, which is 1000 ms"));
+}
+
+TEST_CASE("a get doesn't wait for peer_timeout if the port of the key's owner is closed") {
+  simulated_cache cache(GENERATE(1U, 2U, 3U), {.shard_bits = 5}, 4, {});
+  const std::string key = key_of(cache.world, 3);
+  cache.crash(3);
+  const auto first = cache.get(0, key);
+  cache.world.run_for(2s);
+  CHECK(first->got.value());
+  CHECK(first->took < 250ms);
+}
+
+TEST_CASE("an owner whose port looks closed still serves gets through a relay") {
+  simulated_cache cache(1, with_replicas(1), 3, {});
+  const std::string key = key_of(cache.world, 2);
+  cache.get(2, key);
+  cache.world.cuts_refuse_connections = cache.world.indirect_probes = true;
+  cache.world.cut(1, 2);
+  cache.world.run_for(5s);
+  for (int i = 0; i < 40; ++i) {
+    cache.get(1, key);
+    cache.world.run_for(130ms);
+  }
+  CHECK(all_have_values(cache));
+  CHECK(cache.loads == 1);
+}
+
+TEST_CASE("a node reports when too few members are left for the configured replicas") {
+  simulated_cache cache(1, with_replicas(3), 3, {});
+  const auto report = [&] { return cache.world.hosts[0].node->report_condition().value(); };
+  CHECK(!report().lacks_replicas);
+  SECTION("a member is drained") {
+    cache.world.hosts[2].weight = 0;
+  }
+  SECTION("a member crashes") {
+    cache.crash(2);
+  }
+  cache.world.run_for(5s);
+  CHECK((report().lacks_replicas && !report().degraded));
+  CHECK(report().summary == "0 shards moving, only 2 of 3 replicas (too few members)");
+  cache.world.start(3);
+  cache.world.run_for(5s);
+  CHECK(report().summary == "0 shards moving");
+}
+
 TEST_CASE("while all members have weight 0, a get takes only as long as its load") {
   simulated_cache cache(1, with_replicas(1), 0, {});
   for (std::size_t i = 0; i < 3; ++i) {

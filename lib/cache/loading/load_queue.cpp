@@ -35,6 +35,10 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
     if (!is_gone(id)) next.loads.push_back(loads_.at(id));
   }
   takes_newest ? waiting_calls_.pop_back() : waiting_calls_.pop_front();
+  for (load& each : next.loads) {
+    each.called_at = now;
+    started_.emplace_back(now, each.id);
+  }
   running_calls_.emplace(next.id, now);
   return next;
 }
@@ -47,7 +51,13 @@ std::optional<load> load_queue::take(load_id id) {
   auto found = loads_.extract(id);
   if (!found) return std::nullopt;
   by_age_.erase({found.mapped().began, id});
+  while (!started_.empty() && !loads_.contains(started_.front().second))
+    started_.pop_front();
   return std::move(found.mapped());
+}
+
+duration load_queue::longest_run_time(instant now) const {
+  return started_.empty() ? duration::zero() : now - started_.front().first;
 }
 
 std::optional<load> load_queue::take_overdue(instant now) {

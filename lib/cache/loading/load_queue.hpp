@@ -29,6 +29,7 @@ struct load {
   bool has_lock = false;
   /// The load renews a cached value in the background, so no caller waits for it.
   bool is_refresh = false;
+  instant called_at = forever;  ///< When it left the queue, and was passed to the loader.
 };
 
 /// One call of the application's loader function, which may load several keys.
@@ -62,6 +63,8 @@ class load_queue {
   std::optional<load> take_overdue(instant now);
   std::size_t size() const { return loads_.size(); }
   instant next_deadline() const;
+  /// For how long the loader has been working on its oldest unfinished load, or zero.
+  duration longest_run_time(instant now) const;
 
  private:
   const cache_options& settings_;
@@ -69,6 +72,9 @@ class load_queue {
   std::set<std::pair<instant, load_id>> by_age_;  ///< The ids in `loads_`, the oldest load first.
   /// The calls of the loader that have yet to begin, each with the ids of its loads.
   std::deque<std::vector<load_id>> waiting_calls_;
+  /// When each load was passed to the loader, from the oldest unfinished load on. Unlike
+  /// `running_calls_`, this covers an asynchronous loader after its call has returned.
+  std::deque<std::pair<instant, load_id>> started_;
   /// The start time of each running call of the loader, by its id. A call that exceeds
   /// `load_timeout` is removed here, and counted in `hung_calls_`.
   std::map<std::uint64_t, instant> running_calls_;

@@ -362,13 +362,15 @@ bool single_flight::drop_if_unwanted(const load& queued) {
 void single_flight::on_loaded(load ended, result<std::string> outcome,
                               std::optional<milliseconds> expiry) {
   const bool failed = is_failure(outcome);
+  // A late success counts too. If the database's queue exceeds `load_timeout`, all members would
+  // otherwise keep loading without locks, and their duplicate queries would keep the queue long.
+  if (!failed) slow_failures_ = 0;
   if (!loads_.take(ended.id)) {
     // We had given this load up as overdue. The owner still accepts its value if no other member
     // has taken the lock since.
     if (!failed && ended.has_lock) begin_fill({std::move(ended), std::move(outcome), expiry, true});
     return;
   }
-  if (!failed) slow_failures_ = 0;
   if (failed && now_ >= ended.began + min_slow_failure) ++slow_failures_;
   latest_load_failed_ = failed;
   if (failed && stopped_) return abandon(std::move(ended));
@@ -412,6 +414,7 @@ void single_flight::begin_fill(finished_load finished) {
     key_fetch& fetch = fetches_.at(ended.key);
     fetch.awaited = step::fill;
     fetch.filled = next;
+    fetch.filled_run_time = now_ - std::min(now_, ended.called_at);
     // Callers normally get the outcome once the owner has stored it. This loop shortens that wait
     // for the callers that have already used half of their timeout:
     // - If the outcome is recent enough for the caller (see is_recent_for()), the caller gets it
@@ -554,15 +557,34 @@ void single_flight::set_alarm(key_fetch& fetch) {
   if (at != forever) fetch.alarm = alarms_.emplace_hint(alarms_.end(), at, &fetch);
 }
 
+// A fallback load helps if another member is slow. But if one of our own loads has already run for
+// longer than the caller has left, the database is probably slow. Another query would then finish
+// too late, and such queries from all members would keep the database overloaded.
+bool single_flight::is_fallback_useful(const key_fetch& fetch,
+                                       const waiting_caller& waiting) const {
+  const bool is_loading = fetch.awaited == step::locked_load || has_fallback_load(fetch, waiting);
+  const duration run_time = std::max(loads_.longest_run_time(now_), fetch.filled_run_time);
+  return !is_loading && loads_.size() < max_fetches_ && run_time <= waiting.deadline - now_;
+}
+
+result<std::string> single_flight::timeout_error(const waiting_caller& waiting) const {
+  std::string message = "timed out waiting for the key to be loaded";
+  // In this case, a longer timeout for get() would not help a slow load.
+  if (waiting.deadline - waiting.began >= settings_.load_timeout) {
+    message += "; a load must finish within load_timeout, which is " +
+               std::to_string(settings_.load_timeout.count()) + " ms";
+  }
+  return error_of(errc::timed_out, message);
+}
+
 void single_flight::on_caller_deadlines(key_fetch& fetch) {
   const auto is_fallback_due = [&](const waiting_caller& each) { return now_ >= each.fallback_at; };
   if (fetch.awaited == step::fill && std::ranges::any_of(fetch.callers, is_fallback_due))
     complete_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
     if (now_ < each.deadline) return false;
-    const auto timed_out = error_of(errc::timed_out, "timed out waiting for the key to be loaded");
-    output_.complete_get(each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timed_out,
-                         false);
+    output_.complete_get(
+        each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timeout_error(each), false);
     return true;
   });
 
@@ -572,12 +594,7 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
       each.fallback_at = forever;
       urgent_until_ = std::max(urgent_until_, each.deadline);
       if (fetch.batch != 0) due_batches_.push_back(fetch.batch);
-      // This caller has used half of its timeout, so we load the key locally. We skip that if we
-      // are already loading the key with the lock, if a local load is running whose outcome this
-      // caller may use, or if too many loads are queued.
-      if (fetch.awaited != step::locked_load && !has_fallback_load(fetch, each) &&
-          loads_.size() < max_fetches_)
-        begin_fallback_load(fetch);
+      if (is_fallback_useful(fetch, each)) begin_fallback_load(fetch);
     }
     next = std::min({next, each.fallback_at, each.deadline});
   }

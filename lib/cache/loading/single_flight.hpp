@@ -8,9 +8,10 @@
 // other keys. It takes the lock over when the other member's load has failed or is overdue, or when
 // that member has been removed.
 //
-// Invariant: no caller fails because of another member. When half of a caller's time has passed,
-// this member also starts a *fallback load*, which is local and has no lock. It does so immediately
-// if a request to the owner fails. Another member's error is never passed on.
+// Invariant: no caller fails because of another member, as long as our own loads take less than
+// half of the caller's time. When that half has passed, this member also starts a *fallback load*,
+// which is local and has no lock, unless its own loads are too slow as well. It starts one
+// immediately if a request to the owner fails. Another member's error is never passed on.
 //
 // Invariant: a caller gets only a result that was current less than `near_time` before the call
 // began. For later callers the fetch begins again. set() and remove() wait for `near_time`, so no
@@ -173,6 +174,7 @@ class single_flight {
     std::optional<stale_result> stale{};
     /// The load whose outcome is being stored at the owner.
     finished_ptr filled{};
+    duration filled_run_time{};  ///< How long the loader took for `filled`.
     /// The pause before we next check with the owner whether another member's load has ended.
     duration poll_interval = milliseconds{1};
   };
@@ -266,6 +268,9 @@ class single_flight {
   void revalidate_stale_result(key_fetch& fetch);
   void complete_callers(key_fetch& fetch, instant current_at, result<std::string> outcome,
                         bool is_hit = false);
+  /// Whether to load the key locally for a caller that has used half of its timeout.
+  bool is_fallback_useful(const key_fetch& fetch, const waiting_caller& waiting) const;
+  result<std::string> timeout_error(const waiting_caller& waiting) const;
   /// Fails the callers that have timed out, and loads the key locally for those that have waited
   /// for half of their timeout.
   void on_caller_deadlines(key_fetch& fetch);
