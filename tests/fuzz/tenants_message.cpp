@@ -28,7 +28,6 @@ std::optional<Value> round_trip(std::string_view bytes) {
 
 void run(bytes_view input) {
   const std::string_view bytes = as_text(input);
-  round_trip<hello>(bytes);
   round_trip<reply>(bytes);
   const response kept = decode_response(bytes);
   LIFERING_CHECK(is_final(kept.type) && decode_response(encode(kept)) == kept);

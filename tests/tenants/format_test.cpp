@@ -36,16 +36,11 @@ const std::string recorded_response =
     "\x08\x02"
     "\x12\x02no"
     "\x19\x03\0\0\0\x01\0\0\0"s;
-const std::string recorded_hello =
-    "\x0a\x01i"
-    "\x12\x01n"
-    "\x1a\x01z"s;
 
 const request some_request{operation::change,     "acme", "\0\xff"s,       "k", 1, 7,
                            0x8000'0000'0000'0002, 300,    store_time(9ms), true};
 const reply some_reply{reply_type::succeeded, "ok", {2, 5, store_time(9ms)}, 1, 7};
 const response some_response{reply_type::rejected, "no", 0x1'0000'0003};
-const hello some_hello{"i", "n", "z"};
 
 template <class Value>
 Value decoded(const std::string& bytes) {
@@ -58,14 +53,12 @@ TEST_CASE("messages match their recorded bytes, and fields of a later version ar
   CHECK(encode(some_request) == recorded_request);
   CHECK(encode(some_reply) == recorded_reply);
   CHECK(encode(some_response) == recorded_response);
-  CHECK(encode(some_hello) == recorded_hello);
   for (const std::string& later : {""s,
                                    "\xf8\x01\x05"
                                    "\x82\x02\x03new"s}) {
     CHECK(decoded<request>(recorded_request + later) == some_request);
     CHECK(decoded<reply>(recorded_reply + later) == some_reply);
     CHECK(decode_response(recorded_response + later) == some_response);
-    CHECK(decoded<hello>(recorded_hello + later) == some_hello);
   }
   CHECK(response_name(some_request) == "key:k");
   CHECK(own_response_name(some_request) == "request:1:7");

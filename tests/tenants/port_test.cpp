@@ -2,6 +2,7 @@
 #include <asio.hpp>
 #include <atomic>
 #include <future>
+#include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/tenants/testing.hpp>
@@ -9,7 +10,6 @@
 #include <list>
 #include <thread>
 
-#include "base/bytes.hpp"
 #include "notebook.hpp"
 #include "support/catch.hpp"
 #include "support/own_host.hpp"
@@ -128,8 +128,8 @@ TEST_CASE("no change fails or is applied twice while the encryption key is rotat
   }
   // This connection uses the old key too, so it shows when the holder closes such connections.
   const std::string greeting = "lifering-tenants\1\1" + std::string(16, 'r') + keys->ids().at(0);
-  std::string frame;
-  base::append_little_endian(frame, greeting.size(), 8);
+  std::string frame(8, '\0');
+  frame[0] = static_cast<char>(greeting.size());
   tcp::socket witness = all.connect();
   asio::write(witness, asio::buffer(frame += greeting));
   witness.wait(tcp::socket::wait_read);
