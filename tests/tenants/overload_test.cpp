@@ -244,11 +244,11 @@ TEST_CASE("a flooded tenant causes no rejections of another client's burst") {
 TEST_CASE("occasional slow requests cause almost no rejections for a tenant at 40% load") {
   const std::uint64_t seed = generate_seed();
   INFO("LIFERING_SEED=" << seed);
-  stream slow = at_random_times({4, 0, 30'000, 1500, 1});
+  stream slow = at_random_times({4, 0, 30'000, 1000, 1});
   slow.extra_time = 100;
   const outcomes got = simulator({seed}).run_load(
-      {.store_time = 10}, {at_random_times({96, 0, 30'000, 1500, 1}), slow});
-  CHECK(got.failures() <= got.all.size() / 100);
+      {.store_time = 20}, {at_random_times({96, 0, 30'000, 1000, 1}), slow});
+  CHECK(got.failures() <= got.all.size() / 200);
 }
 
 TEST_CASE("throughput stays near capacity even if each function blocks for much of the timeout") {
