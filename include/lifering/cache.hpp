@@ -8,7 +8,8 @@
 //   - The cache never makes its member unready. As long as the local loader works and
 //     `max_requests` isn't reached, get() never fails because of another member. After half of its
 //     timeout, get() also loads the key locally, without storing the value. Set the timeout to at
-//     least twice the duration of a load.
+//     least twice the duration of the slowest load. To protect a slow database, get() skips that
+//     load if another of this cache's local loads has run for longer than get() has left.
 //   - Concurrent gets of a missing key cause one load in the whole cluster. This requires that the
 //     key's owner responds and has room for the value, that the load succeeds within half of the
 //     get() timeout, and that the number of waiting gets stays below half of `max_requests`.

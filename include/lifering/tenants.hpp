@@ -17,8 +17,9 @@
 //      or that fails with errc::busy, is never applied.
 //   2. The requests of one tenant are linearizable.
 //   3. Neither guarantee depends on the network, which may drop, delay, duplicate, reorder or
-//      corrupt messages. Guarantee 1 doesn't depend on leases or on the members' clocks either. It
-//      applies even if a tenant has two holders, a machine is paused, or the lease store is wiped.
+//      corrupt packets. Without an encryption key, this relies on TCP to keep the bytes intact.
+//      Guarantee 1 doesn't depend on leases or on the members' clocks either. It applies even if a
+//      tenant has two holders, a machine is paused, or the lease store is wiped.
 //
 // Guarantee 1 has two requirements. The state store must not lose acknowledged writes. After data
 // has expired, the state store's clock must not be set back to a time before that expiry.
@@ -100,7 +101,8 @@ class LIFERING_API tenant {
   /// Runs when the tenant is unloaded, and before it is loaded again.
   virtual ~tenant() = default;
   /// Applies a request. Write `return {{}, response};` for a success, and `return reject(code,
-  /// message);` to reject the request. A rejection undoes whatever the function has changed.
+  /// message);` to reject the request. A rejection undoes whatever the function has changed: the
+  /// object is destroyed, and is constructed again from the encoded state.
   virtual result<std::string> change(std::string_view request) = 0;
   /// Handles or rejects a request without changing anything. It may run inside tenants::read().
   virtual result<std::string> read(std::string_view request) const = 0;

@@ -3,9 +3,10 @@
 //     options.keys = std::make_shared<lifering::keyring>();
 //     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
 //
-// Traffic between members is then encrypted and authenticated with XChaCha20-Poly1305, and replays
-// are rejected. The cluster id and `options::control` stay unencrypted. All members share the key,
-// so anyone who has it can impersonate any member.
+// Traffic between members is then encrypted and authenticated, and replays are rejected. Gossip
+// uses XChaCha20-Poly1305. The cache and the tenants use ChaCha20-Poly1305, with separate keys for
+// each connection. The cluster id and `options::control` stay unencrypted. All members share the
+// key, so anyone who has it can impersonate any member.
 #pragma once
 
 #include <cstddef>
@@ -43,8 +44,11 @@ LIFERING_API std::string_view to_string(encryption_mode mode) noexcept;
 LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept;
 
 /// A member's encryption keys and mode, for `options::keys`. The first, *primary* key encrypts, and
-/// all keys decrypt. It is thread-safe, and a change applies from the next packet on. To rotate:
-/// add() the new key on every member, then use() it everywhere, then remove() the old one.
+/// all keys decrypt. It is thread-safe. To rotate: add() the new key on every member, then use() it
+/// everywhere, then remove() the old one.
+///
+/// For gossip, a change applies from the next packet on. The cache and the tenants close the
+/// affected connections within about a second, and reconnect.
 ///
 /// Keys are kept out of core dumps and, where possible, swap, and are wiped after use. Messages
 /// show only a key's id, 16 hexadecimal digits of its hash.
