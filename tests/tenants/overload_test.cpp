@@ -241,14 +241,14 @@ TEST_CASE("a flooded tenant causes no rejections of another client's burst") {
   CHECK(outcomes(history, 1).failures() == 0);
 }
 
-TEST_CASE("occasional slow requests cause almost no rejections for a tenant at 40% load") {
+TEST_CASE("occasional slow requests cause no rejections for a tenant at 40% load") {
   const std::uint64_t seed = generate_seed();
   INFO("LIFERING_SEED=" << seed);
-  stream slow = at_random_times({4, 0, 30'000, 1000, 1});
-  slow.extra_time = 100;
+  stream slow{2, 0, 15'000, 1000, 1};
+  slow.extra_time = 200;
   const outcomes got = simulator({seed}).run_load(
-      {.store_time = 20}, {at_random_times({96, 0, 30'000, 1000, 1}), slow});
-  CHECK(got.failures() <= got.all.size() / 200);
+      {.store_time = 40}, {at_random_times({96, 0, 15'000, 1000, 1}), slow});
+  CHECK(got.failures() == 0);
 }
 
 TEST_CASE("throughput stays near capacity even if each function blocks for much of the timeout") {
