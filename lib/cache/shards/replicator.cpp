@@ -166,11 +166,13 @@ void replicator::compute_targets() {
   replica_count_ = std::ranges::max_element(members, {}, &node_record::replicas)->replicas;
   const ring_snapshot ring = ring_.snapshot();
   counts_ = {};
+  placed_replicas_ = replica_count_;
   for (shard_id id = 0; id < shards_.size(); ++id) {
     shards_[id].targets = {};
     const std::uint32_t start = id << (32 - context_.settings.shard_bits);
     for (const ring_node* replica : ring.owners_at(start, replica_count_))
       shards_[id].targets.push_back(replica->epoch);
+    placed_replicas_ = std::min(placed_replicas_, shards_[id].targets.size());
     count_shard(id, 1);
   }
 }
