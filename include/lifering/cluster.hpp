@@ -134,9 +134,9 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// your code inherit the signal mask of the thread that created the object. The other threads
 /// block all signals except those of a crash, and SIGPROF and SIGVTALRM, which profilers use.
 ///
-/// Names. A process that tries to join with the name of a running member is rejected. During a
-/// partition, two processes with the same name can be admitted on different sides. When the
-/// partition heals, one of the two gets the event `superseded` and stops.
+/// Names. If two processes have the same name, a replacement that the cluster has admitted keeps
+/// it, and otherwise the older process does. The other process owns no keys, is not ready, and has
+/// the connectivity `refused`. It joins automatically when the name becomes available.
 ///
 /// Errors (see <lifering/error.hpp>). Before start(), functions that act on the cluster throw
 /// errc::not_started. After the member has stopped, these functions return errc::stopped or do
@@ -185,7 +185,7 @@ class LIFERING_API cluster {
   ///     too_many_members, and invalid_address (the seed can't reach the advertised address).
   ///
   /// Other errors:
-  ///   - name_in_use, which stops the member;
+  ///   - name_in_use, after which the member waits for the name, and then joins automatically;
   ///   - busy, if another join() is in progress;
   ///   - stopped, if a leave has begun.
   ///
@@ -199,9 +199,12 @@ class LIFERING_API cluster {
   /// Waits up to `default_timeout` for the seeds to respond, and then calls serve(). Start in the
   /// phase `joining`, and call this once your own port is open.
   ///
-  /// If a seed rejects the member, the member leaves instead, and wait_for_termination() returns
-  /// the error. If a leave, stop() or drain() occurs during the wait, the wait ends and the member
-  /// does not start to serve. The callback then receives an error.
+  /// While another process has this member's name, the wait continues without a time limit.
+  ///
+  /// If a seed rejects the member for another reason, the member leaves instead, and
+  /// wait_for_termination() returns the error. If a leave, stop() or drain() occurs during the
+  /// wait, the wait ends and the member does not start to serve. The callback then receives an
+  /// error.
   void serve_when_joined();
   pending_call serve_when_joined(callback<result<>> done);
 
@@ -289,12 +292,11 @@ class LIFERING_API cluster {
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can handle
   /// requests. However, a member is not ready in any of these cases:
-  ///   - It has not joined a serving cluster yet, and a seed may still respond. It waits at most 10
-  ///   s
-  ///     for unresponsive seeds.
+  ///   - It has not joined a serving cluster yet, and a seed may still respond. It waits at most
+  ///     10 s for unresponsive seeds.
   ///   - It has not joined a serving cluster yet, and a seed rejects it, for example because of a
   ///     wrong encryption key. Only a seed that has been serving longer than this member can do so.
-  ///   - Its peers reject it.
+  ///   - Its peers reject it, or another process has its name.
   ///   - Its protocol thread is more than 3 s behind schedule.
   ///
   /// If `options::serve_alone` is false, a member is also not ready while it is isolated, and for

@@ -82,7 +82,7 @@ enum class errc {
   unreachable,        ///< The connection was refused, or there is no route to the host.
   not_a_member,       ///< The process at that address uses a different protocol.
 
-  // A seed rejected the join. Except after name_in_use, the member stays alone and keeps trying.
+  // A seed rejected the join. The member stays alone and keeps trying.
   wrong_cluster,     ///< The seed belongs to another cluster.
   wrong_version,     ///< The seed uses an incompatible protocol version.
   wrong_placement,   ///< The seed has different `options::placement`.

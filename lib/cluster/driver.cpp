@@ -601,7 +601,6 @@ void cluster_driver::on_effects(std::span<const swim::effect> effects) {
   for (auto& each : messages)
     dispatcher_->push(std::move(each));
   refresh_measurements();
-  if (lifecycle_.stage() == lifecycle_stage::superseded) begin_stop();
 }
 
 // --- The lifecycle's effects ---
@@ -678,6 +677,10 @@ void cluster_driver::carry_out(const lifecycle_effects::damping_changed& effect)
   refresh_measurements();
 }
 
+void cluster_driver::carry_out(const lifecycle_effects::incumbent_changed& effect) {
+  status_log_.incumbent_changed(effect.incumbent);
+}
+
 void cluster_driver::carry_out(const lifecycle_effects::left& effect) {
   status_log_.left(effect.result);
   batch_.when_published.push_back([this] {
@@ -723,7 +726,7 @@ void cluster_driver::tick() {
   const auto now = steady_now();
   const auto& protocol = network_->protocol();
   observed_.advance(*network_, lifecycle_.is_unhealthy(), now);
-  if (state_.self->state != member_state::left) {
+  if (state_.self->state != member_state::left && !protocol.incumbent()) {
     status_log_.connectivity(protocol.connectivity(), bool(protocol.rejection()),
                              state_.self->address, protocol.seed_reports(), now);
     status_log_.blocked_paths(protocol.blocked_paths(), state_.self->address, now,

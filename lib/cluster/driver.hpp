@@ -259,6 +259,7 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   }
   void carry_out(const lifecycle_effects::health_changed& effect);
   void carry_out(const lifecycle_effects::damping_changed& effect);
+  void carry_out(const lifecycle_effects::incumbent_changed& effect);
   void carry_out(const lifecycle_effects::left& effect);
   /// Copies what other threads read of `lifecycle_`.
   void copy_lifecycle_state();

@@ -70,6 +70,10 @@ cluster_detail::request<result<inspection>> inspect_request(cluster_driver& driv
 
 }  // namespace
 
+std::optional<endpoint> extension::incumbent() const {
+  return cluster_driver::of(*cluster_).state().lifecycle.incumbent;
+}
+
 bool extension::may_bootstrap() const noexcept {
   const cluster_driver& driver = cluster_driver::of(*cluster_);
   return !driver.not_running_error() && driver.state().lifecycle.may_bootstrap;

@@ -38,7 +38,8 @@ constexpr misconfiguration misconfigurations[] = {
      "advertises an address that other members cannot reach",
      "Correct the advertised address, or allow traffic to it in the firewall"},
     {errc::name_in_use, "name_in_use", "uses a name that is already in use",
-     "Choose a different name, or stop the existing member first"},
+     "The process waits, and joins when that member is gone. Stop one of the two, or choose a "
+     "different name"},
     {errc::too_many_members, "cluster_full",
      "cannot join because the cluster has reached its member limit",
      "Increase limits.members on all members"},
@@ -116,6 +117,13 @@ std::optional<finding> compare_settings(const process_evidence& evidence) {
   if (!inspected.same_placement) return wrong(errc::wrong_placement, inspected.detail);
   if (!evidence.responds_as_advertised)
     return wrong(errc::invalid_address, inspected.advertised.to_string());
+  if (evidence.incumbent && inspected.name == evidence.self.name) {
+    finding waiting = misconfigured(errc::name_in_use,
+                                    describe_process(evidence.self.name, evidence.self.address),
+                                    "by the member at " + evidence.incumbent->to_string());
+    waiting.side = "here";
+    return waiting;
+  }
   const auto& namesake = evidence.member_with_name;
   if (namesake && namesake->epoch != inspected.epoch && namesake->address != inspected.advertised)
     return wrong(errc::name_in_use, "by the member at " + namesake->address.to_string());

@@ -65,6 +65,8 @@ struct process_evidence {
   std::string isolation_advice{};
   /// The name of this member's transport. Empty for the default, UDP and TCP.
   std::string transport{};
+  /// The address of the process that has this member's name, while this member waits for the name.
+  std::optional<endpoint> incumbent{};
 
   /// Whether the target has responded over UDP or TCP. The two fields are error codes, so an empty
   /// one means success.

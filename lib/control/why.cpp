@@ -151,6 +151,7 @@ class investigation {
     process_evidence evidence{cluster_.self(), own == connectivity::joined, address, listed_member};
     if (own == connectivity::isolated)
       evidence.isolation_advice = advice_when_isolated(cluster_.name(), cluster_.members());
+    evidence.incumbent = extension(cluster_).incumbent();
     evidence.transport = transport_name(cluster_);
     explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
@@ -266,13 +267,8 @@ class investigation {
     const auto report =
         std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
     if (!evidence.is_unreachable() || report == rejections_.end()) return;
-    // The process doesn't respond, but a member has rejected it earlier, so we report that too. If
-    // it was rejected for a duplicate name and its port is now closed, the rejection is listed
-    // first: a process exits after such a rejection, so that is the cause.
-    const bool is_cause =
-        report->rejected.reason == errc::name_in_use && evidence.inspected.udp == errc::unreachable;
-    findings_.insert(is_cause ? findings_.begin() : findings_.end(),
-                     diagnose(report->rejected, report->reporter, report->age));
+    // The process doesn't respond, but a member has rejected it earlier, so we report that too.
+    findings_.push_back(diagnose(report->rejected, report->reporter, report->age));
   }
 
   cluster& cluster_;
@@ -341,9 +337,8 @@ void peer_service::handle_rejections_query(const incoming_query& query) {
     const auto age =
         std::chrono::floor<std::chrono::seconds>(std::chrono::steady_clock::now() - each.time);
     // Report only rejections of the last 30 s. A rejected process keeps retrying, so an older
-    // rejection means that the problem is over. A process with a duplicate name exits after one
-    // attempt, so its rejection is reported for 300 s.
-    if (age.count() <= (each.reason == errc::name_in_use ? 300 : 30))
+    // rejection means that the problem is over.
+    if (age.count() <= 30)
       rows.push_back({each.reason.value(), each.address.to_string(), each.name, age.count()});
   }
   while (!rows.empty() && json_response(rows).body.size() > query.max_response_size)

@@ -65,13 +65,6 @@ constexpr bool is_for_network =
     std::is_same_v<Effect, swim::send_frame> || std::is_same_v<Effect, swim::close_stream> ||
     std::is_same_v<Effect, swim::resolve_seed>;
 
-/// Whether the effect reports that another process has taken over this member's name, after which
-/// the driver must stop.
-bool is_superseded_event(const swim::effect& each) {
-  const auto* changed = std::get_if<swim::member_changed>(&each);
-  return changed != nullptr && changed->kind == event_kind::superseded;
-}
-
 }  // namespace
 
 driver::driver(asio::any_io_executor executor, driver_options options, batch_handler on_batch)
@@ -236,7 +229,6 @@ void driver::carry_out_effects() {
   if (concerns_application) {
     datagrams().flush();
     on_batch_(list);
-    if (std::ranges::any_of(list, is_superseded_event)) stop({});
   }
   effects_.reset();
 }

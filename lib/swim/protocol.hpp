@@ -11,7 +11,6 @@
 //   1. Call advance(now) when next_deadline() has come. Earlier calls do no harm.
 //   2. Pass in the inputs from the network and the application, one handle() at a time.
 //   3. After each call, carry out the effects in order, and then clear them.
-//   4. Stop after a `superseded` event, which says that another process has our name.
 #pragma once
 
 #include <cstddef>
@@ -135,6 +134,9 @@ class protocol {
   /// Whether the other members reject us, so that we own no keys. The application gets a `failed`
   /// event about this member when that begins, and a `joined` event when it ends.
   bool is_rejected() const noexcept { return shared_.is_rejected(); }
+
+  /// The process that has this member's name while this member waits for it, and otherwise null.
+  record_ptr incumbent() const noexcept { return local_.incumbent(); }
 
   /// Whether this member must stay drained because it has failed repeatedly; see flap_damping.hpp.
   bool is_damped() const noexcept { return damping_.is_active(); }

@@ -281,8 +281,7 @@ result simulation::report() {
   out.false_failure_observers = observers.size();
   for (const auto one :
        {event_kind::joined, event_kind::updated, event_kind::suspected, event_kind::recovered,
-        event_kind::failed, event_kind::left, event_kind::superseded, event_kind::isolated,
-        event_kind::declared_failed}) {
+        event_kind::failed, event_kind::left, event_kind::isolated, event_kind::declared_failed}) {
     out.events[std::string(to_string(one))] = history_.events(one);
   }
   out.max_fingerprints = history_.max_distinct_rings();

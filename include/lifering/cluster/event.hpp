@@ -35,17 +35,15 @@
 
 namespace lifering {
 
-/// What happened to a member. The last three kinds are about this process, but the subject of
-/// `superseded` is the other process that uses the name.
+/// What happened to a member. The last two kinds are about this process.
 enum class event_kind : std::uint8_t {
-  joined,      ///< The member is new, or is back after it failed or left.
-  updated,     ///< The member has restarted, or a field other than `state` has changed.
-  suspected,   ///< The member has missed probes, but keeps its keys.
-  recovered,   ///< The member was suspected, but has proved to be alive.
-  failed,      ///< The member was declared failed, and its keys have moved.
-  left,        ///< The member has left gracefully, and its keys have moved.
-  superseded,  ///< Another process has taken this member's name, so this one has stopped.
-  isolated,    ///< No peer responds to this member; see `options::take_all_when_isolated`.
+  joined,     ///< The member is new, or is back after it failed or left.
+  updated,    ///< The member has restarted, or a field other than `state` has changed.
+  suspected,  ///< The member has missed probes, but keeps its keys.
+  recovered,  ///< The member was suspected, but has proved to be alive.
+  failed,     ///< The member was declared failed, and its keys have moved.
+  left,       ///< The member has left gracefully, and its keys have moved.
+  isolated,   ///< No peer responds to this member; see `options::take_all_when_isolated`.
 
   /// The peers had declared this member failed and taken its keys. JSON and to_string() call this
   /// "evicted".
@@ -114,10 +112,9 @@ struct readiness_event {
 
 /// Why this member has left or stopped.
 enum class end_cause : std::uint8_t {
-  left,        ///< A leave has finished, begun by your code or by `lifering leave`.
-  superseded,  ///< Another process has this member's name.
-  refused,     ///< A seed rejected this member during cluster::serve_when_joined().
-  stopped,     ///< cluster::stop() was called before a leave had finished.
+  left,     ///< A leave has finished, begun by your code or by `lifering leave`.
+  refused,  ///< A seed rejected this member during cluster::serve_when_joined().
+  stopped,  ///< cluster::stop() was called before a leave had finished.
 };
 
 /// This member has permanently left the cluster or stopped. The event is delivered exactly once,
@@ -127,7 +124,7 @@ struct end_event {
   std::chrono::system_clock::time_point time;  ///< When the member terminated.
   end_cause cause{};                           ///< Why it terminated.
   /// The result of leave() if `cause` is `left`, and of join() if it is `refused`. Otherwise
-  /// errc::name_in_use or errc::stopped.
+  /// errc::stopped.
   result<> outcome{};
 };
 

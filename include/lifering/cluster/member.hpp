@@ -43,7 +43,7 @@ enum class member_phase : std::uint8_t {
 enum class connectivity : std::uint8_t {
   alone,     ///< This member has not joined yet, or all its peers are gone.
   joined,    ///< The responding peers accept this member. This is the normal state.
-  refused,   ///< Peers respond, but don't admit this member, so it owns no keys.
+  refused,   ///< Peers don't admit this member, or its name is in use, so it owns no keys.
   isolated,  ///< This member knows two or more peers, and none responds.
 };
 
@@ -64,8 +64,8 @@ struct member {
 
   /// Identifies one run of the member's process: after a restart, the epoch is greater. An equal
   /// epoch proves that the process has not restarted. The epoch can also increase without a
-  /// restart: if the peers remember a greater one for this name, which usually shows at the join,
-  /// or after monitor::force_leave().
+  /// restart: if the peers remember another process with this name, which usually shows at the
+  /// join, when the member wins a name conflict, or after monitor::force_leave().
   std::uint64_t epoch = 0;
 
   /// SWIM's incarnation number, which peers use to order updates about the member. The member

@@ -126,6 +126,9 @@ class LIFERING_API extension {
   /// join. No event reports a change, so poll it.
   bool may_bootstrap() const noexcept;
 
+  /// The address of the process that has this member's name, while this member waits for the name.
+  std::optional<endpoint> incumbent() const;
+
   /// Why nobody should follow this member's ring, such as "isolated". Empty if it can be trusted.
   std::string reason_to_distrust_ring() const;
 

@@ -33,12 +33,12 @@ std::string_view to_string(message_kind kind) noexcept {
 }
 
 std::string_view to_string(event_kind kind) noexcept {
-  return name_of(kind, {"joined", "updated", "suspected", "recovered", "failed", "left",
-                        "superseded", "isolated", "evicted"});
+  return name_of(kind, {"joined", "updated", "suspected", "recovered", "failed", "left", "isolated",
+                        "evicted"});
 }
 
 std::string_view to_string(end_cause cause) noexcept {
-  return name_of(cause, {"left", "superseded", "refused", "stopped"});
+  return name_of(cause, {"left", "refused", "stopped"});
 }
 
 std::string_view to_string(log_level level) noexcept {

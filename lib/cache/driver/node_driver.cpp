@@ -547,11 +547,13 @@ void node_driver::observe_cluster() {
   // ended, and the member list must then include all members that this join has found.
   gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
                      .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+                     .awaits_name = extension(cluster_).incumbent().has_value(),
                      .own_address = own_address()};
   const lifering::member self = cluster_.self();
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
-  gossip.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  gossip.weight =
+      self.phase == member_phase::serving && !gossip.awaits_name ? self.weight.thousandths() : 0;
   gossip.claims = {self.claims_on(settings().name)};
   // `claims` lists the shards that the load balancer has moved to this member. Its `segment_bits`
   // isn't sent between cache nodes, so the other nodes' copies have 0 there. Make ours equal.

@@ -22,7 +22,8 @@ void cache_group::observe(const gossip_view& gossip, bool leaving) {
   // them forever and serve nothing. That protects entries which exist nowhere else. But if a
   // loader can fetch the entries again, we treat all peers as gone instead, so that the last
   // surviving node keeps caching.
-  const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
+  const bool drops_all_peers =
+      gossip.awaits_name || (gossip.isolated && context_.source == entry_source::loader);
   const std::set<std::string> no_addresses;
   if (gossip_.update(drops_all_peers ? no_addresses : gossip.addresses, context_.now)) {
     // A peer is removed only after a ping without a pong, so ping those that gossip no longer
@@ -32,6 +33,8 @@ void cache_group::observe(const gossip_view& gossip, bool leaving) {
     }
   }
   bootstrapper_.observe(gossip);
+  // The cluster continues without this process, so its entries would become stale.
+  if (gossip.awaits_name && current().group_id != 0) must_rejoin_ = true;
 
   node_record next = view_.own_record();
   next.address = gossip.own_address;

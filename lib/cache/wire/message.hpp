@@ -430,6 +430,8 @@ struct gossip_view {
   bool may_bootstrap = false;
   /// This member reaches no peer at all. Gossip then declares none of them failed.
   bool isolated = false;
+  /// Another process has this member's name, so this node must stay out of every group.
+  bool awaits_name = false;
 
   std::string own_address{};
   std::uint32_t weight = 0;  ///< In thousandths, and 0 unless the member's phase is `serving`.

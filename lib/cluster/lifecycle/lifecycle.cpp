@@ -98,16 +98,16 @@ void lifecycle::serve_when_joined(swim::command_id call) {
 }
 
 void lifecycle::serve_unless_rejected(base::time_point now) {
-  if (serving_calls_.empty() || !joins_.empty() || protocol_->is_proposing()) return;
+  if (serving_calls_.empty() || !joins_.empty() || protocol_->is_proposing() || incumbent_) return;
   const bool is_foreign =
       last_join_->error == errc::wrong_cluster && connectivity_ != connectivity::joined;
   const std::error_code error = is_foreign ? last_join_->error : protocol_->rejection();
-  if (!error && stage_ != lifecycle_stage::superseded) {
+  if (!error) {
     role_.request(member_phase::serving);
     return end_serving_calls({});
   }
   // The join itself may have succeeded, through another member that is rejected too.
-  rejected_join_ = !error || error == last_join_->error
+  rejected_join_ = error == last_join_->error
                        ? *last_join_
                        : outcome{error, "a seed has rejected this member: " + error.message()};
   end_serving_calls(*rejected_join_);
@@ -196,7 +196,7 @@ bool lifecycle::has_handoff_ended(const component_reports& components, base::tim
 // Leaving.
 
 void lifecycle::leave(swim::command_id call, base::duration timeout, base::time_point now) {
-  if (stage_ >= lifecycle_stage::left)
+  if (stage_ == lifecycle_stage::left)
     return end_call(call, {errc::stopped, "this member has left"});
   role_.begin_leave();
   end_serving_calls(already_left_error());
@@ -290,12 +290,6 @@ void lifecycle::end_leave(const component_reports& components) {
 }
 
 end_event lifecycle::ending() const {
-  if (stage_ == lifecycle_stage::superseded) {
-    return {.time = {},
-            .cause = end_cause::superseded,
-            .outcome = {errc::name_in_use, "name conflict: another process is using the name " +
-                                               base::quoted(options_.name)}};
-  }
   if (stage_ != lifecycle_stage::left) return stopped_without_leaving();
   return {.time = {},
           .cause = rejected_join_ ? end_cause::refused : end_cause::left,
@@ -322,7 +316,6 @@ void lifecycle::on_effect(const swim::effect& effect) {
 void lifecycle::on_member_changed(const swim::member_changed& change) {
   lifecycle_effects::member_changed seen{
       change.kind, nullptr, swim::with_state(change.record, change.incarnation, change.state)};
-  if (change.kind == event_kind::superseded) stage_ = lifecycle_stage::superseded;
   if (!is_notice(change.kind)) {
     seen.after = role_.applied_to(std::move(seen.after));
     seen.before = members_.apply(seen.after);
@@ -381,6 +374,7 @@ void lifecycle::end_call(swim::command_id call, outcome result) {
 std::vector<lifecycle_effects::effect> lifecycle::advance(const component_reports& components,
                                                           base::time_point now) {
   update_connectivity();
+  update_incumbent();
   update_seniority();
   if (now >= seed_wait_end_) end_seed_wait();
   serve_unless_rejected(now);
@@ -427,6 +421,13 @@ void lifecycle::update_connectivity() {
   }
 }
 
+void lifecycle::update_incumbent() {
+  const swim::record_ptr other = protocol_->incumbent();
+  const auto address = other ? std::optional(other->address) : std::nullopt;
+  if (std::exchange(incumbent_, address) != address)
+    effects_.emplace_back(lifecycle_effects::incumbent_changed{address});
+}
+
 void lifecycle::update_seniority() {
   if (!protocol_->is_established()) {
     is_starting_ = true;
@@ -453,8 +454,7 @@ void lifecycle::update_own_record(base::time_point now) {
     effects_.emplace_back(lifecycle_effects::health_changed{role_.is_unhealthy()});
   if (changed.role) role_publication_ = publish_immediately();
   swim::view_entry entry;
-  const bool is_listed =
-      stage_ != lifecycle_stage::superseded && protocol_->find_member(options_.name, entry);
+  const bool is_listed = protocol_->find_member(options_.name, entry);
   const swim::record_ptr& gossiped = protocol_->self();
   auto self = role_.applied_to(swim::with_state(gossiped, gossiped->incarnation,
                                                 is_listed ? entry.state : member_state::left));
@@ -478,6 +478,7 @@ lifecycle_status lifecycle::status() const noexcept {
   return {.awaits_seeds = stage_ == lifecycle_stage::joining,
           .is_starting = is_starting_,
           .seed_rejection = seed_rejection_,
+          .incumbent = incumbent_,
           .has_recently_failed_peers = has_recently_failed_peers_,
           .is_leaving = is_leaving(),
           .is_damped = role_.is_damped(),

@@ -38,7 +38,6 @@ enum class lifecycle_stage : std::uint8_t {
   lingering,       ///< Clients outside the cluster may still be sending requests to us.
   announcing,      ///< The protocol is announcing to the peers that we have left.
   left,
-  superseded,  ///< Another process has taken our name.
 };
 
 /// The effects of a lifecycle.
@@ -94,6 +93,12 @@ struct damping_changed {
   bool is_damped;
 };
 
+/// This member has begun to wait for its name, which the process at `incumbent` has. The address is
+/// empty when the wait has ended.
+struct incumbent_changed {
+  std::optional<endpoint> incumbent;
+};
+
 /// The member has left, and its process may end once this is published.
 struct left {
   outcome result;
@@ -101,7 +106,7 @@ struct left {
 
 using effect = std::variant<command, member_changed, swim::connectivity_changed, publish,
                             call_ended, begin_handoff, join_began, join_ended, cluster_bootstrapped,
-                            health_changed, damping_changed, left>;
+                            health_changed, damping_changed, incumbent_changed, left>;
 
 }  // namespace lifecycle_effects
 
@@ -224,6 +229,7 @@ class lifecycle {
 
   // The steps of advance().
   void update_connectivity();
+  void update_incumbent();
   void update_seniority();
   void serve_unless_rejected(base::time_point now);
   void update_own_record(base::time_point now);
@@ -276,6 +282,7 @@ class lifecycle {
   /// The publication that has the members that we knew when we became established.
   std::optional<std::uint64_t> established_publication_;
   bool has_recently_failed_peers_ = false;
+  std::optional<endpoint> incumbent_;  ///< See lifecycle_status::incumbent.
 
   /// The calls of set_phase() that wait for an uncordon_command.
   std::vector<swim::command_id> uncordon_calls_;

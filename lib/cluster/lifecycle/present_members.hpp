@@ -19,8 +19,7 @@ using record_list = std::vector<swim::record_ptr>;
 /// Whether the event only informs this member about itself, and leaves the member list unchanged.
 /// Such an event is called a notice.
 constexpr bool is_notice(event_kind kind) noexcept {
-  return kind == event_kind::superseded || kind == event_kind::isolated ||
-         kind == event_kind::declared_failed;
+  return kind == event_kind::isolated || kind == event_kind::declared_failed;
 }
 
 /// A published list is never modified, so other threads can read it without a lock. The first

@@ -39,6 +39,8 @@ struct lifecycle_status {
   bool is_starting = false;
   /// The error with which the seeds are rejecting this member's join, if they are.
   std::error_code seed_rejection{};
+  /// The address of the process that has this member's name, while this member waits for the name.
+  std::optional<endpoint> incumbent{};
   /// Whether this member is alone, and has recently declared a peer failed without a witness.
   bool has_recently_failed_peers = false;
   bool is_leaving = false;
@@ -85,6 +87,8 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
   const bool may_serve_alone = config.serve_alone || inputs.holds_lease;
   if (inputs.is_stuck) return "stuck: the protocol thread is not making progress";
   if (!inputs.is_running) return "not running";
+  if (const auto& incumbent = inputs.lifecycle.incumbent)
+    return "waiting for its name, which is in use by the process at " + incumbent->to_string();
   if (!inputs.phase) return "out of the cluster";
   if (inputs.connectivity == connectivity::refused) return "rejected by its peers";
   if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))

@@ -15,10 +15,6 @@ std::string name_and_address(std::string_view name, const endpoint& address) {
 void status_log::member_changed(event_kind kind, const swim::record& record) const {
   // Isolation is logged by connectivity(), so it needs no line here.
   if (kind == event_kind::isolated) return;
-  if (kind == event_kind::superseded) {
-    return log_(log_level::error, "Name conflict: the process at " + record.address.to_string() +
-                                      " is using this member's name. Stopping this member.");
-  }
   if (kind == event_kind::declared_failed) {
     return log_(log_level::warning,
                 "This member was declared failed by its peers, and its keys were reassigned.");
@@ -62,7 +58,7 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
                   : "Could not join: " + why;
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "Could not join"
-  if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
+  if (result.error == errc::name_in_use) return log_(log_level::warning, line + '.');
   line += connectivity_ == connectivity::joined ? ". Retrying."
           : serves_alone ? ". Running as a single-member cluster and retrying."
                          : ". Retrying; this member owns no keys in the meantime.";
@@ -80,6 +76,13 @@ void status_log::damping_changed(bool is_damped, std::chrono::milliseconds dampi
        "takes keys again after " +
            std::to_string(std::chrono::ceil<std::chrono::seconds>(damping_time).count()) +
            " s without a failure, or when you run lifering uncordon.");
+}
+
+void status_log::incumbent_changed(const std::optional<endpoint>& incumbent) const {
+  if (!incumbent) return log_(log_level::info, "The name conflict has ended. Joining the cluster.");
+  log_(log_level::warning,
+       "Name conflict: the process at " + incumbent->to_string() +
+           " is using this member's name. This member owns no keys until that process is gone.");
 }
 
 void status_log::left(const outcome& result) const {

@@ -26,7 +26,6 @@ Exit codes:
   0   after leave, quit or a signal
   2   invalid options; do not restart
   75  an address is in use or not yet available, or a key or token file is missing; try again
-  76  another process is using this member's name; stop that process first
   1   any other error
 
 Each command produces one response line, in order. To match a response to its command, prefix the

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <array>
-#include <atomic>
 #include <chrono>
 #include <csignal>
 #include <latch>
@@ -131,7 +130,6 @@ class agent {
   /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
   output out_;
-  std::atomic<bool> name_taken_ = false;
   /// Holds back all other events until the event `ready` has been printed.
   std::latch ready_printed_{1};
   lifering::cluster cluster_;
@@ -156,12 +154,6 @@ void agent::on_event(const lifering::event& event) {
   if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   if (const auto* end = std::get_if<lifering::end_event>(&event))
     wake(end->cause == lifering::end_cause::left ? wakeup::terminate : wakeup::quit);
-  const auto* change = std::get_if<lifering::member_event>(&event);
-  if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
-  log(log_level::error, "Name conflict: the member at " + change->subject.address.to_string() +
-                            " already has the name " + json_text(change->subject.name) +
-                            "; stop that process first, or choose a different --name");
-  name_taken_ = true;
 }
 
 /// Warns of members that the placement handles badly, for example of two servers on one address,
@@ -239,7 +231,7 @@ int agent::run() {
   if (reason == wakeup::terminate) input.close();
   if (reason != wakeup::quit) leave(reason == wakeup::leave ? input.last_id() : "");
   cluster_.stop();  // Delivers the last events.
-  return name_taken_ ? exit_name_taken : exit_ok;
+  return exit_ok;
 }
 
 void agent::reload_keys() {

@@ -31,7 +31,6 @@ Exit codes:
   1   failed to hand off the entries within 60 s, or any other error
   2   invalid options
   75  an address or the encryption key file is unavailable
-  76  the member name is already in use
 )";
 
 lifering::endpoint read_endpoint(const flag_value& given) {

@@ -44,7 +44,6 @@ bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
           lifering::log_level::warning,
           "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message);
   }
-  if (!lifering::monitor(cluster).running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&
          cluster.self().state != lifering::member_state::left;
 }
@@ -52,9 +51,11 @@ bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
 void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
   const auto joined = cluster.join(member.seeds, join_timeout);
-  // If no seed responds, we may be the first member, so we continue alone. Any other error, such as
-  // a seed that rejects us, points to a wrong configuration and ends the program.
-  if (joined.error != lifering::errc::no_seed_responded) joined.or_throw();
+  // If no seed responds, we may be the first member, so we continue alone. If our name is in use,
+  // we wait for it. Any other error points to a wrong configuration and ends the program.
+  if (joined.error != lifering::errc::no_seed_responded &&
+      joined.error != lifering::errc::name_in_use)
+    joined.or_throw();
 }
 
 /// Publishes the address at which clients reach this member, if --clients is a wildcard address
@@ -83,10 +84,11 @@ int run(const memcache::arguments& given) {
   memcache::server clients(given.clients, given.threads, cluster, node);
   join(cluster, given.member);
   // With --bootstrap-expect or --no-serve-alone, the member stays in the phase `joining` until it
-  // has found enough peers. Until then it can't serve clients.
+  // has found enough peers. Until then it can't serve clients, nor while it waits for its name.
   const auto awaits_cluster = [&] {
     const auto joining = lifering::member_phase::joining;
-    return cluster.self().phase == joining && given.member.options.phase != joining;
+    const lifering::member self = cluster.self();
+    return !self.present() || (self.phase == joining && given.member.options.phase != joining);
   };
   for (bool ready = false;
        poll_signals(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
@@ -111,7 +113,6 @@ int run(const memcache::arguments& given) {
 
 int exit_code_for(const std::error_code& error) {
   using lifering::errc;
-  if (error == errc::name_in_use) return programs::exit_name_taken;
   const bool may_work_later = error == errc::address_in_use || error == errc::invalid_address ||
                               error == std::errc::address_in_use ||
                               error == std::errc::no_such_file_or_directory;

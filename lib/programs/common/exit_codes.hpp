@@ -10,7 +10,4 @@ constexpr int exit_usage = 2;  ///< The flags are wrong, so trying again won't h
 /// EX_TEMPFAIL of sysexits.h: a port is in use, a secret file is missing, a member doesn't respond.
 constexpr int exit_try_again = 75;
 
-/// EX_PROTOCOL of sysexits.h: another process in the cluster has the member's name.
-constexpr int exit_name_taken = 76;
-
 }  // namespace programs

@@ -10,7 +10,7 @@ namespace {
 /// Whether the two sides merely differ, so that either of them may be the misconfigured one.
 bool is_conflict(std::error_code error) noexcept {
   return error == errc::wrong_placement || error == errc::wrong_key ||
-         error == errc::wrong_transport || error == errc::name_in_use;
+         error == errc::wrong_transport;
 }
 
 bool resolves_to(const seed_lookups& all, const endpoint& address) noexcept {
@@ -23,7 +23,8 @@ bool resolves_to(const seed_lookups& all, const endpoint& address) noexcept {
 bool is_rejection(const stream_outcome& outcome) noexcept {
   const std::error_code error = outcome.error;
   return !outcome.met_ourselves &&
-         (is_conflict(error) || error == errc::wrong_version || error == errc::too_many_members ||
+         (is_conflict(error) || error == errc::name_in_use || error == errc::wrong_version ||
+          error == errc::too_many_members ||
           (error == errc::invalid_address && !outcome.detail.empty()));
 }
 
@@ -64,8 +65,11 @@ void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
 
 conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_outcome& outcome) {
   conflict_result result = conflict_result::won;
-  if (is_rejection(outcome)) {
-    // A seed that is still starting ranks lower only in a conflict of names or settings. Its other
+  if (outcome.error == errc::name_in_use) {  // local_member decides this conflict.
+    if (local_.is_name_contested() || !outcome.peer_rank.is_starting)
+      result = conflict_result::undecided;
+  } else if (is_rejection(outcome)) {
+    // A seed that is still starting ranks lower only in a conflict of settings. Its other
     // rejections (version, member limit, unusable address) count like those of a serving seed.
     const rank peer{outcome.peer_rank.is_starting && is_conflict(outcome.error),
                     outcome.peer_rank.age_ms};
@@ -74,9 +78,7 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
   }
   if (result == conflict_result::lost) {
     rejection_ = {outcome.error, address};
-    shared_.seniority.withdraw();
-    is_only_seed_ = is_overruled_ = false;
-    deadline_ = base::never;
+    withdraw();
   } else if (address == rejection_.seed) {
     rejection_.is_current = false;
     if (!outcome.is_inconclusive() || outcome.closed_without_response()) {
@@ -129,6 +131,12 @@ void bootstrapper::overrule_rejection() noexcept {
 
 // The stages.
 
+void bootstrapper::withdraw() noexcept {
+  shared_.seniority.withdraw();
+  is_only_seed_ = is_overruled_ = false;
+  deadline_ = base::never;
+}
+
 bool bootstrapper::awaits_bootstrap() const noexcept {
   return !is_bootstrapped_ &&
          (!shared_.settings.serve_alone || shared_.settings.bootstrap_expect > 0);
@@ -174,6 +182,7 @@ bool bootstrapper::has_lost_contact() const noexcept {
 
 void bootstrapper::update(bool is_joining, bool is_searching) {
   seniority& own = shared_.seniority;
+  if (shared_.awaits_name()) return withdraw();
   if ((own.is_confirmed() && is_bootstrapped_) || !shared_.running()) return;
   if (!own.is_confirmed() && own.has_met_established_peer() &&
       shared_.connectivity() == connectivity::joined) {

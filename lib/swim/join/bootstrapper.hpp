@@ -100,6 +100,8 @@ class bootstrapper {
     base::time_point gone_since = base::never;
   };
 
+  /// Returns to the first stage, because we have lost a conflict.
+  void withdraw() noexcept;
   /// Whether this seed is not a peer, and has not responded since our proposal.
   bool is_awaited(const seed_state& seed) const noexcept;
   /// Whether the options allow this member to own keys; see the top of this file.

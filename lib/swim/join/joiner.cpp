@@ -28,7 +28,7 @@ void joiner::join(const join_command& command) {
 
 void joiner::start_background_join() {
   if (bootstrapper_.awaits_bootstrap() && !bootstrapper_.rejection() && !attempt_ &&
-      shared_.running())
+      shared_.running() && !shared_.awaits_name())
     begin(std::nullopt, seeds_.names(), shared_.timing.stream_timeout);
 }
 
@@ -254,10 +254,9 @@ void joiner::cancel(command_id target) {
   if (attempt_ && attempt_->id == target) finish(errc::canceled, 0);
 }
 
-void joiner::stop(std::error_code error, const std::string& detail) {
+void joiner::fail(std::error_code error, const std::string& detail) {
   if (attempt_ && !detail.empty()) attempt_->address_errors = detail;
   if (attempt_) finish(error, 0);
-  seeds_.clear();
 }
 
 }  // namespace lifering::swim

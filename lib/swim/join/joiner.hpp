@@ -101,8 +101,8 @@ class joiner {
   void start_background_join();
   /// Cancels the pending join, if the command `target` has started it.
   void cancel(command_id target);
-  /// Completes a pending join with this error, and clears the seed list.
-  void stop(std::error_code error, const std::string& detail = {});
+  /// Completes a pending join with this error.
+  void fail(std::error_code error, const std::string& detail = {});
 
   /// Whether a join is pending, including a background join.
   bool is_active() const noexcept { return attempt_.has_value(); }

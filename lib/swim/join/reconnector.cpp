@@ -55,8 +55,8 @@ base::duration reconnector::next_pause() {
   const base::duration first = 4 * shared_.probe_interval();
   // The more members search, the longer each may pause. A rejected or isolated member cannot rely
   // on its peers to search too.
-  const bool seeks_alone =
-      bootstrapper_.rejection() || shared_.connectivity() == connectivity::isolated;
+  const bool seeks_alone = bootstrapper_.rejection() || shared_.awaits_name() ||
+                           shared_.connectivity() == connectivity::isolated;
   const std::size_t seekers = seeks_alone ? 1 : shared_.table.present();
   const unsigned limit = seeks_members_ ? backoff_limit(seekers) : max_backoff_doublings;
   const base::duration full = first * (std::int64_t{1} << std::min(backoff_doublings_, limit));

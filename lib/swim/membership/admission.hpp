@@ -11,10 +11,9 @@
 //      so a sender vouches only from its own address. A sender that we don't know never vouches,
 //      even with the encryption key: a member that it names could leave without ever learning of
 //      us.
-//   3. A name belongs to the process that responds. A new process at another address replaces an
-//      alive member only after our own probe of that member has failed without even connecting,
-//      and no packet of it has arrived meanwhile. For `tolerated_outage`, a suspect has the same
-//      protection if it is still sending, or if the new process contacts us itself.
+//   3. Only a higher generation replaces a process. We let a new process at another address raise
+//      its generation above an alive member's only after our own probe of that member has failed
+//      without even connecting, and no packet of it has arrived meanwhile.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so an attacker can't
 //      flood a third party by forging its address. While the view is not changing, an address that
@@ -45,7 +44,7 @@ enum class sender_state : std::uint8_t {
   /// this very process.
   invalid,
   misdirected,  ///< The packet is meant for a process that had our address before us.
-  /// The sender is an outdated process: our table has a higher epoch for its name.
+  /// Our table has another epoch for the sender's name, of at least the sender's generation.
   replaced,
   same_name,       ///< The sender is another process with our own name.
   unknown_sender,  ///< The sender is not in the table.
@@ -121,7 +120,7 @@ struct candidate {
   /// The member that last told us of the candidate. If our direct ping gets no ack, we request
   /// an indirect probe from this member.
   record_ptr reported_by{};
-  /// The candidate has restarted with an epoch (process number) below the one that we remember for
+  /// The candidate has restarted with a generation no higher than the one that we remember for
   /// its name. We verify its address now, but store its record only after it has raised its epoch.
   bool is_provisional = false;
   /// We have pinged the candidate over TCP, which is done at most once.
@@ -167,6 +166,10 @@ class admission {
   /// Merges one entry of the sender's member table into ours, if the sender has the right to.
   /// Returns true if our entry is newer, in which case the caller should send ours back.
   bool merge_entry(const view_entry& incoming, const classified_sender& sent_by);
+
+  /// What we tell another process with the name of member `id`. Any state but alive lets that
+  /// process raise its generation, so we don't report a recent suspicion.
+  update report_for_rival(member_index id) const;
 
   /// Marks the outgoing datagrams that go to unverified addresses, among the queued effects from
   /// index `first` on. The I/O driver limits the bytes that are sent to such addresses, so that we
@@ -262,8 +265,10 @@ class admission {
   bool screen_record(const record_ptr& incoming, const classified_sender& sent_by);
   /// Returns true if the record could be that of a real member. Otherwise counts it as dropped.
   bool validate(const record& incoming, bool is_fetched = false);
-  /// Whether the record would add a member: an unknown name, a higher epoch, or a failed member's
-  /// refutation.
+  /// Whether our entry for a peer's name keeps this record out; see excludes().
+  bool is_excluded(const record& incoming) const noexcept;
+  /// Whether the record would add a member: an unknown name, a higher generation, or a failed
+  /// member's refutation.
   bool adds_member(const record& incoming) const noexcept;
   /// Whether we distrust the current packet even if it comes from a member's address, and so ping
   /// the new members that it names. That applies to unencrypted datagrams while the member list is
@@ -295,11 +300,12 @@ class admission {
   void on_verified(candidate& waiting);
   /// The index of the member whose name this record's process wants to take, or no_member.
   /// There is no such conflict if both have the same address, since the old process must then be
-  /// gone, or if both epochs belong to the same process. `is_first_hand` says that the process has
-  /// contacted us itself.
+  /// gone, or if both epochs belong to the same process.
   /// Evidence: the test "a process with a duplicate name is rejected at each restart, until the
   /// original is gone".
-  member_index incumbent_of(const record& incoming, bool is_first_hand) const noexcept;
+  member_index incumbent_of(const record& incoming) const noexcept;
+  /// Whether this member is alive, or has been a suspect for less than `tolerated_outage`.
+  bool keeps_name(member_index id) const noexcept;
   void admit(candidate& waiting);
   void reject_candidate(candidate& waiting, rejection reason);
   /// Rejects the candidate because its address is unusable; `problem` says why.

@@ -125,6 +125,7 @@ view_compare anti_entropy::make_compare(std::size_t bytes) const {
 }
 
 void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee) {
+  if (shared_.awaits_name()) return;
   packet& sent = shared_.datagram(address);
   sent.from.addressee = addressee;
   sent.updates.push_back(shared_.own_update());
@@ -274,7 +275,6 @@ void anti_entropy::on_delta(const classified_sender& sent_by, const view_delta& 
   for (const view_entry& entry : received.entries) {
     if (admission_.merge_entry(entry, sent_by))
       response.insert(shared_.table.find(entry.record->name()));
-    if (!shared_.running()) return;
   }
   for (const std::uint64_t name : received.wanted) {
     const member_index id = shared_.table.find_hash(name);

@@ -167,7 +167,7 @@ class prober {
   /// tell the requester that it is unresponsive (nack) or has responded (ack).
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
-  void send_ack(const relay& pending, process_rank target_rank);
+  void send_ack(const relay& pending, std::uint64_t target_age_ms);
   /// Runs the timers of the indirect probes that we make for other members.
   void advance_relays();
   /// Removes the indirect probe at this index of `relays_`.

@@ -24,9 +24,9 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   stream_state* created = open(to, purpose::exchange, std::move(done));
   if (created == nullptr) return false;
   created->epoch = shared_.self()->epoch;
-  created->fresh = !shared_.is_epoch_confirmed();
+  created->fresh = !shared_.is_epoch_confirmed() && !shared_.awaits_name();
   ++shared_.counters.syncs_started;
-  const bool join = addressee == 0;
+  const bool join = addressee == 0 && !shared_.awaits_name();
   packet& request = shared_.frame(created->stream);
   request.from.addressee = addressee;
   request.body = sync_request{join, created->fresh, shared_.cluster_age_ms()};
@@ -172,6 +172,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self()->epoch;
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; this member uses " + shared_.settings.placement_name;
+    if (outcome.error == errc::name_in_use) local_.on_name_in_use(state.peer, content);
     close(state, outcome);
   } else if (state.kind == purpose::request) {
     close(state, {.reply = &content});
@@ -184,16 +185,15 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     state.peer_name = from.name;
     state.peer_salt = salt_of(from.epoch);
     state.peer_rank = {from.is_starting, reply->cluster_age_ms};
-    if (!shared_.is_epoch_confirmed() && reply->remembered_epoch > shared_.self()->epoch) {
+    if (state.fresh && excludes(reply->remembered_epoch, shared_.self()->epoch))
       local_.raise_epoch(reply->remembered_epoch, true);
-    }
-    if (state.fresh && reply->remembered_epoch > state.epoch) send_own_entry(state);
+    if (state.fresh && excludes(reply->remembered_epoch, state.epoch)) send_own_entry(state);
   } else if (const auto* batch = std::get_if<view_entries>(&content.body);
              batch && state.stage == step::receiving) {
     on_entries(state, from, *batch);
   } else if (const auto* response = std::get_if<ack>(&content.body);
              response && state.sequence != 0 && response->sequence == state.sequence) {
-    if (state.kind == purpose::verify && !local_.on_ack(*response, state.peer, true))
+    if (state.kind == purpose::verify && !local_.on_ack(*response, from, state.peer, true))
       admission_.on_ack(state.sequence, from);
     close(state, {.not_a_member = response->not_a_member});
   } else if (!std::holds_alternative<std::monostate>(content.body)) {
@@ -213,11 +213,12 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);
   }
+  if (shared_.awaits_name() && peer.state != sender_state::same_name) return close(state);
   admission_.note_admission_ping(peer.name, peer.epoch);
   packet& response = shared_.frame(state.stream);
   response.body =
       ack{request.sequence, peer.state != sender_state::member,
-          peer.state == sender_state::same_name ? local_.reported_rank() : process_rank{}};
+          peer.state == sender_state::same_name ? shared_.seniority.own_age_ms(shared_.now()) : 0};
   response.from.ring_incarnation = shared_.ring_incarnation_of(peer.index);
   // Gossip by UDP may not reach the sender, so we add two updates to the ack. If our table lists
   // the sender as failed or outdated, we add that entry. If the ping carried updates, which may
@@ -225,7 +226,7 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
   const member_index id =
       peer.state == sender_state::replaced ? shared_.table.find(peer.name) : peer.index;
   if (id != no_member && peer.state != sender_state::member) {
-    response.updates.push_back(shared_.update_of(id));
+    response.updates.push_back(admission_.report_for_rival(id));
   }
   if (!content.updates.empty()) response.updates.push_back(shared_.own_update());
   close(state);
@@ -312,7 +313,7 @@ void stream_handler::resume_exchange(stream_state& state) {
       shared_.frame(state.stream).body = sync_reply{remembered, shared_.cluster_age_ms()};
       state.stage = step::receiving;
       // The peer must raise its epoch and resend its entry before it gets our view.
-      if (state.fresh && remembered > state.epoch) return;
+      if (state.fresh && excludes(remembered, state.epoch)) return;
     }
     state.stage = step::responded;
     return send_view(state.stream);
@@ -325,6 +326,7 @@ void stream_handler::resume_exchange(stream_state& state) {
   }
   if (shared_.self()->epoch != state.epoch) send_own_entry(state);
   shared_.confirm_epoch();
+  local_.on_name_available();
   close(state);
 }
 
@@ -338,16 +340,9 @@ void stream_handler::reject_join(stream_state& state, const sender& from, reject
 
 void stream_handler::reject_stream(stream_state& state, rejection response) {
   packet& sent = shared_.frame(state.stream);
-  // A `name_in_use` rejection can make the peer stop permanently if it includes the record of the
-  // member with that name. So we include the record only if that member is certainly running: it
-  // has just responded to a probe, or it is this member.
-  const member_index incumbent = response.reason == rejection_reason::name_in_use
-                                     ? shared_.table.find(state.peer_name)
-                                     : no_member;
-  if (incumbent == shared_.self_index() ||
-      (incumbent != no_member && admission_.candidate_on(state.stream))) {
-    sent.updates.push_back(shared_.update_of(incumbent));
-  }
+  const member_index incumbent = shared_.table.find(state.peer_name);
+  if (response.reason == rejection_reason::name_in_use && shared_.is_present(incumbent))
+    sent.updates.push_back(admission_.report_for_rival(incumbent));
   if (response.detail.size() > max_name) response.detail.resize(max_name);
   response.cluster_age_ms = shared_.cluster_age_ms();
   sent.body = std::move(response);

@@ -29,14 +29,6 @@ conflict_result compare_ages(base::time_point& since, std::uint64_t peer_age_ms,
   return conflict_result::undecided;
 }
 
-/// Whether a process was serving before a cluster existed. The founder of a cluster can seem a
-/// little older than the cluster, because of latency and because clocks drift by up to 0.1 %.
-/// Evidence: the scenario replaced-in-a-pair.
-bool predates_cluster(process_rank process, std::uint64_t cluster_age_ms) noexcept {
-  const std::uint64_t margin_ms = process.is_confirmed ? 2000 + cluster_age_ms / 1000 : 0;
-  return process.age_ms > cluster_age_ms && process.age_ms - cluster_age_ms > margin_ms;
-}
-
 }  // namespace
 
 void seniority::propose(base::time_point now) noexcept {
@@ -48,12 +40,13 @@ void seniority::propose(base::time_point now) noexcept {
 void seniority::establish(base::time_point now) noexcept {
   LIFERING_CHECK(is_proposing());
   stage_ = stage::established;
-  established_at_ = now;
+  on_admitted(now);
 }
 
 void seniority::confirm(base::time_point now) noexcept {
   // A proposal that no seed had accepted must not make us senior to the members that we join.
-  if (!is_established()) proposed_at_ = established_at_ = now;
+  if (!is_established()) proposed_at_ = now;
+  on_admitted(now);
   stage_ = stage::confirmed;
   cluster_proposed_at_ = std::min(cluster_proposed_at_, proposed_at_);
 }
@@ -71,9 +64,8 @@ rank seniority::cluster_rank(base::time_point now) const noexcept {
   return {false, base::to_milliseconds(now - cluster_proposed_at_) + 1};
 }
 
-process_rank seniority::own_rank(base::time_point now, bool is_accepted) const noexcept {
-  if (!is_established()) return {};
-  return {age_ms(established_at_, now), cluster_rank(now).age_ms, is_confirmed(), is_accepted};
+std::uint64_t seniority::own_age_ms(base::time_point now) const noexcept {
+  return age_ms(named_at_, now);
 }
 
 conflict_result seniority::compare_with_seed(rank peer, base::time_point sent_at,
@@ -85,25 +77,9 @@ conflict_result seniority::compare_with_seed(rank peer, base::time_point sent_at
   return result == conflict_result::lost && peer.is_starting ? conflict_result::undecided : result;
 }
 
-name_conflict_result seniority::compare_with_rival(process_rank peer, base::time_point sent_at,
-                                                   base::time_point now,
-                                                   base::rng& random) noexcept {
-  // A process that is not serving reports the age 0, and cannot take our name.
-  if (peer.age_ms == 0) return name_conflict_result::keep;
-  if (!is_established()) return name_conflict_result::yield;
-  // A process that was serving before the other one's cluster existed keeps the name.
-  // Evidence: the scenario duplicate-admitted-first.
-  if (predates_cluster(peer, cluster_rank(now).age_ms)) return name_conflict_result::yield;
-  // Evidence: the scenario duplicate-behind-a-newcomer.
-  if (predates_cluster(own_rank(sent_at, false), peer.cluster_age_ms))
-    return name_conflict_result::keep;
-  const conflict_result by_age = compare_ages(established_at_, peer.age_ms, sent_at, now, random);
-  if (by_age == conflict_result::undecided) return name_conflict_result::keep;
-  // Evidence: the scenario replaced-in-a-pair.
-  if (by_age == conflict_result::won) return name_conflict_result::keep_if_accepted;
-  // The other process is older, so it wins if a peer still accepts it as a member.
-  // Evidence: the scenarios duplicate-admitted-by-newcomer and replaced-seed-resumes.
-  return peer.is_accepted ? name_conflict_result::yield : name_conflict_result::keep;
+conflict_result seniority::compare_with_rival(std::uint64_t rival_age_ms, base::time_point sent_at,
+                                              base::time_point now, base::rng& random) noexcept {
+  return compare_ages(named_at_, rival_age_ms, sent_at, now, random);
 }
 
 }  // namespace lifering::swim

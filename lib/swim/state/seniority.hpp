@@ -1,7 +1,6 @@
-// Seniority is the one rule for conflicts between processes that can't be in the same cluster,
-// because their encryption keys, transports or placements differ, or because they have the same
-// name: the side that has been serving longer wins, and a process that has never served can't
-// reject another process.
+// Seniority decides conflicts between processes that can't be in the same cluster, because their
+// encryption keys, transports or placements differ: the side that has been serving longer wins, and
+// a process that has never served can't reject another process.
 //
 // A process passes through four stages:
 //
@@ -14,13 +13,10 @@
 //   confirmed    It has been in an established cluster with a peer, or has long had no seeds. No
 //                seed can reject it any more, so a foreign process at a seed address can't stop it.
 //
-// Of two serving processes with one name, the older one wins as long as a peer accepts it as a
-// member. Otherwise it has been replaced, and the younger one wins. A process that is older than
-// the other one's whole cluster cannot have been replaced by it, so it needs no peer.
-//
 // Evidence: the scenarios in tests/sim/scenarios/conflict.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 
 #include "base/rng.hpp"
@@ -34,10 +30,6 @@ enum class conflict_result : std::uint8_t {
   undecided,  ///< The peer must be contacted again later.
   lost,
 };
-
-/// What a conflict with another process that has our name means for us. With `keep_if_accepted`, we
-/// keep the name only while a peer accepts us as a member. With `yield`, we stop.
-enum class name_conflict_result : std::uint8_t { keep, keep_if_accepted, yield };
 
 /// This process's stage, and for how long it and its cluster have been serving.
 class seniority {
@@ -63,16 +55,17 @@ class seniority {
 
   /// What we report to a process that conflicts with our cluster.
   rank cluster_rank(base::time_point now) const noexcept;
-  /// What we report to a process with our name. `is_accepted` says that a peer has just confirmed
-  /// that we are a member.
-  process_rank own_rank(base::time_point now, bool is_accepted) const noexcept;
+  /// For how long we have had our name: since a peer admitted us or we became established. It is 0
+  /// before that, and after withdraw().
+  std::uint64_t own_age_ms(base::time_point now) const noexcept;
+  void on_admitted(base::time_point now) noexcept { named_at_ = std::min(named_at_, now); }
 
   /// Decides a conflict with a seed that has responded with `peer` to a request sent at `sent_at`.
   conflict_result compare_with_seed(rank peer, base::time_point sent_at, base::time_point now,
                                     base::rng& random) noexcept;
-  /// Decides a conflict with a process that has our name and has responded with its own_rank().
-  name_conflict_result compare_with_rival(process_rank peer, base::time_point sent_at,
-                                          base::time_point now, base::rng& random) noexcept;
+  /// Compares our age with the own_age_ms() of another process with our name. The older one wins.
+  conflict_result compare_with_rival(std::uint64_t rival_age_ms, base::time_point sent_at,
+                                     base::time_point now, base::rng& random) noexcept;
 
  private:
   enum class stage : std::uint8_t { waiting, proposing, established, confirmed };
@@ -80,7 +73,7 @@ class seniority {
   stage stage_ = stage::waiting;
   bool has_met_established_peer_ = false;
   base::time_point proposed_at_ = base::never;
-  base::time_point established_at_ = base::never;
+  base::time_point named_at_ = base::never;             ///< See own_age_ms().
   base::time_point cluster_proposed_at_ = base::never;  ///< The earliest proposal in our cluster.
 };
 

@@ -66,7 +66,7 @@ struct resolve_seed {
   std::string seed;
 };
 
-/// A membership event for the application. After a `superseded` event the I/O driver must stop.
+/// A membership event for the application.
 struct member_changed {
   event_kind kind;
   record_ptr record;

@@ -207,6 +207,12 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
   return (generation << epoch_salt_bits) | salt_of(salt);
 }
 
+/// Whether a member that lists the epoch `known` for a name rejects the epoch `other`. The salt is
+/// random, so only a higher generation replaces a process.
+constexpr bool excludes(std::uint64_t known, std::uint64_t other) noexcept {
+  return known != other && generation_of(known) >= generation_of(other);
+}
+
 // A member refutes a false report about itself by announcing a higher incarnation or epoch. A
 // forged or corrupt packet with the highest possible number would make that impossible. So both
 // numbers have limits, and updates beyond them are dropped.

@@ -35,7 +35,6 @@ std::string_view misplaced_event(event_kind kind, std::optional<member_state> be
       if (!was_present) return "left, though it wasn't present";
       if (after != member_state::left) return "left, though its new state isn't 'left'";
       return {};
-    case event_kind::superseded:  // Whether it was right to stop is a matter of Safe joins.
     case event_kind::isolated:
     case event_kind::declared_failed:
       return {};
@@ -77,8 +76,6 @@ void views::on_started(member_id which) {
   LIFERING_CHECK(!of.live);
   of = state{};
   of.entries.resize(cluster_.size() + std::size_t{1});
-  of.live = true;
-  ++live_;
   cluster_.at(which).machine().for_each_member(
       [&](const swim::record_ptr& record, std::uint64_t, member_state is) {
         const pooled_record& known = cluster_.pool.intern(record);
@@ -86,20 +83,29 @@ void views::on_started(member_id which) {
           set_entry(which, known.member, known, is);
         }
       });
-  ++contents_[of.content];
   of.published = cluster_.at(which).published().ring;
-  ++rings_[of.published];
+  set_live(of, true);
   follow_self(which);
 }
 
 void views::on_stopped(member_id which) {
   state& of = members_[which];
-  of.live = false;
+  set_live(of, false);
+  truth_ -= std::exchange(true_content_[which], 0);
+  of.entries = {};
+}
+
+void views::set_live(state& of, bool is_live) {
+  if (std::exchange(of.live, is_live) == is_live) return;
+  if (is_live) {
+    ++live_;
+    ++contents_[of.content];
+    ++rings_[of.published];
+    return;
+  }
   --live_;
   if (--contents_[of.content] == 0) contents_.erase(of.content);
   if (--rings_[of.published] == 0) rings_.erase(of.published);
-  truth_ -= std::exchange(true_content_[which], 0);
-  of.entries = {};
 }
 
 void views::on_event(member_id at, const swim::member_changed& what) {
@@ -117,7 +123,6 @@ void views::on_event(member_id at, const swim::member_changed& what) {
     cluster_.broken.add(
         at, "event about node-" + std::to_string(known.member) + ": " + std::string(wrong));
   }
-  if (what.kind == event_kind::superseded) return;
   if (what.kind == event_kind::joined && before && before->state == member_state::failed &&
       before->record->value->epoch == known.value->epoch) {
     ++revivals_;
@@ -128,12 +133,15 @@ void views::on_event(member_id at, const swim::member_changed& what) {
 }
 
 void views::on_step(member_id at, const swim::packet*) {
-  if (members_[at].live) follow_self(at);
+  if (members_[at].entries.empty()) return;
+  set_live(members_[at], !cluster_.at(at).machine().incumbent());
+  follow_self(at);
 }
 
 void views::on_published(member_id at) {
   const std::uint64_t ring = cluster_.at(at).published().ring;
-  move(rings_, std::exchange(members_[at].published, ring), ring);
+  if (members_[at].live) move(rings_, members_[at].published, ring);
+  members_[at].published = ring;
 }
 
 void views::set_entry(member_id at, member_id target, const pooled_record& record,
@@ -168,7 +176,7 @@ void views::follow_self(member_id at) {
   const auto mine = of(at, known.member);
   const std::uint64_t old = own_view.content;
   set_entry(at, known.member, known, mine ? mine->state : member_state::alive);
-  move(contents_, old, own_view.content);
+  if (own_view.live) move(contents_, old, own_view.content);
 }
 
 void views::move(count_by_hash& in, std::uint64_t from, std::uint64_t to) {

@@ -77,6 +77,8 @@ class views final : public observer {
 
   void set_entry(member_id at, member_id target, const pooled_record& record, member_state now);
   void follow_self(member_id at);
+  /// A view counts while its process is running, unless the process waits for its name.
+  void set_live(state& of, bool is_live);
   static void move(count_by_hash& in, std::uint64_t from, std::uint64_t to);
 
   cluster& cluster_;

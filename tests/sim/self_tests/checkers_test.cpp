@@ -127,11 +127,8 @@ TEST_CASE("the checker reports an event that can't follow the member's previous 
   CHECK_FALSE(misplaced_event(k::left, left, left).empty());
 }
 
-TEST_CASE(
-    "the event-order checker accepts a 'superseded' or 'isolated' event about a member that is "
-    "alive",
-    "[sim][checkers]") {
-  CHECK(misplaced_event(event_kind::superseded, alive, alive).empty());
+TEST_CASE("the event-order checker accepts an 'isolated' event about a member that is alive",
+          "[sim][checkers]") {
   CHECK(misplaced_event(event_kind::isolated, alive, alive).empty());
 }
 

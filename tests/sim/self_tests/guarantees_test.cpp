@@ -201,26 +201,21 @@ TEST_CASE("a member that becomes unready after a misconfigured peer starts viola
                  });
 }
 
-TEST_CASE("a serving member that stops because a new process uses its name violates Safe joins",
+TEST_CASE("a process that is ready while it waits for its name violates Safe joins",
           "[guarantees]") {
   check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 15s start 2 as 1\nuntil 40s",
-                 "it stopped because a newcomer uses its name", [](sim::cluster& all) {
-                   all.world.at(world_begin + 20s, [&all] {
-                     const swim::record_ptr self = all.at(1).machine().self();
-                     all.event(1, {event_kind::superseded, self, 1, member_state::alive});
-                   });
+                 "it serves, although it waits for its name", [](sim::cluster& all) {
+                   falsify(all, 20s, 2,
+                           [](published_view& shown) { shown.ready_since = world_begin; });
                  });
 }
 
-TEST_CASE("a name conflict in which both processes stop violates Safe joins", "[guarantees]") {
-  check_detected("nodes 2\nseeds 1-2\nabsent 2\nat 0s cut 1 | 2\nat 1s start 2 as 1\nuntil 30s",
-                 "both processes with its name have stopped", [](sim::cluster& all) {
-                   all.world.at(world_begin + 20s, [&all] {
-                     all.event(1, {event_kind::superseded, all.at(2).machine().self(), 1,
-                                   member_state::alive});
-                     all.event(2, {event_kind::superseded, all.at(1).machine().self(), 1,
-                                   member_state::alive});
-                   });
+TEST_CASE("a replacement that loses its name to its predecessor violates Safe joins",
+          "[guarantees]") {
+  check_detected("nodes 4\nabsent 4\nat 5s cut 2 | * for 20s\nat 15s start 4 as 2\nuntil 40s",
+                 "it has lost its name to the process that it replaced", [](sim::cluster& all) {
+                   // A forged leave makes member 2 raise its generation.
+                   forge(all, 20s, 2, {.kind = swim::update_kind::left, .name = "node-2"});
                  });
 }
 

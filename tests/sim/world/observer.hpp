@@ -15,7 +15,7 @@ class observer {
   virtual ~observer() = default;
 
   virtual void on_started(member_id) {}
-  /// Its process is about to terminate: crashed, powered off, left or superseded. Its state machine
+  /// Its process is about to terminate: crashed, powered off or left. Its state machine
   /// still exists.
   virtual void on_stopping(member_id) {}
   /// The process has terminated.

@@ -187,7 +187,7 @@ void simulated_member::settle() {
       apply_effects(nullptr);
     }
   }
-  if (lifecycle().stage() >= lifecycle_stage::left)
+  if (lifecycle().stage() == lifecycle_stage::left)
     return cluster_.stop(id_, presence::port_closed);
   schedule_wake();
 }
@@ -209,6 +209,10 @@ std::vector<swim::any_input> simulated_member::advance_lifecycle() {
             },
             [&](lifecycle_effects::join_began&) {
               if (own.pending.ring_changes == 0) own.coalescer.start(clock());
+            },
+            [&](lifecycle_effects::incumbent_changed& what) {
+              if (cluster_.trace.prints())
+                cluster_.trace.line(id_, what.incumbent ? "waits for its name" : "stops waiting");
             },
             [&](lifecycle_effects::left& what) {
               cluster_.notify(&observer::on_left, id_, what.result);
