@@ -88,7 +88,7 @@ endif()
 
 # These have a thousand members or last an hour, and are left to manual runs.
 set(manual_scenarios bootstrap-2000 hour-loss-20 hour-loss-5 hour-lossy-receiver join-1000 leave-4000
-  lossy-senders-1000 one-change-10000 random random64)
+  lossy-senders-1000 one-change-10000 random random64 random200)
 # These take seconds, and run with one seed.
 set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy
   lossy-receiver lossy-senders many-faults one-change-1000 partition-half partition-three power-off-after-mass-start)
@@ -129,6 +129,9 @@ if(LIFERING_SANITIZE)
 else()
   lifering_add_test(sim.sweep COMMAND ${random_sweep} --seeds 1..200)
   lifering_add_test(sim.sweep.long COMMAND ${random_sweep} --seeds 201..3000 LABELS long)
+  lifering_add_test(sim.sweep.large
+    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random200.scenario --jobs 1 --seeds 1..10
+    LABELS release TIMEOUT 1200)
 endif()
 
 # The program: a failed run prints its replay command, and a syntax error prints its line number.

@@ -32,9 +32,9 @@ class scenario_generator {
 
   scenario draw() {
     // Most faults that we have met need a small cluster, and those runs are also the quickest.
-    const member_id largest = random_.chance(1, 10)
+    const member_id largest = random_.chance(1, 10) || options_.min_members >= 7
                                   ? options_.max_members
-                                  : std::clamp(7U, options_.min_members, options_.max_members);
+                                  : std::min(7U, options_.max_members);
     result_.member_count =
         options_.min_members +
         static_cast<member_id>(random_.below(largest - options_.min_members + 1ULL));
@@ -198,6 +198,7 @@ class scenario_generator {
       draw_faulty_member(draw_member());
       return draw_outage(end_ + draw_gap(10s));
     }
+    if (pattern < 42) return draw_replacement();
     if (pattern < 60) return draw_faulty_member(draw_member());
     if (pattern < 70) {
       draw_faulty_member(draw_member());
@@ -434,6 +435,41 @@ class scenario_generator {
     const scenario_action cut = draw_cut(at, misconfigured, all_but(first, second), length);
     if (random_.chance(3, 4)) add("cut", cut);
     remove_misconfigured(misconfigured, guaranteed::unready_when_rejected);
+  }
+
+  /// Members that are still running are replaced under their names, usually during a fault that
+  /// they share. Later, either the old or the new processes may stop.
+  void draw_replacement() {
+    const member_id count =
+        1 + static_cast<member_id>(random_.below(std::max(result_.member_count / 3, 1U)));
+    const member_id serving = result_.member_count - count;
+    const member_id first = 1 + static_cast<member_id>(random_.below(serving - count + 1));
+    const member_set old(first, first + count - 1);
+    result_.absent = member_set(serving + 1, result_.member_count);
+    const base::duration began = draw_begin();
+    const base::duration length = draw_length(400);
+    const std::uint64_t fault = random_.below(4);
+    if (fault == 0) {
+      add("pause", action(kind::pause, began, old, length));
+    } else if (fault < 3) {
+      scenario_action cut = action(kind::cut, began, old, length);
+      cut.flag = true;
+      for (member_id each = 1; each <= result_.member_count; ++each)
+        if (!old.contains(each)) cut.other.add(each);
+      add("cut", cut);
+    }
+    const base::duration replaced = began + draw_length(length / 100ms);
+    for (member_id i = 0; i < count; ++i) {
+      misconfiguration same_name;
+      if (!masked("misconfigured")) same_name = {misconfiguration::kind::name, first + i};
+      add_start(replaced + draw_gap(1s), serving + 1 + i, same_name);
+    }
+    const base::duration stopped = end_ + draw_length(200);
+    const member_set stopping = random_.chance(1, 4) ? result_.absent : old;
+    const std::uint64_t ending = random_.below(3);
+    if (ending == 0) add("leave", action(kind::leave, stopped, stopping));
+    if (ending == 1) draw_stop(stopped, stopping);
+    end_ += draw_gap(20s);
   }
 
   /// A rollout stalls on a misconfigured member, and then the good members restart.
