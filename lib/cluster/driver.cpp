@@ -468,9 +468,8 @@ void cluster_driver::force_leave(swim::command_id id, const std::string& name) {
     observed_.refresh_tombstones(network_->protocol());
     if (done.error != errc::unknown_member) return finish(id, outcome::of(done));
     finish(id,
-           {done.error,
-            "member " + base::quoted(name) +
-                " is not listed as failed or suspect; use tombstones() to list failed members"});
+           {done.error, "member " + base::quoted(name) +
+                            " is not listed as failed; use tombstones() to list failed members"});
   });
 }
 

@@ -81,7 +81,7 @@ response post_force_leave(context& shared, const request& req) {
   const auto& name = parameter(req, "name");
   const auto forced = monitor(shared.cluster).force_leave(name);
   if (forced.error == errc::unknown_member) {
-    throw http_error(404, "no failed or suspected member is named " + base::quoted(name) +
+    throw http_error(404, "no failed member is named " + base::quoted(name) +
                               "; run 'lifering members --all' to list members");
   }
   forced.or_throw();

@@ -202,7 +202,7 @@ class protocol {
   void handle(const agree_command& command) { agreement_.wait(command); }
   void handle(const cancel_command& command);
   void handle(const update_command& command);
-  /// Marks a failed or suspected member as left, so that no peer tries to reconnect to it.
+  /// Marks a failed member as left, so that no peer tries to reconnect to it.
   void handle(const force_leave_command& command);
   void handle(const uncordon_command& command);
   void handle(const probe_command& command);

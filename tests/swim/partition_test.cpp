@@ -176,13 +176,28 @@ TEST_CASE("a member that is still running rejoins with the same epoch after a fo
   CHECK(cluster.count(4, event_kind::declared_failed, "m5") == 1);
 }
 
-TEST_CASE("the force-leave of a suspect reaches every member", "[swim][tombstones]") {
-  test_cluster cluster(10);
+TEST_CASE("a force-leave is rejected until the member has failed, and then spreads quickly",
+          "[swim][tombstones]") {
+  test_cluster cluster(10, {}, GENERATE(range<std::uint64_t>(1, 6)));
   cluster.form();
   cluster.power_off(3);
   REQUIRE(cluster.run_until([&] { return cluster.state(0, "m4") == member_state::suspect; }, 5s));
   cluster.command(0, force_leave_command{command_id{700}, "m4"});
-  // The peers first declare it failed, and learn of the force-leave when they check that tombstone.
+  CHECK(cluster.at(0).completions.back().error == errc::unknown_member);
+  REQUIRE(cluster.run_until([&] { return cluster.state(0, "m4") == member_state::failed; }, 30s));
+  cluster.command(0, force_leave_command{command_id{701}, "m4"});
+  CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 5s));
+}
+
+TEST_CASE("a force-leave reaches a member that was partitioned at the time", "[swim][tombstones]") {
+  test_cluster cluster(10);
+  cluster.form();
+  cluster.power_off(3);
+  REQUIRE(cluster.run_until([&] { return cluster.everywhere("m4", member_state::failed); }, 30s));
+  cluster.isolate(5);
+  cluster.command(0, force_leave_command{command_id{700}, "m4"});
+  cluster.run_for(1500ms);
+  cluster.heal();
   CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 3min));
 }
 

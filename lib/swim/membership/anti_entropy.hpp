@@ -52,7 +52,7 @@ class anti_entropy {
   /// Queries a random peer for newer information about this failed member. The member may
   /// in fact have left, in which case we should stop trying to reconnect to it. Ordinary
   /// comparisons cannot reveal that, because they cover only alive and suspect members.
-  /// Evidence: the test "the force-leave of a suspect reaches every member".
+  /// Evidence: the test "a force-leave reaches a member that was partitioned at the time".
   void check_tombstone(member_index tombstone);
 
   /// Responds to a peer's bucket digests with a summary of our members in the buckets that differ.

@@ -157,7 +157,7 @@ struct update_command {
   std::optional<claim_map> claims{};
 };
 
-/// Force-leave: mark a failed or suspect member as left, here and everywhere, so that no member
+/// Force-leave: mark a failed member as left, here and everywhere, so that no member
 /// tries to reconnect to it. Completes with errc::unknown_member for any other name.
 struct force_leave_command {
   command_id id;
