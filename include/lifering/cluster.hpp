@@ -179,7 +179,7 @@ class LIFERING_API cluster {
   /// list with this member. On success, the result's value is 1, or 0 if this member is itself the
   /// only seed. A misconfigured seed that has never served counts as no seed.
   ///
-  /// After these errors the member runs alone and keeps trying:
+  /// After these errors the member keeps trying:
   ///   - no_seed_responded, which is normal for a cluster's first member;
   ///   - wrong_cluster, wrong_version, wrong_placement, wrong_key, wrong_transport,
   ///     too_many_members, and invalid_address (the seed can't reach the advertised address).
@@ -265,6 +265,7 @@ class LIFERING_API cluster {
   ring_view ring(std::string_view service) const;
 
   /// The member that owns a key. The result is empty if the key is empty or no member owns keys.
+  /// With `options::seeds`, it is therefore empty just after start(), until this member has joined.
   /// Takes no lock. Allocates memory in the same cases as ring(), and also the first time that it
   /// returns a given member after a change.
   member_view owner(std::string_view key) const;
@@ -316,14 +317,14 @@ class LIFERING_API cluster {
 
   /// Changes the phase to `serving`, so that this member takes its share of the keys. This also
   /// ends flap damping; see `protocol_options::flap_damping_time`. The change is postponed while
-  /// the application is unhealthy, and while the member waits for a new cluster to bootstrap.
+  /// the application is unhealthy, and until the member has joined or bootstrapped a cluster.
   /// During a leave, the phase does not change.
   void serve();
   pending_call serve(callback<result<>> done);
 
   /// Changes the phase to `draining`, so that this member releases its keys but stays in the
-  /// cluster. A member that still waits for the bootstrap (see `options::bootstrap_expect` and
-  /// `serve_alone`) stays `joining` until the bootstrap is complete.
+  /// cluster. A member that still waits for the bootstrap (see `options::seeds`, `bootstrap_expect`
+  /// and `serve_alone`) stays `joining` until the bootstrap is complete.
   void drain();
   pending_call drain(callback<result<>> done);
 

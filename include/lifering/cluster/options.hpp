@@ -196,6 +196,10 @@ struct LIFERING_API options {
   ///
   /// The default port is 7946. Without seeds, the member stays alone until another member joins it,
   /// or until you call join().
+  ///
+  /// A member with seeds stays `joining`, and owns no keys, until it has joined a cluster or
+  /// bootstrapped one; see `serve_alone`. While a seed rejects it, it owns no keys and keeps
+  /// trying.
   std::vector<std::string> seeds{};
 
   /// A file in which the member stores up to 64 peers' addresses, so that it can rejoin after a
@@ -251,12 +255,12 @@ struct LIFERING_API options {
   /// only a warning. Empty: no file.
   std::string pins_file{};
 
-  /// Whether the member owns keys before it has joined a peer. If true, a member that can't reach
-  /// its seeds at startup owns all keys. If false, the member stays `joining` until it has joined a
-  /// cluster or has created (*bootstrapped*) a new one. Setting this to false does not protect
-  /// against a partition that occurs after the member has joined.
+  /// Whether the member may serve without having joined a peer. If true, a member that can't reach
+  /// its seeds creates (*bootstraps*) a cluster after at most 10 s, and a member without seeds
+  /// serves immediately. Setting this to false does not protect against a partition that occurs
+  /// after the member has joined.
   ///
-  /// A member bootstraps a new cluster if it is its own only seed: the seeds must resolve only to
+  /// If false, a member bootstraps only if it is its own only seed: the seeds must resolve only to
   /// its own address for five seconds (or for ten probe intervals, if that is shorter). If the
   /// seeds include other addresses, the first member owns no keys until a second member starts.
   /// A misconfigured seed that has never served counts as no seed.

@@ -309,7 +309,7 @@ void lifecycle::on_effect(const swim::effect& effect) {
   } else if (const auto* bootstrap = std::get_if<swim::bootstrapped>(&effect)) {
     if (bootstrap->is_new_cluster && !role_.may_own_keys())
       effects_.emplace_back(lifecycle_effects::cluster_bootstrapped{});
-    role_.set_joined();
+    is_bootstrapped_ = true;
   }
 }
 
@@ -449,6 +449,7 @@ void lifecycle::update_own_record(base::time_point now) {
     role_.set_damped(protocol_->is_damped());
     effects_.emplace_back(lifecycle_effects::damping_changed{role_.is_damped()});
   }
+  role_.set_joined(is_bootstrapped_ && protocol_->is_established());
   const own_role::changes changed = role_.advance(now);
   if (changed.health)
     effects_.emplace_back(lifecycle_effects::health_changed{role_.is_unhealthy()});

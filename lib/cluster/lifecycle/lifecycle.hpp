@@ -278,7 +278,8 @@ class lifecycle {
   std::optional<outcome> rejected_join_;         ///< Set if we leave because of this result.
   /// Set while a new cluster may be assumed, to the publication after which components may know.
   std::optional<std::uint64_t> bootstrap_publication_;
-  bool is_starting_ = false;  ///< See lifecycle_status::is_starting.
+  bool is_bootstrapped_ = false;  ///< The protocol has emitted `bootstrapped`.
+  bool is_starting_ = false;      ///< See lifecycle_status::is_starting.
   /// The publication that has the members that we knew when we became established.
   std::optional<std::uint64_t> established_publication_;
   bool has_recently_failed_peers_ = false;

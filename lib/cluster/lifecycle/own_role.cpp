@@ -7,7 +7,8 @@ namespace lifering::cluster_detail {
 
 own_role::own_role(const options& config)
     : name_(config.name),
-      may_serve_alone_(config.serve_alone && config.bootstrap_expect == 0),
+      serves_immediately_(config.seeds.empty() && config.serve_alone &&
+                          config.bootstrap_expect == 0),
       health_(config.health),
       warm_up_(config.warm_up),
       requested_{config.phase, config.weight} {}

@@ -23,8 +23,8 @@ struct role {
 
 /// Computes this member's role. It is the role that the application has requested, with three
 /// exceptions. The member drains while it is leaving, unhealthy or damped. Its weight is lower
-/// during a slow start. And if it must not serve alone, it stays `joining` until it has joined or
-/// bootstrapped a cluster.
+/// during a slow start. And if it has seeds or must not serve alone, it stays `joining` until it
+/// has joined or bootstrapped a cluster.
 ///
 /// The inputs take effect at the next advance(). The caller passes the time.
 class own_role {
@@ -35,8 +35,8 @@ class own_role {
   void request(lifering::weight weight) { requested_.weight = weight; }
   void report_health(bool good, base::time_point now) { health_.report(good, now); }
 
-  /// Call this when the member has joined or bootstrapped a cluster.
-  void set_joined() { has_joined_ = true; }
+  /// Sets whether the member has joined or bootstrapped a cluster, and has lost no conflict since.
+  void set_joined(bool has_joined) { has_joined_ = has_joined; }
   /// Sets whether flap damping applies; see swim/membership/flap_damping.hpp.
   void set_damped(bool is_damped) { is_damped_ = is_damped; }
   void begin_leave() { is_leaving_ = true; }
@@ -58,7 +58,7 @@ class own_role {
   bool is_damped() const noexcept { return is_damped_; }
   /// Whether our weight is still reduced by the slow start.
   bool is_warming_up() const noexcept { return warm_up_.next_deadline() != base::never; }
-  bool may_own_keys() const noexcept { return has_joined_ || may_serve_alone_; }
+  bool may_own_keys() const noexcept { return has_joined_ || serves_immediately_; }
 
   /// If `record` describes this member, returns a copy with the phase and weight of current(),
   /// which can be newer than what the protocol gossips. Returns any other member's record
@@ -71,7 +71,7 @@ class own_role {
 
   const std::string name_;  ///< This member's name.
   /// Whether this member may own keys before it has joined a cluster.
-  const bool may_serve_alone_;
+  const bool serves_immediately_;
   health_rule health_;    ///< Decides from the application's reports whether we are unhealthy.
   warm_up_rule warm_up_;  ///< Increases our weight gradually after we begin to serve.
   role requested_;        ///< The phase and weight that the application has requested.

@@ -118,10 +118,10 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
     return not_ready("joining: fewer members are present than bootstrap_expect");
   if (inputs.phase == member_phase::draining && inputs.lifecycle.is_damped)
     return not_ready("drained by flap damping");
+  if (inputs.lifecycle.is_starting && inputs.phase != member_phase::draining)
+    return not_ready("joining: waiting for a response from its seeds");
   if (inputs.phase != member_phase::serving)
     return not_ready(std::string(to_string(*inputs.phase)));
-  if (inputs.lifecycle.is_starting)
-    return not_ready("joining: waiting for a response from its seeds");
   return {.ready = true};
 }
 

@@ -198,7 +198,8 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
   }
   if (own.is_proposing()) advance_proposal(is_joining);
   // A confirmed member may still lack the members that `bootstrap_expect` requires.
-  const bool may_serve = own.is_confirmed() ? may_own_keys(is_searching) : own.is_established();
+  const bool may_serve =
+      own.is_confirmed() && awaits_bootstrap() ? may_own_keys(is_searching) : own.is_established();
   if (may_serve && !has_lost_contact() && !std::exchange(is_bootstrapped_, true))
     shared_.emit(bootstrapped{!has_serving_peer()});
 }
