@@ -162,7 +162,7 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   void leave(swim::command_id id, base::duration timeout) {
     lifecycle_.leave(id, timeout, steady_now());
   }
-  /// Declares that the failed or suspected member `name` won't return.
+  /// Declares that the failed member `name` won't return.
   void force_leave(swim::command_id id, const std::string& name);
   /// Sends an application's message to the member `to`, or to all members if `to` is empty.
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);

@@ -101,5 +101,5 @@ TEST_CASE("to_string() names every enumerator, and returns unknown for a value o
   CHECK(names(message_kind::broadcast) == "direct reliable broadcast unknown ");
   CHECK(names(log_level::off) == "debug info warning error off unknown ");
   CHECK(names(event_kind::declared_failed) ==
-        "joined updated suspected recovered failed left superseded isolated evicted unknown ");
+        "joined updated suspected recovered failed left isolated evicted unknown ");
 }

@@ -13,7 +13,7 @@ TEST_CASE(
   cluster member(network.options("a"));
   CHECK(lifering_test::thrown_by([&] { return cache_node(member); }) == errc::not_started);
   member.start();
-  member.stop();  // As it does when another process has its name.
+  member.stop();
   cache_node node(member);
   const auto load = [](const std::string& key) { return loaded(key, key == "key" ? 1h : 0h); };
   cache values(node, "values", load, {.near_time = 1min, .load_timeout = 1min});

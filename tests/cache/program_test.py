@@ -504,7 +504,6 @@ def exit_codes():
                 (f"--peers {HOST}:11310", 75, f"{HOST}:11310"),
                 (f"--bind {HOST}:11320", 75, f"{HOST}:11320"),
                 ("--clients 192.0.2.1:11211", 75, "192.0.2.1:11211"),
-                (f"--join {HOST}:11320 --name 0", 76, "name"),
                 (f"--join {HOST}:11320 --cluster other", 1, "cluster")):
             status, printed, errors = run(*options.split())
             expect((options, status, printed), (options, code, ""))

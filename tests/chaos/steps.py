@@ -235,10 +235,9 @@ class Operator:
 
     @step(POD, excuses=FAULT)
     def force_delete(self, position):
-        """A StatefulSet starts a pod's successor while the pod itself still runs. The successor is rejected, and must exit."""
+        """A StatefulSet starts a pod's successor while the pod itself still runs. The successor waits for the name."""
         old = self.pod(position)
-        old.settings["has_namesake"] = True  # If another step kills it, it is the one that is rejected.
-        self.create(old.name, has_namesake=True)
+        self.create(old.name)
         time.sleep(5)
         old.delete()
 

@@ -181,7 +181,7 @@ TEST_CASE(
   CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
-TEST_CASE("a paused process that was replaced by one with the same name stops after it resumes",
+TEST_CASE("a paused process that was replaced by one with the same name waits after it resumes",
           "[cluster]") {
   const auto without_push_pull = [](const std::string& name) {
     auto options = member_options(name);
@@ -196,12 +196,10 @@ TEST_CASE("a paused process that was replaced by one with the same name stops af
   cluster newer(without_push_pull("same"));
   newer.start().join(seeds_of(seed)).or_throw();
   older.thaw();
-  REQUIRE(older.events.has(event_kind::superseded, "same"));
+  REQUIRE(older.events.has(event_kind::failed, "same"));
   CHECK(older.member.ring().find("same") == nullptr);
-  CHECK(eventually([&] { return !monitor(older.member).running(); }));
-  // A peer has caused this stop, so nothing is thrown.
-  CHECK(older.member.leave().error == errc::stopped);
-  CHECK_NOTHROW(older.member.update({.metadata = "late"}));
+  CHECK(older.member.readiness().reason.ends_with(seeds_of(newer).front()));
+  CHECK(older.member.leave(patience));
   CHECK(eventually([&] {
     const auto held = find_member(seed, "same");
     return held && held->address == monitor(newer).local_address();

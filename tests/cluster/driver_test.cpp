@@ -118,11 +118,10 @@ TEST_CASE("after a leave, operations fail with a message that the member has lef
   REQUIRE(eventually([&] { return stat(both.first, "members_left") == 1; }));
   CHECK(stat(both.first, "members_unreplaced") == 0);
   CHECK(monitor(member).tombstones().empty());
-  CHECK(
-      monitor(both.first)
-          .force_leave("b")
-          .message.ends_with(
-              "\"b\" is not listed as failed or suspect; use tombstones() to list failed members"));
+  CHECK(monitor(both.first)
+            .force_leave("b")
+            .message.ends_with(
+                "\"b\" is not listed as failed; use tombstones() to list failed members"));
 }
 
 TEST_CASE("with serve_alone = false, an isolated member is ready only if it holds a lease") {

@@ -66,7 +66,7 @@ TEST_CASE("each error has a single message that names the offending value", "[cl
       {"force-leave an unknown member", [&] { monitor(first).force_leave("nobody").or_throw(); },
        errc::unknown_member, "\"nobody\""},
       {"force-leave itself", [&] { monitor(first).force_leave("a").or_throw(); },
-       errc::unknown_member, "member \"a\" is not listed as failed or suspect"},
+       errc::unknown_member, "member \"a\" is not listed as failed"},
       {"force-leave a live member", [&] { monitor(first).force_leave("b").or_throw(); },
        errc::unknown_member, "use tombstones() to list"},
       {"leave twice",

@@ -194,7 +194,6 @@ TEST_CASE("on a faulty network, encrypted members find each other and receive no
         const auto* change = std::get_if<lifering::member_event>(&event);
         if (change == nullptr || change->subject.name == name_of(3)) continue;
         CHECK(change->kind != event_kind::failed);
-        CHECK(change->kind != event_kind::superseded);
       }
     }
     all.clear();

@@ -131,16 +131,33 @@ TEST_CASE("a member without seeds finds its cluster in its peers file", "[lifecy
 
 TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[lifecycle]") {
   cluster seed(member_options("seed"));
-  const bool has_same_name = GENERATE(true, false);
-  auto options = service_options(has_same_name ? "seed" : "a", seeds_of(seed.start()));
-  if (!has_same_name) options.cluster = "another";
+  auto options = service_options("a", seeds_of(seed.start()));
+  options.cluster = "another";
   cluster member(options);
   member.start();
   if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The rejection comes first.
   member.serve_when_joined();
-  CHECK(check_end(member, has_same_name ? end_cause::superseded : end_cause::refused).error ==
-        (has_same_name ? errc::name_in_use : errc::wrong_cluster));
+  CHECK(check_end(member, end_cause::refused).error == errc::wrong_cluster);
   CHECK_FALSE(member.owns("key"));
+}
+
+TEST_CASE("serve_when_joined() waits while another process has the name, and then serves",
+          "[lifecycle]") {
+  pair_of_members both(never_failing_options("b"));
+  cluster next(service_options("b", seeds_of(both.first)));
+  std::future<result<>> served;
+  next.start().serve_when_joined(into(served));
+  const std::string reason =
+      "this member is waiting for its name, which is in use by the process at " +
+      seeds_of(both.second).front();
+  REQUIRE(eventually([&] { return next.readiness().reason == reason; }));
+  CHECK(next.join().error == errc::name_in_use);
+  CHECK(served.wait_for(0s) == std::future_status::timeout);
+  CHECK_FALSE(next.owns("key"));
+  both.second.leave(patience).or_throw();
+  REQUIRE(served.wait_for(patience) == std::future_status::ready);
+  CHECK(served.get());
+  CHECK(eventually([&] { return next.readiness().ready && next.members().size() == 2; }));
 }
 
 TEST_CASE("a member that has joined keeps running if a seed of another cluster rejects it",

@@ -258,7 +258,7 @@ TEST_CASE("members and each kind of event are serialized with the expected JSON 
            fingerprint_text(ring_snapshot().fingerprint()) + '"'},
       {readiness_event{7, time, {false, "why"}},
        R"("readiness","t":1.5,"ready":false,"reason":"why")"},
-      {end_event{7, time, end_cause::superseded}, R"("end","t":1.5,"cause":"superseded")"}};
+      {end_event{7, time, end_cause::refused}, R"("end","t":1.5,"cause":"refused")"}};
   for (const auto& row : rows)
     CHECK(control::serialize(row.first) == R"({"event":)" + row.second + R"(,"number":7})");
 }
@@ -780,7 +780,7 @@ TEST_CASE(
                                                     row(wrong_placement, "10.0.0.9:0", "y"),
                                                     row(wrong_key, "10.0.0.2:7946", "")});
   always_respond(all.c, "lifering.rejections", rows.dump());
-  CHECK(all.eventually_finds("10.0.0.8", {"name_in_use", "process_gone"}));
+  CHECK(all.eventually_finds("10.0.0.8", {"process_gone", "name_in_use"}));
   CHECK(all.eventually_finds("10.0.0.8:1", {"process_gone"}));
   CHECK(all.eventually_finds("10.0.0.9:1", {"process_gone", "wrong_placement"}));
   CHECK(all.eventually_finds("10.0.0.2", {"none"}));

@@ -125,7 +125,7 @@ class generator {
     switch (below(18)) {
       case 1: return ping{sequence, name(), epoch()};
       case 2: return ping_request{sequence, name(), epoch(), address(), number32()};
-      case 3: return ack{sequence, flag(), {number(), number(), flag(), flag()}};
+      case 3: return ack{sequence, flag(), number()};
       case 4: return nack{sequence};
       case 5: return sync_request{flag(), flag()};
       case 6: return sync_reply{epoch()};
@@ -161,7 +161,7 @@ class harness {
   }
 
   void run() {
-    while (!choose_.is_used_up() && !superseded_) {
+    while (!choose_.is_used_up()) {
       const auto kind = choose_.below(16);
       if (kind < 5) {
         if (make_packet()) handle(packet_received{choose_.address(), packet_, choose_.flag()});
@@ -239,7 +239,7 @@ class harness {
   }
 
   void pass_time() {
-    for (auto count = 1 + choose_.below(16); count > 0 && !superseded_; --count) {
+    for (auto count = 1 + choose_.below(16); count > 0; --count) {
       if (member_.next_deadline() == base::never) return;
       now_ = std::max(now_, member_.next_deadline());
       member_.advance(now_, effects_);
@@ -289,9 +289,7 @@ class harness {
   void execute(const close_stream& close) { std::erase(streams_, close.stream); }
   void execute(const query_received& query) { query_ids_.push_back(query.query_id); }
   void execute(const completed& done) { LIFERING_CHECK(completed_.insert(done.command).second); }
-  void execute(const member_changed& change) {
-    if (change.kind == event_kind::superseded) superseded_ = true;
-  }
+  void execute(const member_changed& change) {}
   void execute(const auto&) {}
 
   generator choose_;
@@ -306,7 +304,6 @@ class harness {
   std::set<stream_id> connecting_;
   std::set<command_id> completed_;
   std::uint64_t last_id_ = 0;
-  bool superseded_ = false;
 };
 
 }  // namespace

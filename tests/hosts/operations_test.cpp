@@ -136,7 +136,8 @@ TEST_CASE("the why command diagnoses each misconfiguration, by member name and b
   check(4, {"--cluster", "other"}, "wrong_cluster");
   check(5, {"--placement", "classic"}, "wrong_placement");
   check(6, {"--advertise", "10.77.0.99"}, "wrong_address");
-  at.start(7, {"--name", "n2"})->exit_code();
+  const auto duplicate = at.start(7, {"--name", "n2"});
+  duplicate->wait_for_event("failed", "n2");
   at.check_why("n2", "name_in_use");
   at.check_why(at.net.address(7), "name_in_use");
 }

@@ -121,21 +121,6 @@ TEST_CASE(
   CHECK(one->protocol().self()->metadata() == "from inside");
 }
 
-TEST_CASE("a second process with a name in use stops and frees its port") {
-  asio::io_context context;
-  peer seed(context, "seed");
-  auto older = std::make_unique<peer>(context, "one");
-  REQUIRE(older->completion(older->join({seed.address()})));
-  peer newer(context, "one");
-  REQUIRE(newer.completion(newer.join({seed.address()})));
-  CHECK(newer.wait_for_event(event_kind::superseded, "one"));
-  CHECK_FALSE(older->has_event(event_kind::superseded, "one"));
-  const auto address = newer.driver().local_address();
-  // It has stopped automatically, so its port is free.
-  peer next(context, "next", address.to_string());
-  CHECK_FALSE(next.opened);
-}
-
 TEST_CASE("destroying the io_context destroys its running drivers") {
   auto context = std::make_unique<asio::io_context>();
   auto one = make(*context);

@@ -237,7 +237,6 @@ TEST_CASE("a replayed packet from before a member's restart is dropped as unveri
     recorder.send(ours, recorder.ping_of("member-1", old_epoch, ours));
   CHECK(run_until(all.context, [&] { return ours.driver().count().dropped_unverified >= 5; }));
   CHECK(ours.present() == 2);
-  CHECK(all.count_events(event_kind::superseded) == 0);
   CHECK(all.count_events(event_kind::suspected) == 0);
 }
 

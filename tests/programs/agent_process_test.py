@@ -213,11 +213,15 @@ class Service(Case):
         self.assertTrue(agent.has_reported("STOPPING=1"))
         self.assertEqual(agent.responses()[-1], dict(left=True, acknowledged=0))
 
-    def test_a_member_with_a_duplicate_name_exits_with_76(self):
+    def test_a_member_with_a_duplicate_name_waits_until_the_name_is_available(self):
         first = Agent(self, "first")
         second = Agent(self, "second", "--name", "first", "--join", first.address)
-        self.assertEqual(second.process.wait(PATIENCE), 76)
-        self.assertIn(f'the member at {first.address} already has the name "first"', second.stderr.read_text())
+        eventually(lambda: f"Name conflict: the process at {first.address}" in second.stderr.read_text())
+        eventually(lambda: second.send_command("members")["members"] == [])
+        first.process.kill()
+        first.process.wait()
+        eventually(lambda: second.send_command("owner key").get("owner") == "first")
+        eventually(lambda: second.has_reported("READY=1"))
 
     def test_a_missing_key_file_exits_with_75_and_is_reported_in_the_log_format(self):
         ended = run(*OPTIONS, "--key-file", "/nonexistent", "--log-format", "json")

@@ -27,7 +27,7 @@ TEST_CASE(
   CHECK(sleeper.changes_of("n1") == agent::words{"evicted"});
 }
 
-TEST_CASE("a member that is replaced while it is paused exits with 76 when it resumes",
+TEST_CASE("a member that is replaced while it is paused waits for its name when it resumes",
           "[pause][long]") {
   auto all = form_cluster(3);
   auto sleeper = std::move(all[2]);
@@ -38,8 +38,7 @@ TEST_CASE("a member that is replaced while it is paused exits with 76 when it re
   await_agreement(all, 3);
   check_events(all, "n2", {"joined", "failed", "joined"});
   sleeper->child().signal(SIGCONT);
-  CHECK(sleeper->exit_code() == 76);
-  CHECK(sleeper->count_events("superseded", "n2") == 1);
+  sleeper->wait_for_event("failed", "n2");
   sleep_for(std::chrono::seconds(2));  // Any effect on its peers would show by now.
   await_agreement(all, 3);
   check_events(all, "n2", {"joined", "failed", "joined"});

@@ -224,15 +224,14 @@ TEST_CASE(
   check_only_joins(all, affected);
 }
 
-TEST_CASE("if two agents have the same name, the first stays and the second exits with 76",
+TEST_CASE("if two agents have the same name, the first stays and the second waits",
           "[restart][long]") {
   const key_file keys(new_key());
   const words more = GENERATE(false, true) ? keys.required() : words{};
   auto all = form_cluster(3, more);
   for (int restart = 0; restart < 3; ++restart) {
     const auto second = start_agent("n2", {all[0]->address()}, any_port(), more);
-    CHECK(second->exit_code() == 76);
-    CHECK(second->child().errors().find("already has the name \"n2\"") != std::string::npos);
+    second->wait_for_event("failed", "n2");
   }
   await_agreement(all, 3);
   check_only_joins(all);
@@ -240,7 +239,7 @@ TEST_CASE("if two agents have the same name, the first stays and the second exit
 
 TEST_CASE(
     "if two hung members are replaced and the replacements join each other first, only the old "
-    "processes exit",
+    "processes lose their names",
     "[restart][long]") {
   // The former epochs are on unresponsive hosts, and peers consider them alive for a while.
   const words lan{"--profile", "lan"};
@@ -261,13 +260,12 @@ TEST_CASE(
   await_agreement(all, 6);
   sleep_for(std::chrono::seconds(2));
   for (const std::size_t back : {std::size_t{0}, std::size_t{1}})
-    CHECK(all[back]->count_events("superseded", all[back]->name()) == 0);
+    CHECK(all[back]->count_events("failed", all[back]->name()) == 0);
   check_only_joins(all, {"n0", "n1", "link"});
-  // When the frozen processes wake, they must stop, and not their replacements.
+  // When the frozen processes wake, they must yield, and not their replacements.
   for (auto& each : frozen) {
     each->child().signal(SIGCONT);
-    each->wait_for_event("superseded", each->name());
-    CHECK(each->exit_code() == 76);
+    each->wait_for_event("failed", each->name());
   }
   await_agreement(all, 6);
 }

@@ -80,7 +80,7 @@ TEST_CASE("a burst of unreachable newcomers does not delay other joins", "[swim]
   }
 }
 
-TEST_CASE("of two simultaneous newcomers with one name, one is admitted and the other stops",
+TEST_CASE("of two simultaneous newcomers with one name, one is admitted and the other waits",
           "[swim]") {
   formed_cluster cluster(GENERATE(range<std::uint64_t>(1, 12)));
   const std::size_t one = cluster.add("late");
@@ -88,9 +88,7 @@ TEST_CASE("of two simultaneous newcomers with one name, one is admitted and the 
   cluster.join(one, 0);
   cluster.join(other, GENERATE(std::size_t{0}, std::size_t{1}));
   cluster.run_for(20s);
-  CHECK(cluster.count(one, event_kind::superseded, "late") +
-            cluster.count(other, event_kind::superseded, "late") ==
-        1);
+  CHECK(!cluster.machine(one).incumbent() != !cluster.machine(other).incumbent());
   CHECK(cluster.count_members(event_kind::joined, "late") == 3);
   CHECK(cluster.count_members(event_kind::failed, "late") == 0);
   for (std::size_t member_index = 0; member_index < 3; ++member_index)
@@ -223,20 +221,6 @@ TEST_CASE("a cluster that is older than tombstone_time admits a partially reacha
   cluster.join(late, 0);
   // Each member must happen to learn of the newcomer from the seed, which can relay its ping.
   CHECK(cluster.run_until([&] { return cluster.all_see(9); }, 3min));
-}
-
-TEST_CASE("a name_in_use rejection in a datagram from an unknown sender does not stop the member",
-          "[swim]") {
-  test_cluster cluster(1);
-  const record_ptr holder = cluster.machine(cluster.add(cluster.name(0))).self();
-  packet forged;
-  forged.from.name = "outsider";
-  forged.from.epoch = 1;
-  forged.body = swim::rejection{rejection_reason::name_in_use, ""};
-  forged.updates.emplace_back().record = holder;
-  cluster.inject(0, holder->address, forged);
-  cluster.run_for(1s);
-  CHECK(cluster.count(0, event_kind::superseded, cluster.name(0)) == 0);
 }
 
 TEST_CASE("joining an unreachable seed fails even if the member already has peers", "[swim]") {

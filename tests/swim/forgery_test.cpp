@@ -66,8 +66,7 @@ struct forged_cluster : test_cluster {
       if (!machine(i).find_member(name(victim), entry) || *entry.record != *machine(victim).self())
         return false;
     }
-    return all_see(size()) && same_view() &&
-           count(victim, event_kind::superseded, name(victim)) == 0;
+    return all_see(size()) && same_view() && !machine(victim).incumbent();
   }
 };
 

@@ -62,7 +62,7 @@ TEST_CASE("two clusters do not merge when one reuses the address of the other's 
   for (std::size_t i = 0; i < cluster.size(); ++i) {
     if (!cluster.at(i).running) continue;
     CHECK(cluster.machine(i).present_members() == (i >= twin_seed && i <= successor ? 3 : 7));
-    CHECK(cluster.count(i, event_kind::superseded, "") == 0);
+    CHECK_FALSE(cluster.machine(i).incumbent());
   }
 }
 

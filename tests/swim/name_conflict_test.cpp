@@ -1,5 +1,5 @@
-// Another process with our name: the running process keeps the name. If both run, the one that has
-// been serving longer does, unless its peers have replaced it.
+// Another process with our name: the higher generation has the name, and within one generation the
+// older process does. The other process waits until the winner is gone.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
@@ -42,11 +42,6 @@ std::size_t count_members_seeing(test_cluster& cluster, const std::string& name,
   return count;
 }
 
-/// The seniority of a process that a long-running cluster accepts.
-process_rank serving_for(base::duration age) {
-  return {base::to_milliseconds(age), base::to_milliseconds(24h), true, true};
-}
-
 /// A peer reports the rival in an encrypted datagram, which cannot be forged.
 void report_rival(fixture& tested, const record_fields& rival) {
   packet content = tested.packet_with(1, std::monostate{});
@@ -56,54 +51,84 @@ void report_rival(fixture& tested, const record_fields& rival) {
   tested.handle(packet_received{peer.record->address, content, true});
 }
 
+/// A member that has lost its name to `rival`, whose cluster has that many members.
+struct waiting_fixture : running_fixture {
+  explicit waiting_fixture(std::uint32_t members = 5) : running_fixture(60s) {
+    report_rival(*this, rival);
+    packet content = packet_of(*this, rival);
+    content.from.known_members = members;
+    content.body = ack{pings_for(*this, rival).back().sequence, true, 1};
+    handle(packet_received{rival.address, content});
+    REQUIRE(machine.incumbent());
+  }
+
+  void report(update about_rival) {
+    about_rival.epoch = rival.epoch;
+    receive(1, about_rival);
+  }
+
+  const record_fields rival = rival_of(*this);
+};
+
 }  // namespace
 
-TEST_CASE(
-    "in a name conflict, a member that its peers accept stops only if the other process has served "
-    "longer",
-    "[swim][name_conflict]") {
+TEST_CASE("the higher generation has the name, whatever its age", "[swim][name_conflict]") {
   running_fixture tested(60s);
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
-  for (int pings = 0; pings < 20; ++pings) {
-    ack_ping(tested, rival, serving_for(30s));
-    tested.run_for(1s);
-  }
-  CHECK(tested.count(event_kind::superseded) == 0);
-  ack_ping(tested, rival, serving_for(90s));
-  CHECK(tested.count(event_kind::superseded) == 1);
-  CHECK(tested.machine.next_deadline() == base::never);
+  CHECK_FALSE(tested.machine.incumbent());
+  ack_ping(tested, rival, GENERATE(1s, 90s));
+  REQUIRE(tested.machine.incumbent());
+  CHECK(tested.machine.incumbent()->address == rival.address);
+  CHECK(tested.machine.is_rejected());
 }
 
-TEST_CASE(
-    "in a name conflict, a member that its peers no longer respond to stops if the newer process "
-    "is serving",
-    "[swim][name_conflict]") {
-  running_fixture tested(GENERATE(3s, 600s));
-  const bool is_serving = GENERATE(true, false);
-  const record_fields rival = rival_of(tested);
-  tested.make_all_unresponsive();  // The peers have accepted the newer process.
+TEST_CASE("within one generation, the older process has the name, whatever its salt",
+          "[swim][name_conflict]") {
+  running_fixture tested(60s);
+  record_fields rival = rival_of(tested);
+  rival.epoch = make_epoch(generation_of(tested.machine.self()->epoch), GENERATE(0U, ~0U));
+  const bool is_rival_older = GENERATE(true, false);
   report_rival(tested, rival);
-  for (int pings = 0; pings < 4; ++pings) {
-    CHECK(tested.count(event_kind::superseded) == 0);
-    for (int copies = 0; copies < 2; ++copies)
-      ack_ping(tested, rival, is_serving ? serving_for(1s) : process_rank{});
-    tested.run_for(1s);
-  }
-  CHECK(tested.count(event_kind::superseded) == (is_serving ? 1 : 0));
+  ack_ping(tested, rival, is_rival_older ? 90s : 30s);
+  CHECK(static_cast<bool>(tested.machine.incumbent()) == is_rival_older);
+  CHECK(excludes(rival.epoch, tested.machine.self()->epoch) == is_rival_older);
 }
 
-TEST_CASE(
-    "in a name conflict, the older process keeps running if it is isolated just after the newer "
-    "one responds",
-    "[swim][name_conflict]") {
-  running_fixture tested(600s);
-  const record_fields rival = rival_of(tested);
-  report_rival(tested, rival);
-  ack_ping(tested, rival, serving_for(1s));
-  tested.make_all_unresponsive();
-  tested.run_for(30s);
-  CHECK(tested.count(event_kind::superseded) == 0);
+TEST_CASE("a waiting process takes the name only when the winner is gone",
+          "[swim][name_conflict]") {
+  waiting_fixture tested;
+  SECTION("it has left") {
+    tested.report(tested.left(0));
+  }
+  SECTION("it is unresponsive, and a member lists it as failed") {
+    tested.report(tested.failed(0, 1, 3));
+    tested.run_for(60s);
+    tested.report(tested.suspect(0, 1));
+    REQUIRE(tested.machine.incumbent());
+    tested.report(tested.failed(0, 1, 3));
+  }
+  CHECK_FALSE(tested.machine.incumbent());
+  CHECK(generation_of(tested.machine.self()->epoch) > generation_of(tested.rival.epoch));
+}
+
+TEST_CASE("a process that stops waiting without a member's report cannot displace the winner",
+          "[swim][name_conflict]") {
+  const bool is_port_closed = GENERATE(true, false);
+  waiting_fixture tested(is_port_closed ? 5 : 1);
+  tested.run_for(12s);
+  if (is_port_closed) tested.handle(port_closed{tested.rival.address});
+  CHECK_FALSE(tested.machine.incumbent());
+  CHECK(tested.machine.self()->epoch < tested.rival.epoch);
+}
+
+TEST_CASE("a waiting process leaves immediately, and sends nothing", "[swim][name_conflict]") {
+  waiting_fixture tested;
+  tested.datagrams.clear();
+  tested.handle(leave_command{command_id{1}, 5s});
+  REQUIRE(tested.completions.size() == 1);
+  CHECK_FALSE(tested.completions.front().error);
+  CHECK(tested.datagrams.empty());
 }
 
 TEST_CASE("a forged report of a duplicate causes no pings in a stable cluster",
@@ -127,19 +152,17 @@ TEST_CASE("an ack from an unknown address cannot decide a name conflict", "[swim
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
   packet content = packet_of(tested, rival);
-  content.body = ack{pings_for(tested, rival).back().sequence, true, serving_for(60s)};
+  content.body = ack{pings_for(tested, rival).back().sequence, true, 60'000};
   endpoint forger = rival.address;
   ++forger.port;
   tested.handle(packet_received{forger, content});
-  CHECK(tested.count(event_kind::superseded) == 0);
+  CHECK_FALSE(tested.machine.incumbent());
   tested.handle(packet_received{rival.address, content});
-  CHECK(tested.count(event_kind::superseded) == 1);
+  CHECK(tested.machine.incumbent());
 }
 
-TEST_CASE(
-    "in a name conflict, the newer process stops even if it can reach the older one only through a "
-    "peer",
-    "[swim][name_conflict]") {
+TEST_CASE("a process loses its name even if it can reach the winner only through a peer",
+          "[swim][name_conflict]") {
   running_fixture tested(3s);
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
@@ -149,8 +172,8 @@ TEST_CASE(
   CHECK(request.target_address == rival.address);
   CHECK(request.target_epoch == rival.epoch);
   const std::size_t relay = tested.peer_at(requests.front().to);
-  tested.receive(relay, tested.packet_with(relay, ack{request.sequence, true, serving_for(60s)}));
-  CHECK(tested.count(event_kind::superseded) == 1);
+  tested.receive(relay, tested.packet_with(relay, ack{request.sequence, true, 60'000}));
+  CHECK(tested.machine.incumbent());
 }
 
 TEST_CASE(
@@ -166,27 +189,26 @@ TEST_CASE(
   update tombstone = GENERATE_REF(tested.failed(0, 1, 3), tested.left(0), tested.suspect(0, 1));
   tombstone.epoch = rival.epoch;
   tested.receive(1, tombstone);
-  CHECK(tested.count(event_kind::superseded) == 0);
+  CHECK_FALSE(tested.machine.incumbent());
   CHECK(tested.machine.self()->epoch > rival.epoch);
   // A late ack comes from a process that now counts as older.
-  if (known) ack_ping(tested, rival, serving_for(1h));
-  CHECK(tested.count(event_kind::superseded) == 0);
+  if (known) ack_ping(tested, rival, 1h);
+  CHECK_FALSE(tested.machine.incumbent());
 }
 
-TEST_CASE("a member increases its epoch if a newer process with its name is unresponsive for 10 s",
+TEST_CASE("a member neither waits for an unresponsive rival nor displaces it",
           "[swim][name_conflict]") {
   running_fixture tested(600s);
   const record_fields rival = rival_of(tested);
-  const base::time_point notified_at = tested.now();
-  while (tested.machine.self()->epoch < rival.epoch && tested.now() < notified_at + 10min) {
+  for (int reports = 0; reports < 50; ++reports) {
     report_rival(tested, rival);
     tested.run_for(100ms);
   }
-  CHECK(tested.now() - notified_at >= 10s);
-  CHECK(tested.now() - notified_at < 11s);
-  // It is pinged once a second, however often its record arrives.
+  tested.run_for(60s);
+  // It is pinged ten times, however often its record arrives meanwhile.
   CHECK(pings_for(tested, rival).size() == 10);
-  CHECK(tested.count(event_kind::superseded) == 0);
+  CHECK(tested.machine.self()->epoch < rival.epoch);
+  CHECK_FALSE(tested.machine.incumbent());
 }
 
 TEST_CASE(
@@ -211,7 +233,7 @@ TEST_CASE("many records with a member's name and higher epochs do not increase i
     rival.epoch = make_epoch(generation_of(tested.machine.self()->epoch) + 3 + i, i);
     report_rival(tested, rival);
   }
-  CHECK(tested.datagrams_with<ping>().size() == 2);  // One to the rival, and one to a peer.
+  CHECK(tested.datagrams_with<ping>().size() == 1);
   tested.run_for(999ms);
   tested.datagrams.clear();
   tested.run_for(2ms);
@@ -224,9 +246,9 @@ TEST_CASE("a name conflict with a newer process does not prevent a member from l
   const record_fields rival = rival_of(tested);
   report_rival(tested, rival);
   tested.handle(leave_command{command_id{1}, 5s});
-  ack_ping(tested, rival, serving_for(1h));
+  ack_ping(tested, rival, 1h);
   tested.run_for(6s);
-  CHECK(tested.count(event_kind::superseded) == 0);
+  CHECK_FALSE(tested.machine.incumbent());
   REQUIRE(tested.completions.size() == 1);
   CHECK_FALSE(tested.completions.front().error);
 }
@@ -247,10 +269,9 @@ TEST_CASE("a paused process that resumes after its replacement was declared fail
   REQUIRE(cluster.run_until(
       [&] { return count_members_seeing(cluster, "m6", cluster.at(5).address) >= 7; }, 30s));
   cluster.heal();
-  REQUIRE(cluster.run_until([&] { return cluster.count(later, event_kind::superseded, "m6") == 1; },
-                            60s));
+  REQUIRE(cluster.run_until([&] { return cluster.machine(later).incumbent() != nullptr; }, 60s));
   cluster.run_for(20s);
-  CHECK(cluster.count(5, event_kind::superseded, "m6") == 0);
+  CHECK_FALSE(cluster.machine(5).incumbent());
   CHECK(count_members_seeing(cluster, "m6", cluster.at(5).address) >= 8);
 }
 
@@ -269,10 +290,8 @@ TEST_CASE("of two processes with one name in separate clusters, one stays when t
   cluster.run_for(10s);
   cluster.join(0, 3);
   cluster.run_for(60s);
-  CHECK(cluster.count(one, event_kind::superseded, "twin") +
-            cluster.count(other, event_kind::superseded, "twin") ==
-        1);
-  const std::size_t stays = cluster.count(one, event_kind::superseded, "twin") == 0 ? one : other;
+  CHECK(!cluster.machine(one).incumbent() != !cluster.machine(other).incumbent());
+  const std::size_t stays = cluster.machine(one).incumbent() ? other : one;
   CHECK(count_members_seeing(cluster, "twin", cluster.at(stays).address) >= 7);
 }
 
@@ -293,7 +312,7 @@ TEST_CASE("a process with a duplicate name is rejected at each restart, until th
     CHECK(cluster.at(copy).completions.front().error == errc::name_in_use);
     CHECK(cluster.at(copy).completions.front().detail.starts_with(
         "the name \"m4\" is in use by the member at 10.0.0.4:7946"));
-    CHECK(cluster.count(copy, event_kind::superseded, "m4") == 1);
+    CHECK(cluster.machine(copy).incumbent());
     cluster.restart(copy);
     cluster.at(copy).completions.clear();
   }

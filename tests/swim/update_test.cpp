@@ -283,7 +283,7 @@ TEST_CASE(
   update tombstone = tested.failed(0, 1, 3);
   tombstone.epoch = make_epoch(2, 9);
   tested.receive(1, tombstone);
-  CHECK(tested.count(event_kind::superseded) == 0);
+  CHECK_FALSE(tested.machine.incumbent());
   CHECK(tested.machine.self()->epoch > tombstone.epoch);
 }
 

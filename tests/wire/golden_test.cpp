@@ -150,7 +150,7 @@ swim::packet flapping() {
 }
 
 swim::packet with_seniority() {
-  auto result = with_body(swim::ack{1, true, {60'000}});
+  auto result = with_body(swim::ack{1, true, 60'000});
   result.from.is_starting = true;
   return result;
 }

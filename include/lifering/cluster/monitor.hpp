@@ -81,10 +81,10 @@ class LIFERING_API monitor {
   /// suspected only if it doesn't respond. Errors: unknown_member.
   result<> suspect(std::string_view name) const;
 
-  /// Force-leave: tells the cluster that a failed member won't return, so that it
-  /// counts as having left. Peers that can still reach the member keep it, and if it is still
-  /// running, it rejoins through a seed when the network heals. Waits until tombstones() shows the
-  /// change. A peer that has not yet declared the member failed may take minutes to learn of it.
+  /// Force-leave: tells the cluster that a failed member won't return, so that it counts as having
+  /// left. Peers that can still reach the member keep it, and if it is still running, it rejoins
+  /// through a seed when the network heals. Waits until tombstones() shows the change. A peer that
+  /// has not yet declared the member failed may take minutes to learn of it.
   ///
   /// An isolated member declares no failures, so it also accepts the name of a suspect.
   ///

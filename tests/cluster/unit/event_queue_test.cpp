@@ -144,11 +144,11 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
                 {},
                 make("me", member_state::alive),
                 make("me", member_state::alive)});
-    queue.push({event_kind::superseded, {}, {}, make("me", member_state::alive, 2)});
+    queue.push({event_kind::declared_failed, {}, {}, make("me", member_state::alive, 2)});
     const auto all = drain_members(queue);
     REQUIRE(all.size() == 7);
     CHECK(all[4].kind == event_kind::isolated);
-    CHECK(all[6].kind == event_kind::superseded);
+    CHECK(all[6].kind == event_kind::declared_failed);
   }
 }
 

@@ -122,10 +122,11 @@ TEST_CASE("each event is logged with the expected text and level", "[status_log]
   peer.name = "b";
   peer.address = lifering::endpoint::v4({10, 0, 0, 2}, 1);
   const auto before = make_record(peer);
-  for (const auto kind :
-       {event_kind::joined, event_kind::suspected, event_kind::failed, event_kind::left,
-        event_kind::superseded, event_kind::isolated, event_kind::declared_failed})
+  for (const auto kind : {event_kind::joined, event_kind::suspected, event_kind::failed,
+                          event_kind::left, event_kind::isolated, event_kind::declared_failed})
     status.member_changed(kind, *before);
+  status.incumbent_changed(peer.address);
+  status.incumbent_changed({});
   status.member_updated(*before, *before);
   ++peer.epoch;
   peer.phase = lifering::member_phase::draining;
@@ -140,8 +141,9 @@ TEST_CASE("each event is logged with the expected text and level", "[status_log]
 debug "b" at 10.0.0.2:1: suspected.
 warning "b" at 10.0.0.2:1: failed.
 info "b" at 10.0.0.2:1: left.
-error Name conflict: the process at 10.0.0.2:1 is using this member's name. Stopping this member.
 warning This member was declared failed by its peers, and its keys were reassigned.
+warning Name conflict: the process at 10.0.0.2:1 is using this member's name. This member owns no keys until that process is gone.
+info The name conflict has ended. Joining the cluster.
 info "b" at 10.0.0.2:1: restarted, replacing the process at 10.0.0.2:1.
 info "b" at 10.0.0.2:1: draining.
 info Joined the cluster.

@@ -83,10 +83,10 @@ inline std::vector<ping> pings_for(const fixture& tested, const record_fields& p
   return found;
 }
 
-/// The process acknowledges its latest ping, and reports this seniority.
-inline void ack_ping(fixture& tested, const record_fields& process, process_rank seniority = {}) {
+/// The process acknowledges its latest ping, and reports this age.
+inline void ack_ping(fixture& tested, const record_fields& process, base::duration age = {}) {
   packet content = packet_of(tested, process);
-  content.body = ack{pings_for(tested, process).back().sequence, false, seniority};
+  content.body = ack{pings_for(tested, process).back().sequence, false, base::to_milliseconds(age)};
   tested.handle(packet_received{process.address, content});
 }
 
