@@ -213,9 +213,8 @@ class protocol {
 
   /// Tells the modules that a member's record was stored. `unknown` is true for a new name.
   void on_record(member_index id, bool unknown);
-  /// Handles a packet whose sender seems outdated: our member table has a newer process (a higher
-  /// epoch) with the sender's name. We reply with the newer process's record, unless the packet is
-  /// the ack with which a restarted process verifies its address.
+  /// Handles a packet from a sender under whose name we list another process. We report that
+  /// process, unless the packet is the ack with which a restarted process verifies its address.
   void respond_to_replaced_process(const packet_received& input, const classified_sender& peer);
   /// Handles the messages that only senders in our member table may send.
   void handle_member_request(const packet_received& input, const classified_sender& peer);
@@ -269,6 +268,7 @@ class protocol {
   std::size_t effects_before_ = 0;
   std::size_t tombstones_before_ = 0;
   bool was_active_ = true;  ///< We were running or leaving when the current call began.
+  bool was_awaiting_name_ = false;
 };
 
 }  // namespace lifering::swim

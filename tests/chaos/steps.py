@@ -348,6 +348,24 @@ class Operator:
             if how == "whole" and float(seconds) > 10 and len(others) > len(few):
                 self.expect_status_to_report(few[0].name, others)
 
+    @step([1, 2], excuses=FAULT | {"removals"})
+    def lost_node_returns(self, count):
+        """A node is partitioned, and its pods are replaced under their names. When it returns, its old pods run for a while."""
+        old = self.world.live()[:min(int(count), self.size - 2)] if self.size > 2 else []
+        lost = {pod.ip for pod in old}
+        with self.cutting([(a, b) for a, b in itertools.permutations(ADDRESSES, 2) if (a in lost) != (b in lost)]):
+            time.sleep(10)
+            new = [self.create(pod.name) for pod in old]
+            self.wait_until_ready(new)
+        self.wait(lambda: not any(pod.is_ready for pod in old))
+        time.sleep(15)
+        holders = self.world.holders()
+        if self.is_alone and (any(pod.is_ready or holders.get(pod.process_name()) for pod in old) or not all(pod.is_ready for pod in new)):
+            self.violations.append((now(), f"the replacements should serve, and the old pods should not: {holders}"))
+        for pod in old:
+            pod.delete()
+        self.may_need_a_minute = True
+
     @step(sorted(PORTS), excuses={"requests", "entries"})
     def forget_connections(self, kind):
         """A NAT gateway loses its table. It drops the packets of all open connections silently, and passes new ones."""

@@ -289,7 +289,6 @@ class harness {
   void execute(const close_stream& close) { std::erase(streams_, close.stream); }
   void execute(const query_received& query) { query_ids_.push_back(query.query_id); }
   void execute(const completed& done) { LIFERING_CHECK(completed_.insert(done.command).second); }
-  void execute(const member_changed& change) {}
   void execute(const auto&) {}
 
   generator choose_;

@@ -38,6 +38,7 @@ class reconnector {
   /// Like restart(), but keeps a reconnect that is due earlier. Called after a member has failed or
   /// our address has changed.
   void reconnect_soon();
+  void reconnect_now() noexcept { next_reconnect_ = shared_.now(); }
 
   void advance();
   base::time_point next_deadline() const noexcept { return next_reconnect_; }

@@ -168,8 +168,10 @@ class admission {
   bool merge_entry(const view_entry& incoming, const classified_sender& sent_by);
 
   /// What we tell another process with the name of member `id`. Any state but alive lets that
-  /// process raise its generation, so we don't report a recent suspicion.
-  update report_for_rival(member_index id) const;
+  /// process raise its generation, so we don't report a recent suspicion. The rival suggests that
+  /// the member is gone, so this also probes the member.
+  /// Evidence: the scenario survivor-meets-new-cluster.
+  update report_for_rival(member_index id);
 
   /// Marks the outgoing datagrams that go to unverified addresses, among the queued effects from
   /// index `first` on. The I/O driver limits the bytes that are sent to such addresses, so that we

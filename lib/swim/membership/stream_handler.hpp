@@ -6,7 +6,7 @@
 // first waits until admission has verified the other's address, which usually takes one round trip.
 // So a join succeeds only for a member that can be reached.
 //
-// If the reply names a higher epoch than a newcomer's, the newcomer raises its own and sends its
+// If the reply names an epoch that excludes a newcomer's, the newcomer raises its own and sends its
 // entry again, and only then gets the other side's entries. So every process that has received a
 // member list is in that list, and a leaving member can wait for all peers that may route requests
 // to it.
