@@ -160,6 +160,25 @@ TEST_CASE("serve_when_joined() waits while another process has the name, and the
   CHECK(eventually([&] { return next.readiness().ready && next.members().size() == 2; }));
 }
 
+TEST_CASE("a member with seeds owns no keys until it has joined, and none while it is rejected",
+          "[lifecycle]") {
+  cluster seed(never_failing_options("seed"));
+  CHECK(seed.start().owns("key"));  // It has no seeds.
+  auto options = never_failing_options("new");
+  options.seeds = seeds_of(seed);
+  const bool is_rejected = GENERATE(true, false);
+  if (is_rejected) options.placement = lifering::placement_options::slots(5);
+  std::atomic<bool> has_owned_all_keys = false;
+  cluster member(options);
+  member.on_event([&](const lifering::ring_event& ring) {
+    if (ring.members == 1 && ring.after.find("new") != nullptr) has_owned_all_keys = true;
+  });
+  CHECK(static_cast<bool>(member.start().join()) != is_rejected);
+  CHECK(eventually([&] { return member.ring().size() == (is_rejected ? 0 : 2); }));
+  member.stop();
+  CHECK_FALSE(has_owned_all_keys);
+}
+
 TEST_CASE("a member that has joined keeps running if a seed of another cluster rejects it",
           "[lifecycle]") {
   pair_of_members both(service_options("b"));

@@ -145,8 +145,9 @@ void agent::on_event(const lifering::event& event) {
   // long after join(). We recognize that by a ring whose only member is ourselves.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
-    if (!member.settings().serve_alone && ring->members == 1 &&
-        ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
+    const bool had_to_wait = !member.settings().serve_alone || !member.settings().seeds.empty();
+    if (had_to_wait && ring->members == 1 && ring->after.find(member.settings().name) != nullptr &&
+        cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
   ready_printed_.wait();
