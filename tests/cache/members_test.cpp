@@ -41,6 +41,22 @@ struct two_caches {
   std::optional<lifering::cache> b;
 };
 
+TEST_CASE(
+    "a process that loses its name drops its cache shards, and rejoins when it gets the name") {
+  joined_member seed{"a", nullptr};
+  joined_member original{"b", &seed};
+  lifering::cache_node seed_node(seed, long_timeouts());
+  REQUIRE(seed_node.wait_balanced(long_wait));
+  joined_member duplicate{"b", nullptr};
+  lifering::cache_node node(duplicate, long_timeouts());
+  REQUIRE(node.wait_balanced(long_wait));
+  REQUIRE(node.stats().shards_owned > 0);
+  CHECK(duplicate.join({seed.self().address.to_string()}).error == lifering::errc::name_in_use);
+  CHECK(eventually([&] { return node.stats().shards_owned == 0; }));
+  original.leave(long_wait).or_throw();
+  CHECK(eventually([&] { return node.stats().nodes == 2 && node.stats().shards_owned > 0; }));
+}
+
 TEST_CASE("concurrent gets of a key cause one load, even if the key moves during the load") {
   two_caches both;
   both.held = true;

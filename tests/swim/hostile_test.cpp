@@ -306,7 +306,7 @@ TEST_CASE(
   tested.receive(9, old);
   CHECK(tested.state(8) == member_state::alive);
   CHECK(tested.datagrams_with<ack>().empty());
-  REQUIRE(tested.datagrams.size() == 1);
+  REQUIRE(tested.datagrams.size() == 2);  // The second one probes the newer process.
   REQUIRE(tested.datagrams.front().content.updates.size() == 1);
   CHECK(tested.datagrams.front().content.updates.front().member_epoch() == newer.epoch);
 }
