@@ -246,7 +246,9 @@ options network::attach(lifering::options config) {
   const auto bind = endpoint::parse(config.bind);
   if (bind && !bind->is_unspecified() && bind->port != 0) address = *bind;
   config.transport = std::make_shared<memory_transport>(state_, address);
-  if (config.seeds.empty()) {
+  const bool serves_immediately =
+      state_->addresses.size() == 1 && config.serve_alone && config.bootstrap_expect == 0;
+  if (config.seeds.empty() && !serves_immediately) {
     for (const auto& [name, each] : state_->addresses)
       config.seeds.push_back(each.to_string());
   }
