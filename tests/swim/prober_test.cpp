@@ -26,7 +26,7 @@ TEST_CASE("a failed probe of a replaced process does not make its replacement a 
   item.record = make_record(newer);
   item.incarnation = 1;
   tested.receive(target == 1 ? 2 : 1, item);
-  tested.unresponsive.clear();
+  tested.unresponsive = {target};
   if (is_port_closed) tested.handle(port_closed{direct.to});
   tested.run_to(direct.at + 1900ms);  // The probe ends after a second, and no later one has yet.
   CHECK(tested.count(event_kind::suspected) == 0);
