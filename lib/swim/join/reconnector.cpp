@@ -102,6 +102,9 @@ void reconnector::reconnect() {
 void reconnector::reconnect_to_seed(const endpoint& address) {
   streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
     const bool has_won = seeds_.on_exchange(address, outcome) == conflict_result::won;
+    // The seed's view may have made us raise our epoch, so that it can admit us now.
+    // Evidence: the scenario replacement-starts-early.
+    if (!outcome.error && shared_.is_rejected()) anti_entropy_.introduce_to(address);
     // This address may not lead to a cluster that we can join. Only a join, which tries all seeds,
     // can decide whether we should bootstrap one.
     if (seeds_.may_be_balancer(address, outcome) || (has_won && is_rejection(outcome)))
