@@ -14,6 +14,7 @@
 
 #include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
+#include "support/all_joined.hpp"
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
 
@@ -97,7 +98,8 @@ struct cache_world {
     }
     for (auto& each : members) {
       REQUIRE(holds_eventually([&] {
-        return each.member.members().size() == count && each.node->stats().nodes == count;
+        return lifering_test::have_all_joined(each.member, count) &&
+               each.node->stats().nodes == count;
       }));
     }
     for (int round = 0; round < 2; ++round) {

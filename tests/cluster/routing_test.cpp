@@ -44,6 +44,14 @@ struct test_cluster {
     members.back()->start();
     for (const auto& each : members)
       REQUIRE(monitor(*each).wait_for(members.size(), long_enough));
+    const cluster& added = *members.back();
+    for (const auto& each : members) {
+      REQUIRE(eventually([&] {
+        const auto listed = each->members();
+        const auto* found = listed.find(added.name());
+        return found != nullptr && found->phase == monitor(added).settings().phase;
+      }));
+    }
     return *members.back();
   }
 

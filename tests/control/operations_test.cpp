@@ -11,6 +11,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "control/health_response.hpp"
+#include "support/all_joined.hpp"
 #include "support/catch.hpp"
 #include "support/json.hpp"
 #include "support/scratch.hpp"
@@ -120,7 +121,8 @@ struct partitioned_five {
 
   void await_sizes(const std::string& names, std::size_t size) {
     for (const char name : names)
-      REQUIRE(eventually([&] { return all.at(name).member.members().size() == size; }));
+      REQUIRE(
+          eventually([&] { return lifering_test::have_all_joined(all.at(name).member, size); }));
   }
 
   bool eventually_contains(char name, const std::string& substring,

@@ -13,6 +13,7 @@
 #include "control/health_response.hpp"
 #include "control/json.hpp"
 #include "support.hpp"
+#include "support/all_joined.hpp"
 #include "support/log_recorder.hpp"
 
 namespace routes_test {
@@ -37,7 +38,7 @@ struct trio {
     for (cluster* each : {&a, &b, &c})
       each->start();
     for (cluster* each : {&a, &b, &c})
-      REQUIRE(monitor(*each).wait_for(3, patience));
+      REQUIRE(eventually([&] { return lifering_test::have_all_joined(*each, 3); }));
     REQUIRE(a.await_agreement(patience));
   }
 
@@ -335,7 +336,7 @@ TEST_CASE(
     added.start();
   }
   for (watched& each : all)
-    REQUIRE(monitor(each.member).wait_for(all.size(), patience));
+    REQUIRE(eventually([&] { return lifering_test::have_all_joined(each.member, all.size()); }));
   const auto began = std::chrono::steady_clock::now();
   const auto scrape_eventually_contains = [&](const std::string& line) {
     return eventually([&] {
@@ -545,7 +546,7 @@ TEST_CASE("a blocked path of a member with the TCP transport is always reported 
   a.start();
   cluster b(tcp_options("b", seeds_of(a)));
   b.start();
-  REQUIRE(monitor(a).wait_for(2, patience));
+  REQUIRE(eventually([&] { return lifering_test::have_all_joined(a, 2); }));
   for (const reachability reach : {reachability{.tcp = true}, {.udp = true}, {}}) {
     CAPTURE(reach.udp, reach.tcp);
     const auto second_try = always_respond(b, "lifering.reach", encode(reach));
@@ -711,7 +712,7 @@ TEST_CASE(
   for (cluster* each : {&d, &e})
     each->start();
   for (cluster* each : {&all.a, &all.b, &all.c, &d, &e})
-    REQUIRE(monitor(*each).wait_for(5, patience));
+    REQUIRE(eventually([&] { return lifering_test::have_all_joined(*each, 5); }));
   struct row {
     const char* target;
     std::string blocked_paths;  ///< Each path is the names of its two members, such as "cb".

@@ -79,7 +79,6 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
     result.options.keys = std::make_shared<lifering::keyring>();
     result.options.keys->set_mode(lifering::encryption_mode::off);
   }
-  result.options.seeds = result.seeds;  // So that the member owns no keys before it has joined.
   programs::complete(result);
   return result;
 }

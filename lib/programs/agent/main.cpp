@@ -129,6 +129,8 @@ class agent {
   /// The warnings that applied to the previous ring, kept so that they aren't logged again. Only
   /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
+  /// The member has been rejected or has waited for its name. Only the listeners use this.
+  bool was_refused_ = false;
   output out_;
   /// Holds back all other events until the event `ready` has been printed.
   std::latch ready_printed_{1};
@@ -137,6 +139,7 @@ class agent {
 
 void agent::on_event(const lifering::event& event) {
   if (const auto* current = std::get_if<lifering::connectivity_event>(&event)) {
+    was_refused_ |= current->connectivity == lifering::connectivity::refused;
     const std::string ready =
         current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
@@ -145,9 +148,8 @@ void agent::on_event(const lifering::event& event) {
   // long after join(). We recognize that by a ring whose only member is ourselves.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
-    const bool had_to_wait = !member.settings().serve_alone || !member.settings().seeds.empty();
-    if (had_to_wait && ring->members == 1 && ring->after.find(member.settings().name) != nullptr &&
-        cluster_.members().size() == 1)
+    if ((!member.settings().serve_alone || was_refused_) && ring->members == 1 &&
+        ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
   ready_printed_.wait();
