@@ -11,7 +11,6 @@
 //   1. Call advance(now) when next_deadline() has come. Earlier calls do no harm.
 //   2. Pass in the inputs from the network and the application, one handle() at a time.
 //   3. After each call, carry out the effects in order, and then clear them.
-//   4. Stop after a `superseded` event, which says that another process has our name.
 #pragma once
 
 #include <cstddef>
@@ -136,6 +135,9 @@ class protocol {
   /// event about this member when that begins, and a `joined` event when it ends.
   bool is_rejected() const noexcept { return shared_.is_rejected(); }
 
+  /// The process that has this member's name while this member waits for it, and otherwise null.
+  record_ptr incumbent() const noexcept { return local_.incumbent(); }
+
   /// Whether this member must stay drained because it has failed repeatedly; see flap_damping.hpp.
   bool is_damped() const noexcept { return damping_.is_active(); }
   /// The earliest end of flap damping, if this member is damped.
@@ -200,7 +202,7 @@ class protocol {
   void handle(const agree_command& command) { agreement_.wait(command); }
   void handle(const cancel_command& command);
   void handle(const update_command& command);
-  /// Marks a failed or suspected member as left, so that no peer tries to reconnect to it.
+  /// Marks a failed member as left, so that no peer tries to reconnect to it.
   void handle(const force_leave_command& command);
   void handle(const uncordon_command& command);
   void handle(const probe_command& command);
@@ -211,9 +213,8 @@ class protocol {
 
   /// Tells the modules that a member's record was stored. `unknown` is true for a new name.
   void on_record(member_index id, bool unknown);
-  /// Handles a packet whose sender seems outdated: our member table has a newer process (a higher
-  /// epoch) with the sender's name. We reply with the newer process's record, unless the packet is
-  /// the ack with which a restarted process verifies its address.
+  /// Handles a packet from a sender under whose name we list another process. We report that
+  /// process, unless the packet is the ack with which a restarted process verifies its address.
   void respond_to_replaced_process(const packet_received& input, const classified_sender& peer);
   /// Handles the messages that only senders in our member table may send.
   void handle_member_request(const packet_received& input, const classified_sender& peer);
@@ -267,6 +268,7 @@ class protocol {
   std::size_t effects_before_ = 0;
   std::size_t tombstones_before_ = 0;
   bool was_active_ = true;  ///< We were running or leaving when the current call began.
+  bool was_awaiting_name_ = false;
 };
 
 }  // namespace lifering::swim

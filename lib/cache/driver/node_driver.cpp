@@ -559,11 +559,13 @@ void node_driver::observe_cluster() {
   // ended, and the member list must then include all members that this join has found.
   gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
                      .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+                     .awaits_name = extension(cluster_).incumbent().has_value(),
                      .own_address = own_address()};
   const lifering::member self = cluster_.self();
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
-  gossip.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  gossip.weight =
+      self.phase == member_phase::serving && !gossip.awaits_name ? self.weight.thousandths() : 0;
   gossip.claims = {self.claims};
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
 

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <array>
-#include <atomic>
 #include <chrono>
 #include <csignal>
 #include <latch>
@@ -130,8 +129,9 @@ class agent {
   /// The warnings that applied to the previous ring, kept so that they aren't logged again. Only
   /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
+  /// The member has been rejected or has waited for its name. Only the listeners use this.
+  bool was_refused_ = false;
   output out_;
-  std::atomic<bool> name_taken_ = false;
   /// Holds back all other events until the event `ready` has been printed.
   std::latch ready_printed_{1};
   lifering::cluster cluster_;
@@ -139,6 +139,7 @@ class agent {
 
 void agent::on_event(const lifering::event& event) {
   if (const auto* current = std::get_if<lifering::connectivity_event>(&event)) {
+    was_refused_ |= current->connectivity == lifering::connectivity::refused;
     const std::string ready =
         current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
@@ -147,7 +148,7 @@ void agent::on_event(const lifering::event& event) {
   // long after join(). We recognize that by a ring whose only member is ourselves.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
-    if (!member.settings().serve_alone && ring->members == 1 &&
+    if ((!member.settings().serve_alone || was_refused_) && ring->members == 1 &&
         ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
@@ -156,12 +157,6 @@ void agent::on_event(const lifering::event& event) {
   if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   if (const auto* end = std::get_if<lifering::end_event>(&event))
     wake(end->cause == lifering::end_cause::left ? wakeup::terminate : wakeup::quit);
-  const auto* change = std::get_if<lifering::member_event>(&event);
-  if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
-  log(log_level::error, "Name conflict: the member at " + change->subject.address.to_string() +
-                            " already has the name " + json_text(change->subject.name) +
-                            "; stop that process first, or choose a different --name");
-  name_taken_ = true;
 }
 
 /// Warns of members that the placement handles badly, for example of two servers on one address,
@@ -239,7 +234,7 @@ int agent::run() {
   if (reason == wakeup::terminate) input.close();
   if (reason != wakeup::quit) leave(reason == wakeup::leave ? input.last_id() : "");
   cluster_.stop();  // Delivers the last events.
-  return name_taken_ ? exit_name_taken : exit_ok;
+  return exit_ok;
 }
 
 void agent::reload_keys() {

@@ -55,8 +55,8 @@ base::duration reconnector::next_pause() {
   const base::duration first = 4 * shared_.probe_interval();
   // The more members search, the longer each may pause. A rejected or isolated member cannot rely
   // on its peers to search too.
-  const bool seeks_alone =
-      bootstrapper_.rejection() || shared_.connectivity() == connectivity::isolated;
+  const bool seeks_alone = bootstrapper_.rejection() || shared_.awaits_name() ||
+                           shared_.connectivity() == connectivity::isolated;
   const std::size_t seekers = seeks_alone ? 1 : shared_.table.present();
   const unsigned limit = seeks_members_ ? backoff_limit(seekers) : max_backoff_doublings;
   const base::duration full = first * (std::int64_t{1} << std::min(backoff_doublings_, limit));
@@ -102,6 +102,9 @@ void reconnector::reconnect() {
 void reconnector::reconnect_to_seed(const endpoint& address) {
   streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
     const bool has_won = seeds_.on_exchange(address, outcome) == conflict_result::won;
+    // The seed's view may have made us raise our epoch, so that it can admit us now.
+    // Evidence: the scenario replacement-starts-early.
+    if (!outcome.error && shared_.is_rejected()) anti_entropy_.introduce_to(address);
     // This address may not lead to a cluster that we can join. Only a join, which tries all seeds,
     // can decide whether we should bootstrap one.
     if (seeds_.may_be_balancer(address, outcome) || (has_won && is_rejection(outcome)))
