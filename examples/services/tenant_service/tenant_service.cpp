@@ -343,12 +343,10 @@ int run(settings config) {
                            &port);
   const auto server = builder.RegisterService(&calls).BuildAndStart();
   if (!server) throw std::runtime_error("failed to listen on " + config.grpc_address.to_string());
-  // Peers cannot connect to a wildcard address, so publish the IP address that gossip advertises.
-  if (config.grpc_address.is_unspecified()) config.grpc_address = cluster.self().address;
   config.grpc_address.port = static_cast<std::uint16_t>(port);
   cluster.update({.service = config.grpc_address.to_string()});
-  std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
-            << config.grpc_address.to_string() << std::endl;
+  std::cout << "gossip " << cluster.self().address.to_string() << " grpc " << cluster.self().service
+            << std::endl;
 
   // A rolling restart should wait for "ready" before it stops the next member.
   cluster.serve_when_joined([&keys](const lifering::result<>& serving) {

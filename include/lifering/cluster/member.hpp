@@ -83,7 +83,8 @@ struct member {
   lifering::weight weight{};
 
   /// The service address, to which peers send your application's requests. Any text of up to 255
-  /// bytes, such as "10.0.0.1:8080".
+  /// bytes, such as "10.0.0.1:8080". If the member has published "0.0.0.0:PORT" or "[::]:PORT",
+  /// the IP address of `address` replaces the wildcard, here and in `services`.
   std::string service;
 
   /// Further addresses by name. Each entry puts the member into that name's service ring; see

@@ -90,11 +90,7 @@ void fill_in_defaults(arguments& given) {
     given.node.peer_timeout = std::chrono::milliseconds{given.node.replicas > 1 ? 120 : 500};
   }
   lifering::options& options = given.member.options;
-  // If --clients is a wildcard address, publish_clients_address() in main.cpp sets the service
-  // address later, when this member's IP address is known.
-  if (options.service.empty() && !given.clients.is_unspecified()) {
-    options.service = given.clients.to_string();
-  }
+  if (options.service.empty()) options.service = given.clients.to_string();
   options.control_ring = given.node.name;
   // A member has two rings: the cluster ring, which the log and the metrics describe, and the
   // service ring that places the cache's shards. We divide the cluster ring into as many segments

@@ -57,17 +57,6 @@ void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (joined.error != lifering::errc::no_seed_responded) joined.or_throw();
 }
 
-/// Publishes the address at which clients reach this member, if --clients is a wildcard address
-/// such as 0.0.0.0. It is the member's gossip IP address with the port of --clients. This is called
-/// repeatedly, because that IP address may change.
-void publish_clients_address(lifering::cluster& cluster, const memcache::arguments& given) {
-  if (!given.member.options.service.empty()) return;
-  const lifering::member self = cluster.self();
-  lifering::endpoint address = self.address;
-  address.port = given.clients.port;
-  if (self.service != address.to_string()) cluster.update({.service = address.to_string()});
-}
-
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
   // A placeholder component that makes the member report "not ready" until clients can connect.
@@ -90,7 +79,6 @@ int run(const memcache::arguments& given) {
   };
   for (bool ready = false;
        poll_signals(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
-    publish_clients_address(cluster, given);
     if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
     clients.start();
     lifering::extension(cluster).detach(client_port_readiness);

@@ -224,7 +224,7 @@ std::size_t size_bound(const record& value) noexcept {
   return nested(sum);
 }
 
-member to_member(const record& from) {
+static member decode_member(const record& from) {
   member result;
   result.epoch = from.epoch;
   result.incarnation = from.incarnation;
@@ -238,8 +238,22 @@ member to_member(const record& from) {
   return result;
 }
 
+member to_member(const record& from) {
+  member result = decode_member(from);
+  if (from.address.is_unspecified()) return result;  // The member has not started yet.
+  const auto replace_wildcard = [&from](std::string& service) {
+    const auto given = endpoint::parse(service);
+    if (given && given->is_unspecified() && given->port != 0)
+      service = endpoint{from.address.bytes, given->port, from.address.scope}.to_string();
+  };
+  replace_wildcard(result.service);
+  for (auto& [name, address] : result.services)
+    replace_wildcard(address);
+  return result;
+}
+
 record_fields fields_of(const record& from) {
-  return {to_member(from), from.broadcasts, std::string(from.unknown_fields())};
+  return {decode_member(from), from.broadcasts, std::string(from.unknown_fields())};
 }
 
 record_ptr with_state(const record_ptr& from, std::uint64_t incarnation, member_state state) {

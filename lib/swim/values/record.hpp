@@ -160,7 +160,8 @@ record_ptr make_record(const record_fields& from);
 /// An editable copy, from which a changed record can be made.
 record_fields fields_of(const record& from);
 
-/// The record in the form that applications see.
+/// The record in the form that applications see, with the member's IP address in place of a
+/// wildcard in a service address. The record keeps the wildcard, since that IP address can change.
 member to_member(const record& from);
 
 /// A copy of the record with the incarnation and state that our member table holds for it, for

@@ -76,6 +76,19 @@ TEST_CASE("records are equal if all their fields are", "[swim][record]") {
   CHECK(differs([](record_fields& r) { r.name = "nnnz", r.zone = "zz"; }));
 }
 
+TEST_CASE("a wildcard in a service address follows a change of the member's address",
+          "[swim][record]") {
+  record_fields content;
+  content.name = "a";
+  content.service = "0.0.0.0:80";
+  for (const std::string host : {"10.0.0.1", "[2001:db8::1]"}) {
+    content.address = *lifering::endpoint::parse(host + ":7946");
+    const record_ptr kept = make_record(content);
+    CHECK(to_member(*kept).service == host + ":80");
+    content = fields_of(*kept);
+  }
+}
+
 TEST_CASE("with_state() copies a record only if its incarnation or state differs",
           "[swim][record]") {
   record_fields content = with_texts(5, 4, 3, 2, 1);
