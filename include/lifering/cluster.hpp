@@ -20,6 +20,8 @@
 //     else if (owner->name == cluster.name() || was_forwarded) serve(key);
 //     else forward_to(owner->service);  // Mark the request, to forward it only once.
 //
+// If you keep a key's state in memory, check cluster::owned_since() before you use that state.
+//
 // Members find each other and detect failures by gossip (SWIM with Lifeguard). Each member computes
 // a consistent-hash *ring* from its own member list, so looking up the owner of a key requires no
 // network request.
@@ -49,6 +51,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <lifering/callback.hpp>
 #include <lifering/cluster/event.hpp>
@@ -272,6 +275,34 @@ class LIFERING_API cluster {
   /// Whether this member owns the key in its current ring. Takes no lock, and allocates only as
   /// ring() does.
   bool owns(std::string_view key) const noexcept;
+
+  /// Identifies this member's current, uninterrupted ownership of the key. Empty for a non-owner.
+  ///
+  /// Read the value before you load a key's state, store it next to that state, and reload the
+  /// state when the value differs. If there is no value, serve the request without keeping state.
+  /// The value is an opaque token. Compare it only for equality, with a value that this object has
+  /// returned for the same key and ring.
+  ///
+  /// The value changes if this member's ring has assigned the key elsewhere in between. The values
+  /// of all keys change as soon as this member learns that it was declared failed or rejected, or
+  /// that another process has used its name. A healed partition thus causes reloads on both sides.
+  /// With the placement `slots`, the value stays the same when only other keys move. With other
+  /// placements, it changes whenever the ring does.
+  ///
+  /// This is a local view, and not a lock. It can't detect:
+  ///   - a write by the previous owner during the brief overlap of a move;
+  ///   - a move that this member never saw, or a write by a member that doesn't own the key;
+  ///   - a failure notice that is late or lost.
+  ///
+  /// To limit the effect of those cases, give the state a TTL. To exclude them, use
+  /// <lifering/ownership.hpp>.
+  ///
+  /// Doesn't depend on listeners, takes no lock, and costs about as much as owns().
+  std::optional<std::uint64_t> owned_since(std::string_view key) const noexcept;
+
+  /// Like owned_since(key), on a service ring. The first call for a service builds its ring, and
+  /// can throw, as ring(service) does.
+  std::optional<std::uint64_t> owned_since(std::string_view service, std::string_view key) const;
 
   /// All alive or suspected members, sorted by name. After start(), the list includes this member.
   /// This member is omitted while its peers reject it, and after it has left.

@@ -2,7 +2,7 @@
 
 # The lifecycle is a separate layer, because the simulator links it without the sockets and threads.
 lifering_layer(lifecycle
-  SOURCES lifecycle/lifecycle.cpp lifecycle/own_role.cpp lifecycle/present_members.cpp
+  SOURCES lifecycle/lifecycle.cpp lifecycle/own_role.cpp lifecycle/owned_keys.cpp lifecycle/present_members.cpp
   USES base swim ring)
 
 lifering_messages(messages cluster condition)
@@ -11,7 +11,7 @@ lifering_layer(cluster
     cluster.cpp driver.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
     components.cpp to_string.cpp validation.cpp files/peers_file.cpp
     monitor/condition.cpp monitor/metrics.cpp monitor/monitor.cpp monitor/observations.cpp monitor/status_log.cpp
-    routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
+    monitor/routed_calls.cpp routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp
     events/publisher.cpp
     ${messages}

@@ -170,6 +170,15 @@ bool cluster::owns(std::string_view key) const noexcept {
   return ring().owns(driver_->options().name, key);
 }
 
+std::optional<std::uint64_t> cluster::owned_since(std::string_view key) const noexcept {
+  return driver_->publisher().cluster_ring().owned_since(key, driver_->interruptions());
+}
+
+std::optional<std::uint64_t> cluster::owned_since(std::string_view service,
+                                                  std::string_view key) const {
+  return driver_->publisher().kept_ring(service).owned_since(key, driver_->interruptions());
+}
+
 member_list cluster::members() const {
   return driver_->publisher().members();
 }

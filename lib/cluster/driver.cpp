@@ -687,6 +687,8 @@ void cluster_driver::carry_out(const lifecycle_effects::left& effect) {
 }
 
 void cluster_driver::copy_lifecycle_state() {
+  // A needless store would take the cache line away from the threads that look up keys.
+  if (interruptions_ != lifecycle_.interruptions()) interruptions_ = lifecycle_.interruptions();
   const base::unique_lock lock(mutex_);
   state_.self = lifecycle_.self();
   state_.lifecycle = lifecycle_.status();
@@ -729,6 +731,7 @@ void cluster_driver::tick() {
     status_log_.blocked_paths(protocol.blocked_paths(), state_.self->address, now,
                               protocol.settings().transport_name);
   }
+  routed_calls_.advance(*state_.members, now, log_);
   if (peers_file_) {
     const auto gone = observed_.tombstone_entries();
     peers_file_->save(peers_file::choose(*state_.members, options_.name, gone));

@@ -30,6 +30,7 @@
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/monitor/observations.hpp"
+#include "cluster/monitor/routed_calls.hpp"
 #include "cluster/monitor/status_log.hpp"
 #include "cluster/routing/pins.hpp"
 #include "net/driver.hpp"
@@ -87,6 +88,9 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   cluster_detail::components& components() noexcept { return components_; }
   /// Copies of the protocol's state that any thread may read.
   const observations& observed() const noexcept { return observed_; }
+  cluster_detail::routed_calls& routed_calls() noexcept { return routed_calls_; }
+  /// The latest lifecycle::interruptions(). Takes no lock.
+  std::uint64_t interruptions() const noexcept { return interruptions_; }
   const base::logger& log() const noexcept { return log_; }
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
@@ -283,6 +287,8 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   /// registered for membarrier(2), and that registration is quick only in a single-threaded
   /// process.
   const std::shared_ptr<cluster_detail::publisher> publisher_;
+  /// This bypasses the publisher, so that cluster::owned_since() needn't wait for a ring build.
+  std::atomic<std::uint64_t> interruptions_{0};
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   /// The thread that runs the completion callbacks of asynchronous calls.
   std::shared_ptr<base::callback_thread> callbacks_;
@@ -291,6 +297,7 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   cluster_detail::components components_;  ///< The attached components, such as the cache.
   /// Copies of the protocol's state that any thread may read.
   observations observed_{options_};
+  cluster_detail::routed_calls routed_calls_;
   /// Carries a request to leave from a signal handler to the protocol's thread.
   leave_trigger leave_trigger_;
 

@@ -180,7 +180,7 @@ void build(benchmark::State& state) {
 }
 
 // What an application calls for each request.
-void cluster_owner(benchmark::State& state) {
+void cluster_lookup(benchmark::State& state, auto look_up) {
   lifering::testing::network network;
   std::deque<lifering::cluster> members;
   for (const char* name : {"a", "b", "c", "d", "e"})
@@ -190,8 +190,20 @@ void cluster_owner(benchmark::State& state) {
   const auto& all = keys();
   std::size_t i = 0;
   for (auto _ : state) {
-    benchmark::DoNotOptimize(members[0].owner(all[i++ & 65535]));
+    benchmark::DoNotOptimize(look_up(members[0], all[i++ & 65535]));
   }
+}
+
+void cluster_owner(benchmark::State& state) {
+  cluster_lookup(state, [](auto& member, std::string_view key) { return member.owner(key); });
+}
+
+void cluster_owns(benchmark::State& state) {
+  cluster_lookup(state, [](auto& member, std::string_view key) { return member.owns(key); });
+}
+
+void cluster_owned_since(benchmark::State& state) {
+  cluster_lookup(state, [](auto& member, std::string_view key) { return member.owned_since(key); });
 }
 
 // With the CPU's instructions if it has them, or else with the portable tables.
@@ -255,6 +267,8 @@ BENCHMARK(build)
     ->Args({slots_22, 1000, 0})
     ->Unit(benchmark::kMillisecond);
 BENCHMARK(cluster_owner);
+BENCHMARK(cluster_owns);
+BENCHMARK(cluster_owned_since);
 BENCHMARK(crc)->ArgsProduct({{10, 16, 36, 64, 256, 1400}, {0, 1}});
 
 }  // namespace

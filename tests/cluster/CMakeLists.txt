@@ -12,6 +12,7 @@ lifering_test(cluster_unit
     unit/log_queue_test.cpp unit/stable_formats_test.cpp
     unit/options_test.cpp unit/peers_file_test.cpp unit/publisher_test.cpp unit/present_members_test.cpp
     unit/lifecycle_test.cpp unit/status_log_test.cpp unit/warm_up_test.cpp
+    unit/owned_keys_test.cpp unit/routed_calls_test.cpp
     ${compat}
   LAYERS ${all_layers}
   LABELS unit long)
@@ -26,7 +27,7 @@ lifering_test(cluster_facade
 
 # A separate program, so that the short run needn't compile it.
 lifering_test(cluster_details
-  SOURCES driver_test.cpp
+  SOURCES driver_test.cpp stateful_service_test.cpp
   LINKS lifering::lifering lifering_usage
   LABELS unit long
   WAITS)

@@ -18,6 +18,17 @@
 
 namespace lifering {
 
+/// What became of a client's call that this member has routed; see monitor::report_call().
+enum class call_outcome : std::uint8_t {
+  local,      ///< This member has served the call.
+  forwarded,  ///< The owner has responded to the first attempt, possibly with an error.
+  retried,    ///< An owner has responded after a failed attempt.
+  failed,     ///< No owner has responded.
+};
+
+/// The enumerator's name, such as "forwarded".
+LIFERING_API std::string_view to_string(call_outcome outcome) noexcept;
+
 /// Observes and operates a member. It is a cheap reference to a cluster object, which must outlive
 /// it, and follows the rules of `cluster` for threads and errors. Only the functions that also have
 /// an overload with a callback can block.
@@ -41,9 +52,8 @@ class LIFERING_API monitor {
   lifering::connectivity connectivity() const noexcept;
 
   /// How often this member has learned that its peers declared it failed, as after a long pause.
-  /// Data that you cached before the count increased may be stale, because peers owned the keys in
-  /// the meantime. The count increases before the event `declared_failed` is delivered. Takes no
-  /// lock.
+  /// The count increases before the event `declared_failed` is delivered. Takes no lock. To detect
+  /// stale state, use cluster::owned_since().
   std::uint64_t times_declared_failed() const noexcept;
 
   /// How far the protocol's thread is behind its schedule, for a liveness check. It is normally 0,
@@ -76,6 +86,18 @@ class LIFERING_API monitor {
   ring_agreement agreement() const;
 
   // Failures.
+
+  /// Counts a routed call in the metric `routed_calls`. Gossip can't tell whether your service's
+  /// port works, so call this once for each call if you forward calls yourself. grpc_router does.
+  ///
+  /// With `failed`, pass `peer` only if you can't reach that member, and describe the cause in
+  /// `error`, of which 256 bytes are kept. `lifering status` and the log then report the fault. It
+  /// ends when you pass the same peer with another outcome, when the peer is gone or has restarted,
+  /// or a minute after the last failure. It affects neither the ring nor readiness.
+  ///
+  /// May be called at any time. Takes a lock only if `peer` is set. An unknown peer is ignored.
+  void report_call(call_outcome outcome, std::string_view peer = {},
+                   std::string_view error = {}) const;
 
   /// Probes a peer now, for example after your own connection to it broke. The peer becomes
   /// suspected only if it doesn't respond. Errors: unknown_member.

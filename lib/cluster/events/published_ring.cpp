@@ -25,8 +25,11 @@ void keep_alive_for_views(std::shared_ptr<const void> state) {
 }  // namespace
 
 published_ring::state::state(std::shared_ptr<const ring_detail::snapshot> built,
-                             present_members::list present)
-    : ring(std::move(built)), members(std::move(present)), decoded(ring->nodes().size() + 1) {}
+                             present_members::list present, std::shared_ptr<const owned_keys> keys)
+    : ring(std::move(built)),
+      members(std::move(present)),
+      owned(std::move(keys)),
+      decoded(ring->nodes().size() + 1) {}
 
 published_ring::state::~state() {
   for (const auto& each : decoded)
@@ -48,11 +51,14 @@ const member* published_ring::state::member_of(const ring_node& node) const {
   return is_first ? created.release() : known;
 }
 
-published_ring::published_ring(std::string_view service, const placement_options& placement)
+published_ring::published_ring(std::string_view service, const placement_options& placement,
+                               std::string_view own_name)
     : service_(service),
       placement_(placement),
+      own_name_(own_name),
       published_(std::make_shared<const state>(ring_detail::snapshot::make_empty(placement),
-                                               std::make_shared<const record_list>())) {}
+                                               std::make_shared<const record_list>(),
+                                               std::make_shared<const owned_keys>())) {}
 
 published_ring::~published_ring() {
   published_.for_each_pinned([](const auto& pinned) { keep_alive_for_views(pinned); });
@@ -75,6 +81,13 @@ std::vector<member> published_ring::owners(std::string_view key, std::size_t n) 
   return result;
 }
 
+std::optional<std::uint64_t> published_ring::owned_since(
+    std::string_view key, std::uint64_t interruptions) const noexcept {
+  const auto pin = published_.acquire();
+  const ring_view releases_pin = ring_detail::snapshot::as_view(pin.state->ring.get(), pin.hazard);
+  return pin.state->owned->since(key, interruptions);
+}
+
 std::optional<ring_event> published_ring::rebuild(const present_members::list& members) {
   const auto current = published_.latest()->ring;
   placement_options placement = placement_;
@@ -82,7 +95,9 @@ std::optional<ring_event> published_ring::rebuild(const present_members::list& m
   const bool has_same_placement = placement == current->placement();
   const auto start = has_same_placement ? current : ring_detail::snapshot::make_empty(placement);
   const auto next = start->successor(std::move(nodes), current->version() + 1);
-  published_.publish(std::make_shared<const state>(next, members));
+  auto owned = published_.latest()->owned;
+  if (next != current) owned = std::make_shared<const owned_keys>(*owned, next, own_name_);
+  published_.publish(std::make_shared<const state>(next, members, std::move(owned)));
   if (next == current) return std::nullopt;
   const ring_snapshot before = current->keep();
   const ring_snapshot after = next->keep();
@@ -98,8 +113,9 @@ std::optional<ring_event> published_ring::rebuild(const present_members::list& m
 }
 
 void published_ring::set_members(const present_members::list& members) {
-  if (members != published_.latest()->members)
-    published_.publish(std::make_shared<const state>(published_.latest()->ring, members));
+  const state& latest = *published_.latest();
+  if (members != latest.members)
+    published_.publish(std::make_shared<const state>(latest.ring, members, latest.owned));
 }
 
 }  // namespace lifering::cluster_detail

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "cluster/lifecycle/owned_keys.hpp"
 #include "cluster/lifecycle/present_members.hpp"
 #include "ring/publication/publication.hpp"
 #include "ring/snapshot.hpp"
@@ -23,7 +24,8 @@ class published_ring {
   /// Creates the ring of `service`, or the cluster ring if `service` is empty, as yet without
   /// members. `placement` says how keys are mapped to members. The members of a service can
   /// override it by requesting a number of segments.
-  published_ring(std::string_view service, const placement_options& placement);
+  published_ring(std::string_view service, const placement_options& placement,
+                 std::string_view own_name);
 
   /// A ring_view may outlive this object. The ring data that it refers to is then moved to a global
   /// list, from which the destructor of another published_ring frees it once the view is gone.
@@ -38,6 +40,9 @@ class published_ring {
   }
   member_view owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
+  /// See owned_keys::since().
+  std::optional<std::uint64_t> owned_since(std::string_view key,
+                                           std::uint64_t interruptions) const noexcept;
 
   /// Publishes the ring of these members, and returns the event if it differs from the last one.
   /// Throws as hash_ring::assign() does, and then changes nothing.
@@ -50,12 +55,14 @@ class published_ring {
  private:
   /// One version of the ring, with the member list that belongs to it.
   struct state {
-    state(std::shared_ptr<const ring_detail::snapshot> built, present_members::list present);
+    state(std::shared_ptr<const ring_detail::snapshot> built, present_members::list present,
+          std::shared_ptr<const owned_keys> keys);
     ~state();
     const member* member_of(const ring_node& node) const;
 
     const std::shared_ptr<const ring_detail::snapshot> ring;
     const present_members::list members;
+    const std::shared_ptr<const owned_keys> owned;
     /// A cache of the lifering::member for each ring node, indexed by the node's number. An entry
     /// is null until a reader needs it, because a lifering::member is several times larger than the
     /// compact record from which it is decoded, and most are never needed.
@@ -64,6 +71,7 @@ class published_ring {
 
   const std::string service_;  ///< The name of the ring's service; empty for the cluster ring.
   const placement_options placement_;
+  const std::string own_name_;
   /// The current ring and member list, which any thread can read without a lock.
   ring_detail::publication<state> published_;
 };

@@ -52,14 +52,16 @@ struct batch {
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& config)
-      : ring_({}, config.placement), service_rings_(config.placement) {}
+      : ring_({}, config.placement, config.name), service_rings_(config.placement, config.name) {}
 
   // Functions for any thread. Most implement the function of the same name in lifering::cluster,
   // which documents it.
 
   ring_view ring() const noexcept { return ring_.view(); }
-  ring_view ring(std::string_view service) const {
-    return service.empty() ? ring_.view() : service_rings_.view(service);
+  ring_view ring(std::string_view service) const { return kept_ring(service).view(); }
+  /// The ring of a service, which is kept up to date from now on, or the cluster ring.
+  const published_ring& kept_ring(std::string_view service) const {
+    return service.empty() ? ring_ : service_rings_.keep(service);
   }
   ring_snapshot snapshot(std::string_view service) const { return ring_of(service)->view().keep(); }
   lifering::connectivity connectivity() const noexcept { return connectivity_; }

@@ -7,9 +7,9 @@
 
 namespace lifering::cluster_detail {
 
-ring_view service_rings::view(std::string_view service) {
+const published_ring& service_rings::keep(std::string_view service) {
   const published_ring* const found = find(service);
-  return (found != nullptr ? *found : add(service)).view();
+  return found != nullptr ? *found : add(service);
 }
 
 std::shared_ptr<const published_ring> service_rings::build(std::string_view service,
@@ -20,7 +20,7 @@ std::shared_ptr<const published_ring> service_rings::build(std::string_view serv
   if (found != cache_.end()) {
     cache_.splice(cache_.begin(), cache_, found);
   } else {
-    cache_.push_front({std::make_shared<published_ring>(service, placement_)});
+    cache_.push_front({std::make_shared<published_ring>(service, placement_, own_name_)});
     if (cache_.size() > max_rings) cache_.pop_back();
   }
   cached_ring& cached = cache_.front();
@@ -38,7 +38,7 @@ const published_ring* service_rings::find(std::string_view service) const noexce
 
 const published_ring& service_rings::add(std::string_view service) {
   base::unique_lock lock(mutex_);
-  auto ring = std::make_unique<published_ring>(service, placement_);
+  auto ring = std::make_unique<published_ring>(service, placement_, own_name_);
   // Build the ring without the lock, because a first build is slow and would block the publisher.
   // If the member list changes meanwhile, catch up, in at most three attempts. Any change that
   // remains is applied below under the lock, which is quick because rebuilds are incremental.

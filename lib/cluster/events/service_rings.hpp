@@ -8,6 +8,7 @@
 #include <lifering/cluster/event.hpp>
 #include <list>
 #include <memory>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -26,14 +27,15 @@ class service_rings {
   static constexpr std::size_t max_rings = 64;
 
   /// `placement` is used for every ring whose members don't request a number of segments.
-  explicit service_rings(placement_options placement) : placement_(std::move(placement)) {}
+  service_rings(placement_options placement, std::string own_name)
+      : placement_(std::move(placement)), own_name_(std::move(own_name)) {}
 
-  /// Returns a view of the service's ring, and from now on rebuilds that ring with every change.
+  /// Returns the service's ring, and from now on rebuilds that ring with every change.
   /// Takes no lock unless the ring has to be built. Throws if `max_rings` rings are maintained in
   /// this way already. Thread-safe.
-  ring_view view(std::string_view service);
+  const published_ring& keep(std::string_view service);
 
-  /// The service's ring if view() has been called for it, or else null. Thread-safe, and lock-free.
+  /// The service's ring if keep() has been called for it, or else null. Thread-safe, and lock-free.
   const published_ring* find(std::string_view service) const noexcept;
 
   /// Builds the service's ring for these members, without keeping it up to date afterwards. The
@@ -42,7 +44,7 @@ class service_rings {
   std::shared_ptr<const published_ring> build(std::string_view service,
                                               const present_members::list& members);
 
-  /// Whether view() has been called for any service, so that its ring must be updated. Thread-safe.
+  /// Whether keep() has been called for any service, so that its ring must be updated. Thread-safe.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
   /// Rebuilds each maintained ring for the new member list, and appends an event to `events` for
@@ -62,6 +64,7 @@ class service_rings {
   const published_ring& add(std::string_view service);
 
   const placement_options placement_;
+  const std::string own_name_;
 
   /// How many entries of `rings_` are filled. Those never change again, so they may be read without
   /// the mutex.

@@ -328,6 +328,7 @@ void lifecycle::on_member_changed(const swim::member_changed& change) {
     seen.before = members_.apply(seen.after);
   }
   if (seen.after->name() == options_.name) {
+    if (change.kind == event_kind::declared_failed) ++interruptions_;
     // Flap damping changes the gossiped phase without our command.
     if (change.kind == event_kind::updated) gossiped_role_ = role::of(*change.record);
     // The application has been notified of a new phase or weight before the protocol was.
@@ -459,6 +460,8 @@ void lifecycle::update_own_record(base::time_point now) {
   auto self = role_.applied_to(swim::with_state(gossiped, gossiped->incarnation,
                                                 is_listed ? entry.state : member_state::left));
   if (*self == *self_) return;
+  // Our epoch changes when the peers have known another process under our name.
+  if (self->present() != self_->present() || self->epoch != self_->epoch) ++interruptions_;
   self_ = std::move(self);
   const auto before = members_.apply(self_);
   if (static_cast<bool>(before) != self_->present()) {

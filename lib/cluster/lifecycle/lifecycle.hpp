@@ -163,6 +163,9 @@ class lifecycle {
   lifecycle_status status() const noexcept;
   /// This member's own record. Its phase and weight can be newer than those that are gossiped.
   const swim::record_ptr& self() const noexcept { return self_; }
+  /// Increases whenever this member learns that others may have served all of its keys. Its own
+  /// rings need not show that, as after a pause; see cluster::owned_since().
+  std::uint64_t interruptions() const noexcept { return interruptions_; }
   /// The present members, which the driver publishes.
   present_members& members() noexcept { return members_; }
   bool is_unhealthy() const noexcept { return role_.is_unhealthy(); }
@@ -245,6 +248,7 @@ class lifecycle {
   own_role role_;
   present_members members_;
   swim::record_ptr self_;
+  std::uint64_t interruptions_ = 0;
   lifering::connectivity connectivity_ = connectivity::alone;
   std::vector<lifecycle_effects::effect> effects_;
   std::uint64_t last_command_ = std::uint64_t{1} << 62;

@@ -29,6 +29,8 @@ member_condition condition_of(cluster_driver& driver) {
   member_condition condition;
   const member_phase phase = driver.state().self->phase;
   std::string& text = condition.component_reports;
+  text = driver.routed_calls().describe_faults();
+  condition.is_degraded = !text.empty();
   for (const auto& [name, report] : driver.components().reports()) {
     condition.is_rebalancing |= !report.available || report.settled_in != phase;
     condition.is_degraded |= report.degraded;

@@ -20,6 +20,20 @@ static request<bool> wait_for_size_request(cluster_driver& driver, std::size_t n
 using cluster_detail::cluster_driver;
 using std::chrono::milliseconds;
 
+std::string_view to_string(call_outcome outcome) noexcept {
+  switch (outcome) {
+    case call_outcome::local:
+      return "local";
+    case call_outcome::forwarded:
+      return "forwarded";
+    case call_outcome::retried:
+      return "retried";
+    case call_outcome::failed:
+      return "failed";
+  }
+  return "unknown";
+}
+
 bool monitor::running() const {
   return !cluster_driver::of(*cluster_).not_running_error();
 }
@@ -47,6 +61,7 @@ std::uint64_t monitor::times_declared_failed() const noexcept {
 std::vector<metric> monitor::stats() const {
   std::vector<metric> all =
       to_metrics(cluster_driver::of(*cluster_).measure(), cluster_->ring(), agreement());
+  cluster_driver::of(*cluster_).routed_calls().add_metrics(all);
   for (metric& each : extension(*cluster_).component_metrics())
     all.push_back(std::move(each));
   return all;
@@ -80,6 +95,16 @@ ring_agreement monitor::agreement() const {
   const cluster_driver& driver = cluster_driver::of(*cluster_);
   const auto members = driver.publisher().records();
   return driver.observed().agreement(cluster_->ring(), *members, cluster_detail::steady_now());
+}
+
+void monitor::report_call(call_outcome outcome, std::string_view peer,
+                          std::string_view error) const {
+  auto& driver = cluster_driver::of(*cluster_);
+  driver.routed_calls().count(outcome);
+  if (peer.empty()) return;
+  if (outcome != call_outcome::failed) return driver.routed_calls().on_response(peer);
+  if (const auto record = cluster_detail::find_member(*driver.publisher().records(), peer))
+    driver.routed_calls().on_unreachable(*record, error, cluster_detail::steady_now());
 }
 
 result<> monitor::suspect(std::string_view name) const {
