@@ -3,32 +3,38 @@
 //
 //     lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials());
 //
-//     // At the start of each method:
+//     // In each method, after you have authorized the caller:
 //     if (auto* forwarded = router.forward(context, "/shop.Carts/Add", request->user(), request,
 //                                          response))
 //       return forwarded;
 //
 //     // Instead of server->Wait():
-//     router.serve(*server).or_throw();
+//     const auto outcome = router.serve(*server);
 //
 // Every member must publish its gRPC address as `options::service`. examples/guide/grpc.md has a
 // complete example.
 //
 // Guarantees:
 //   - A forwarded call keeps its deadline, cancellation, metadata, trailers and status. The member
-//     that receives it serves it, and never forwards it again.
+//     that receives it serves it, and never forwards it again. If the owner's address leads to
+//     another member, the call fails with FAILED_PRECONDITION.
 //   - If the owner is not connected, the call waits until it is, or until the key has a new owner.
 //     A call that may have reached an owner is sent again only if you allow that; see grpc_retry.
 //     A status that your method returns after its routing statement is never retried.
 //   - If the owner is declared failed, its calls end with UNAVAILABLE, even without a deadline.
 //     So do the calls that an isolated member has forwarded; see grpc_options::routing_timeout.
-//   - A stream ends with UNAVAILABLE when its key moves, so that the client reconnects.
+//   - A server-streaming or bidirectional call ends with UNAVAILABLE when its key moves, so that
+//     the client reconnects. Other calls complete on the former owner.
+//   - Calls and unreachable owners are reported with monitor::report_call().
 //
 // Limits:
 //   - As with any use of the ring, two members can briefly serve the same key. If they must not,
 //     use grpc_router::dispatch().
 //   - The owner sees the forwarding member as the call's peer, including its TLS identity.
-//   - The router trusts the metadata `lifering-forwarded`. If a client sets it, the member serves
+//     Authorize a call before you route it, or else any client can act as a member.
+//   - State in memory is stale when its key returns to a member; see cluster::owned_since().
+//   - Per-call compression and the balancer's `max_width` don't apply to forwarded calls.
+//   - The router trusts the metadata `lifering-forwarded`. If a client forges it, the member serves
 //     the call even if it doesn't own the key, and a stream doesn't end when its key moves. Remove
 //     that metadata from the calls of untrusted clients in your proxy. dispatch() is not affected:
 //     it never executes a call on a member that doesn't hold the key.
@@ -39,6 +45,7 @@
 
 #include <chrono>
 #include <lifering/cluster.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/grpc_calls.hpp>
 #include <lifering/detail/grpc_channels.hpp>
 #include <lifering/grpc/options.hpp>
@@ -57,7 +64,9 @@ namespace lifering {
 ///
 /// Each function takes the call's `context`, the full name of its `method`, such as
 /// "/package.Service/Method", and its routing `key`. A call with an empty key fails with
-/// INVALID_ARGUMENT. Route a call before you add metadata to its context.
+/// INVALID_ARGUMENT. If Protobuf's descriptors show that `method` has other message types or
+/// streams, the call fails with INTERNAL instead of being forwarded. Route a call before you add
+/// metadata to its context.
 class grpc_router {
  public:
   /// Connects to a member with `credentials` when the first call is forwarded to it. The cluster
@@ -74,7 +83,7 @@ class grpc_router {
                                                   std::string_view method, std::string_view key,
                                                   const Request* request, Response* response,
                                                   grpc_retry retry = grpc_retry::if_not_executed) {
-    if (accept_forwarded(*context) || owns(key)) return nullptr;
+    if (serves_here(*context, method, key)) return nullptr;
     return grpc_detail::start<grpc_detail::unary_reactor<Request, Response>>(
         target_of(context, method, key, retry), request, response);
   }
@@ -86,7 +95,7 @@ class grpc_router {
   [[nodiscard]] std::optional<grpc::Status> forward(
       grpc::ServerContext* context, std::string_view method, std::string_view key,
       const Request* request, Response* response, grpc_retry retry = grpc_retry::if_not_executed) {
-    if (accept_forwarded(*context) || owns(key)) return std::nullopt;
+    if (serves_here(*context, method, key)) return std::nullopt;
     return grpc_detail::blocking_call<Request, Response>(target_of(context, method, key, retry),
                                                          request, response)
         .run();
@@ -104,17 +113,18 @@ class grpc_router {
                                                                         request, nullptr);
   }
 
-  /// Like forward_server_stream(), for a client-streaming call. No request has arrived yet, so take
-  /// the key from the call's metadata.
+  /// Like forward(), for a client-streaming call, which is never sent twice. It continues when its
+  /// key moves. No request has arrived yet, so take the key from the call's metadata.
   template <class Request, class Response>
   [[nodiscard]] grpc::ServerReadReactor<Request>* forward_client_stream(
       grpc::CallbackServerContext* context, std::string_view method, std::string_view key,
       Response* response) {
+    if (serves_here(*context, method, key)) return nullptr;
     return relay<Request, Response, grpc::ServerReadReactor<Request>>(context, method, key, nullptr,
                                                                       response);
   }
 
-  /// Like forward_client_stream(), for a bidirectional stream.
+  /// Like forward_server_stream(), for a bidirectional stream. Take the key from the metadata.
   template <class Request, class Response>
   [[nodiscard]] grpc::ServerBidiReactor<Request, Response>* forward_bidi_stream(
       grpc::CallbackServerContext* context, std::string_view method, std::string_view key) {
@@ -171,11 +181,20 @@ class grpc_router {
   }
 
  private:
-  bool owns(std::string_view key) const { return pool_.is_owner(pool_.members().name(), key); }
+  /// Returns whether the call was forwarded to this member, or this member owns its key.
+  bool serves_here(grpc::ServerContextBase& context, std::string_view method,
+                   std::string_view key) const {
+    if (grpc_detail::count_hops(context, method, key) > 0)
+      return accept_forwarded(context, method, key);
+    if (!pool_.is_owner(pool_.members().name(), key)) return false;
+    monitor(pool_.members()).report_call(call_outcome::local);
+    return true;
+  }
 
-  /// Returns whether another member has forwarded the call, and if so, marks it as served here.
-  static bool accept_forwarded(grpc::ServerContextBase& context) {
-    if (grpc_detail::hops_of(context) == 0) return false;
+  /// Returns whether the call was forwarded to this member, and if so, marks it as served here.
+  bool accept_forwarded(grpc::ServerContextBase& context, std::string_view method,
+                        std::string_view key) const {
+    if (grpc_detail::count_hops(context, method, key, pool_.members().name()) == 0) return false;
     context.AddTrailingMetadata(grpc_detail::served_trailer, "1");
     return true;
   }
@@ -189,7 +208,7 @@ class grpc_router {
   template <class Request, class Response, class Reactor>
   Reactor* relay(grpc::CallbackServerContext* context, std::string_view method,
                  std::string_view key, const Request* request, Response* response) {
-    if (accept_forwarded(*context)) return nullptr;
+    if (accept_forwarded(*context, method, key)) return nullptr;
     return grpc_detail::start<grpc_detail::stream_relay<Request, Response, Reactor>>(
         target_of(context, method, key), request, response);
   }

@@ -2,12 +2,14 @@
 // loopback, so a member can fail while its gRPC connections stay open, as those of a hung one do.
 #include <arpa/inet.h>
 #include <grpcpp/generic/async_generic_service.h>
+#include <netinet/tcp.h>
 
 #include <atomic>
 #include <cstdio>
 #include <fstream>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/grpc.hpp>
 #include <lifering/testing.hpp>
 #include <list>
@@ -26,6 +28,7 @@ using echo::Request;
 using echo::Response;
 using grpc::CallbackServerContext;
 using lifering::grpc_retry;
+using lifering::grpc_detail::marker_of;
 using lifering_test::eventually;
 using std::chrono::system_clock;
 
@@ -48,8 +51,9 @@ struct application {
     response.set_member(name);
     response.set_text(request.text() == "large" ? std::string(5 << 20, 'x') : request.text());
     ++executed;
-    if (request.text() == "fail") return {grpc::UNAVAILABLE, "overloaded", "the details"};
-    return grpc::Status::OK;
+    if (request.text() != "fail") return grpc::Status::OK;
+    call.AddTrailingMetadata("grpc-retry-pushback-ms", "1500");
+    return {grpc::UNAVAILABLE, "overloaded", "the details"};
   }
 
   /// Blocks while `hangs` is set, unless the call is canceled.
@@ -234,6 +238,7 @@ struct reply {
   Response response;
   std::string initial_member;
   std::string trailing_token;
+  std::string pushback;
   bool is_marked_not_executed = false;
 };
 
@@ -284,12 +289,30 @@ struct node {
     const auto& trailers = context.GetServerTrailingMetadata();
     result.initial_member = value_in(context.GetServerInitialMetadata(), "member");
     result.trailing_token = value_in(trailers, "token-bin");
+    result.pushback = value_in(trailers, "grpc-retry-pushback-ms");
     result.is_marked_not_executed = trailers.contains(lifering::grpc_not_executed_trailer);
     return result;
   }
 
   std::future<reply> begin_call(std::string method, std::string key) const {
     return std::async(std::launch::async, [=, this] { return call(method, key); });
+  }
+
+  /// The outcomes that the metrics have counted, such as "local=1 failed=2 ".
+  std::string counts() const {
+    std::string text;
+    for (const lifering::metric& each : lifering::monitor(cluster).stats()) {
+      if (each.name != "routed_calls" || each.value == 0) continue;
+      text += std::string(each.label("outcome")) + '=' +
+              std::to_string(static_cast<int>(each.value)) + ' ';
+    }
+    return text;
+  }
+
+  /// The fault that `lifering status` would report for this member.
+  std::string fault() const {
+    const lifering::member_condition condition = lifering::extension(cluster).condition();
+    return condition.is_degraded ? condition.component_reports : "";
   }
 
   lifering::cluster cluster;
@@ -337,6 +360,12 @@ struct three_members {
       const auto found = lifering::routing(a.cluster, ring_name).owners(key, owners.size());
       if (std::ranges::equal(found, owners, {}, &lifering::member::name)) return key;
     }
+  }
+
+  /// Makes b publish another address, and waits until a knows it.
+  void set_address_of_b(const std::string& address) {
+    b.cluster.update({.service = address});
+    REQUIRE(eventually([&] { return a.cluster.members().find("b")->service == address; }));
   }
 
   lifering::testing::network network;
@@ -388,6 +417,45 @@ int connections_at(const node& server) {
   return count;
 }
 
+/// The TCP_USER_TIMEOUT of this process's connection to a member's gRPC port.
+std::chrono::milliseconds user_timeout_towards(const node& server) {
+  unsigned timeout = 0;
+  for (int socket = 0; socket < 1024; ++socket) {
+    sockaddr_in6 peer{};  // An IPv4 address has its port at the same offset.
+    socklen_t size = sizeof peer;
+    if (::getpeername(socket, reinterpret_cast<sockaddr*>(&peer), &size) != 0 ||
+        ntohs(peer.sin6_port) != server.port)
+      continue;
+    size = sizeof timeout;
+    ::getsockopt(socket, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout, &size);
+  }
+  return std::chrono::milliseconds(timeout);
+}
+
+/// Sends a response, and then the status with which gRPC reports a broken connection.
+struct interrupted_call final : grpc::ServerGenericBidiReactor {
+  interrupted_call() { StartWrite(&response); }
+  void OnWriteDone(bool) override { Finish({grpc::UNAVAILABLE, "connection reset"}); }
+  void OnDone() override { delete this; }
+
+  grpc::Slice unknown_field{std::string("\x78\x01")};
+  grpc::ByteBuffer response{&unknown_field, 1};
+};
+
+struct interrupting_service final : grpc::CallbackGenericService {
+  grpc::ServerGenericBidiReactor* CreateReactor(grpc::GenericCallbackServerContext*) override {
+    ++calls;
+    return new interrupted_call;
+  }
+  std::unique_ptr<grpc::Server> listen_at(const std::string& address) {
+    grpc::ServerBuilder builder;
+    builder.AddListeningPort(address, grpc::InsecureServerCredentials());
+    return builder.RegisterCallbackGenericService(this).BuildAndStart();
+  }
+
+  std::atomic<int> calls = 0;
+};
+
 // Unary calls.
 
 TEST_CASE("a forwarded call keeps its metadata and deadline, and returns the owner's metadata") {
@@ -409,6 +477,8 @@ TEST_CASE("a forwarded call keeps its metadata and deadline, and returns the own
     CHECK(std::chrono::abs(owner->app.deadline.load() - deadline) < patience);
     CHECK(owner->app.executed == 1);
   }
+  CHECK(all.a.counts() == "local=1 forwarded=2 ");
+  CHECK(all.b.counts() == "");
 }
 
 TEST_CASE("the owner's error reaches the client unchanged, and is not retried") {
@@ -417,15 +487,59 @@ TEST_CASE("the owner's error reaches the client unchanged, and is not retried") 
   CHECK(got.status.error_code() == grpc::UNAVAILABLE);
   CHECK(got.status.error_message() == "overloaded");
   CHECK(got.status.error_details() == "the details");
+  CHECK(got.pushback == "1500");
+  CHECK(all.a.counts() == "forwarded=1 ");
   CHECK_FALSE(got.is_marked_not_executed);
   CHECK(all.b.app.executed == 1);
 }
 
-TEST_CASE("a call that is marked as forwarded is served by the member that receives it") {
+TEST_CASE("a marker applies only to its own call, and not to a nested call that inherits it") {
   three_members all;
-  grpc::ClientContext context;
-  context.AddMetadata(lifering::grpc_forwarded_header, "1");
-  CHECK(all.a.call("Write", all.key_of({"b"}), "", std::move(context)).response.member() == "a");
+  const std::string key = all.key_of({"b"});
+  const auto write_with = [&](const std::string& marker, int times = 1) {
+    grpc::ClientContext context;
+    for (int i = 0; i < times; ++i)
+      context.AddMetadata(lifering::grpc_forwarded_header, marker);
+    return all.a.call("Write", key, "", std::move(context));
+  };
+  CHECK(write_with(marker_of("/echo.Echo/Write", key, "a")).response.member() == "a");
+  CHECK(write_with(marker_of("/echo.Echo/Read", key, "a")).response.member() == "b");
+  const std::string inherited = marker_of("/echo.Echo/Write", "another key", "a");
+  CHECK(write_with(inherited, 15).response.member() == "b");
+  CHECK(write_with(inherited, 16).status.error_code() == grpc::RESOURCE_EXHAUSTED);
+}
+
+TEST_CASE("a call that reaches another member than its owner fails, and names the address") {
+  settings given;
+  if (GENERATE(false, true))
+    given.leases = std::make_shared<lifering::testing::memory_lease_store>();
+  three_members all(given);
+  const std::string key = all.key_of({"b"});
+  for (const node* reached : {&all.a, &all.c}) {
+    all.set_address_of_b(reached->address());
+    const auto names_address = ContainsSubstring("member b at " + reached->address());
+    const reply got = all.a.call("Write", key);
+    CHECK(got.status.error_code() == grpc::FAILED_PRECONDITION);
+    CHECK_THAT(got.status.error_message(), names_address);
+    CHECK(got.is_marked_not_executed);
+    CHECK_THAT(all.a.fault(), names_address);
+    if (!given.leases) CHECK_THAT(chat(all.a, key).wait().error_message(), names_address);
+    CHECK(reached->app.executed == 0);
+  }
+}
+
+TEST_CASE("the name of a method with another signature is rejected") {
+  three_members all;
+  all.a.app.write_method = "/echo.Echo/Collect";
+  const reply got = all.a.call("Write", all.key_of({"b"}));
+  CHECK(got.status.error_code() == grpc::INTERNAL);
+  CHECK_THAT(got.status.error_message(), ContainsSubstring("is (stream echo.Request) returns"));
+  CHECK(got.is_marked_not_executed);
+
+  using lifering::grpc_detail::check_signature;
+  CHECK_FALSE(check_signature<Request, Request>("/echo.Echo/Read", {}).ok());
+  CHECK_FALSE(check_signature<Response, Response>("/echo.Echo/Read", {}).ok());
+  CHECK(check_signature<grpc::ByteBuffer, grpc::ByteBuffer>("/echo.Echo/Read", {}).ok());
 }
 
 TEST_CASE("a response may have any size, unless the channel arguments limit it") {
@@ -513,6 +627,7 @@ TEST_CASE("when the owner fails, a write that it has received fails, and a read 
   CHECK(read_at_peer.get().response.member() == "c");
   CHECK(read_at_self.get().response.member() == "a");
   CHECK(all.a.app.executed + all.c.app.executed == 2);
+  CHECK(all.a.counts() == "retried=2 failed=1 ");
 }
 
 TEST_CASE("a read is not sent to a third member after two have failed") {
@@ -544,6 +659,65 @@ TEST_CASE("a call that finds no reachable owner in time is marked as not execute
   CHECK(got.status.error_code() == grpc::UNAVAILABLE);
   CHECK_THAT(got.status.error_message(), ContainsSubstring("member b at " + all.b.address()));
   CHECK(got.is_marked_not_executed);
+}
+
+TEST_CASE("calls for an unreachable owner stop waiting, and it is reported until it responds") {
+  constexpr auto routing_timeout = 1s;
+  interrupting_service proxy;
+  three_members all({.kind = api::blocking, .router = {.routing_timeout = routing_timeout}});
+  const std::string key = all.key_of({"b"});
+  all.b.close_port();
+  std::unique_ptr<grpc::Server> server;
+  SECTION("its port is closed") {}
+  SECTION("it has no address") {
+    all.set_address_of_b("");
+  }
+  SECTION("a proxy accepts its connections") {
+    server = proxy.listen_at(all.b.address());
+  }
+
+  CHECK(all.a.fault() == "");
+  CHECK(eventually([&] {
+    // Each of these calls would wait for the whole timeout, if the timeout applied only to calls.
+    const auto deadline = std::chrono::steady_clock::now() + routing_timeout;
+    for (int i = 0; i < 3; ++i)
+      if (all.a.call("Read", key).status.error_code() != grpc::UNAVAILABLE) return false;
+    return std::chrono::steady_clock::now() < deadline;
+  }));
+  CHECK_THAT(all.a.fault(), ContainsSubstring("cannot reach \"b\""));
+  CHECK(all.a.cluster.readiness().ready);
+
+  server.reset();
+  blocking_service repaired(all.b.app);
+  grpc::ServerBuilder builder;
+  builder.AddListeningPort(all.b.address(), grpc::InsecureServerCredentials());
+  const auto repaired_server = builder.RegisterService(&repaired).BuildAndStart();
+  all.set_address_of_b(all.b.address());
+  CHECK(eventually([&] { return all.a.call("Write", key).status.ok(); }));
+  CHECK(all.a.fault() == "");
+}
+
+TEST_CASE("an outage that has ended does not shorten the wait in a later one") {
+  lifering::grpc_detail::outage_timer timer;
+  const std::chrono::steady_clock::time_point start{1h};
+  CHECK(timer.on_channel_state(GRPC_CHANNEL_IDLE, start) == 0s);
+  CHECK(timer.on_channel_state(GRPC_CHANNEL_TRANSIENT_FAILURE, start + 1min) == 1min);
+  CHECK(timer.on_channel_state(GRPC_CHANNEL_IDLE, start + 2min) == 0s);
+  CHECK(timer.on_channel_state(GRPC_CHANNEL_CONNECTING, start + 121s) == 1s);
+
+  CHECK(timer.on_interruption(start, 15s) == 0s);
+  CHECK(timer.on_interruption(start + 10s, 15s) == 10s);
+  CHECK(timer.on_interruption(start + 20s, 15s) == 20s);
+  CHECK(timer.on_interruption(start + 40s, 15s) == 0s);
+  timer.on_response();
+  CHECK(timer.on_interruption(start + 41s, 15s) == 0s);
+}
+
+TEST_CASE("the kernel closes a connection to a member if its data stays unacknowledged for 5 s") {
+  three_members all;
+  REQUIRE(all.a.call("Write", all.key_of({"b"})).status.ok());
+  CHECK(user_timeout_towards(all.b) == 5s);
+  CHECK(user_timeout_towards(all.a) != 5s);  // The test's own channel has gRPC's defaults.
 }
 
 TEST_CASE("an isolated member cancels its forwarded calls, unless the isolation is brief") {
@@ -696,6 +870,26 @@ TEST_CASE("a stream ends with UNAVAILABLE when the member that relays it has lef
   CHECK_THAT(chat(all.a, key).wait().error_message(), ContainsSubstring("has left"));
 }
 
+TEST_CASE("an upload completes after its key has moved and its first member has left") {
+  three_members all({.router = {.shutdown_timeout = patience}});
+  node& entry = GENERATE(true, false) ? all.a : all.b;
+  grpc::ClientContext context;
+  const std::string key = all.key_of({"b"});
+  context.AddMetadata("key", key);
+  Response response;
+  const auto writer = entry.stub->Collect(&context, &response);
+  writer->Write({});
+  REQUIRE(eventually([&] { return all.b.app.executed == 1; }));
+  const chat subscription(entry, key);
+  all.b.cluster.drain();
+  CHECK(subscription.wait().error_code() == grpc::UNAVAILABLE);
+  entry.cluster.leave().or_throw();
+  writer->WriteLast({}, {});
+  CHECK(writer->Finish().ok());
+  CHECK(all.b.app.completed_uploads == 1);
+  CHECK(entry.counts() == (&entry == &all.a ? "forwarded=2 " : "local=2 "));
+}
+
 TEST_CASE("the owner never mistakes a canceled upload for a complete one") {
   three_members all;
   constexpr int uploads = 50;
@@ -764,7 +958,7 @@ TEST_CASE("dispatch() executes a call only under a valid guard on the key's hold
   for (const int hops : {1, 4}) {
     grpc::ClientContext context;
     for (int i = 0; i < hops; ++i)
-      context.AddMetadata(lifering::grpc_forwarded_header, "1");
+      context.AddMetadata(lifering::grpc_forwarded_header, marker_of("/echo.Echo/Write", key, "a"));
     const reply marked = all.a.call("Write", key, "", std::move(context));
     CHECK(marked.response.member() == (hops == 1 ? "b" : ""));
     CHECK(marked.is_marked_not_executed == (hops == 4));
@@ -787,29 +981,11 @@ TEST_CASE("dispatch() executes a call only under a valid guard on the key's hold
 }
 
 TEST_CASE("a retried call does not contain the response of an interrupted attempt") {
-  // Sends a response, and then the status with which gRPC reports a broken connection.
-  struct interrupted_call final : grpc::ServerGenericBidiReactor {
-    interrupted_call() { StartWrite(&response); }
-    void OnWriteDone(bool) override { Finish({grpc::UNAVAILABLE, "connection reset"}); }
-    void OnDone() override { delete this; }
-
-    grpc::Slice unknown_field{std::string("\x78\x01")};
-    grpc::ByteBuffer response{&unknown_field, 1};
-  };
-  struct interrupting_service final : grpc::CallbackGenericService {
-    grpc::ServerGenericBidiReactor* CreateReactor(grpc::GenericCallbackServerContext*) override {
-      ++calls;
-      return new interrupted_call;
-    }
-    std::atomic<int> calls = 0;
-  } service;
-
+  interrupting_service service;
   three_members all({.router = {.routing_timeout = patience},
                      .leases = std::make_shared<lifering::testing::memory_lease_store>()});
   all.b.close_port();
-  grpc::ServerBuilder builder;
-  builder.AddListeningPort(all.b.address(), grpc::InsecureServerCredentials());
-  const auto server = builder.RegisterCallbackGenericService(&service).BuildAndStart();
+  const auto server = service.listen_at(all.b.address());
   auto read = all.a.begin_call("Read", all.key_of({"b", "a"}));
   REQUIRE(eventually([&] { return service.calls > 0; }));
   all.b.cluster.drain();

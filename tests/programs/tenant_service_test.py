@@ -379,7 +379,7 @@ class TenantService(unittest.TestCase):
         for name in "", "two\nlines", "null\0character", "x" * 257:
             self.assertIn("1 to 256 bytes", error_of(a.add, name, "item"))
             self.assertIn("1 to 256 bytes", error_of(a.add, "acme", name))
-        calls = [a.take(tenant, metadata=[("lifering-forwarded", "1")] * 4) for tenant in TENANTS]
+        calls = [a.take(tenant, metadata=[("lifering-forwarded", "1")] * 16) for tenant in TENANTS]
         rejected = next(call for call in calls if call.exception())
         self.assertIn("too many times", rejected.details())
         self.assertIn("lifering-not-executed", dict(rejected.trailing_metadata()))

@@ -10,8 +10,10 @@
 #include <cstddef>
 #include <functional>
 #include <future>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/grpc_channels.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ring/hash.hpp>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -27,9 +29,62 @@ namespace lifering::grpc_detail {
 /// application's. Without it, the status may come from gRPC or a proxy.
 inline constexpr const char* served_trailer = "lifering-served";
 
-/// How often a call has been forwarded before it reached this member.
-inline std::size_t hops_of(const grpc::ServerContextBase& call) {
-  return call.client_metadata().count(grpc_forwarded_header);
+/// Each hop adds a marker to the call's metadata. It identifies the call, because a handler may
+/// pass its metadata on to other calls. It also identifies the recipient, because an address may
+/// lead to another member. Without a recipient, this returns the prefix of all markers of the call.
+inline std::string marker_of(std::string_view method, std::string_view key,
+                             std::string_view recipient = {}) {
+  const std::string call = std::to_string(crc32_append(crc32(method), key)) + '/';
+  return recipient.empty() ? call : call + std::to_string(crc32(recipient)) + '/';
+}
+
+/// How often this call has been forwarded to `recipient`, or by default to any member.
+inline std::size_t count_hops(const grpc::ServerContextBase& call, std::string_view method,
+                              std::string_view key, std::string_view recipient = {}) {
+  const auto [first, last] = call.client_metadata().equal_range(grpc_forwarded_header);
+  if (first == last) return 0;
+  const std::string marker = marker_of(method, key, recipient);
+  return static_cast<std::size_t>(std::count_if(
+      first, last, [&](const auto& each) { return each.second.starts_with(marker); }));
+}
+
+/// Limits the markers of a call, including those that it has inherited. This ends a loop even if no
+/// member recognizes the markers, as when each one computes another key for the call.
+inline constexpr std::size_t max_total_hops = 16;
+
+/// Which directions of a call are streams.
+struct call_kind {
+  bool streams_requests = false;
+  bool streams_responses = false;
+
+  friend bool operator==(call_kind, call_kind) = default;
+};
+
+/// Returns an error if Protobuf knows `method` with another signature. An unknown name passes,
+/// because the descriptor of its service need not be linked into the program.
+template <class Request, class Response>
+grpc::Status check_signature([[maybe_unused]] const std::string& method,
+                             [[maybe_unused]] call_kind kind) {
+  if constexpr (requires { Request::descriptor()->file() == Response::descriptor()->file(); }) {
+    std::string name = method.substr(method.starts_with('/') ? 1 : 0);
+    std::ranges::replace(name, '/', '.');
+    const auto* const request = Request::descriptor();
+    const auto* const response = Response::descriptor();
+    const auto* const found = request->file()->pool()->FindMethodByName(name);
+    if (found == nullptr) return grpc::Status::OK;
+    const call_kind found_kind{found->client_streaming(), found->server_streaming()};
+    if (found_kind != kind || found->input_type() != request || found->output_type() != response) {
+      const auto describe = [](call_kind of, const auto* input, const auto* output) {
+        return (of.streams_requests ? "(stream " : "(") + std::string(input->full_name()) +
+               (of.streams_responses ? ") returns (stream " : ") returns (") +
+               std::string(output->full_name()) + ')';
+      };
+      return {grpc::INTERNAL, "wrong method name in the routing statement: \"" + method + "\" is " +
+                                  describe(found_kind, found->input_type(), found->output_type()) +
+                                  "; expected " + describe(kind, request, response)};
+    }
+  }
+  return grpc::Status::OK;
 }
 
 /// Calls `add(name, value)` for each entry of the application's metadata.
@@ -39,7 +94,9 @@ void copy_metadata(const std::multimap<grpc::string_ref, grpc::string_ref>& entr
   for (const auto& entry : entries) {
     const std::string name(entry.first.data(), entry.first.size());
     const std::string value(entry.second.data(), entry.second.size());
-    if (name.starts_with("grpc-") || name == "user-agent" || name == "content-type") continue;
+    // gRPC sets its own metadata for each hop, but the pushback comes from the application.
+    if (name.starts_with("grpc-") && name != "grpc-retry-pushback-ms") continue;
+    if (name == "user-agent" || name == "content-type") continue;
     // gRPC receives some malformed metadata, but aborts the process if it is asked to send it.
     if (name.empty() ||
         name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_.") != name.npos)
@@ -75,6 +132,17 @@ class routed_call {
  public:
   virtual ~routed_call() = default;
 
+  /// Makes the first attempt.
+  void begin() {
+    const std::string& self = target_.pool.members().name();
+    if (hops_ > 0 && count_hops(target_.incoming, target_.method, target_.key, self) == 0)
+      return fail({wrong_recipient, "a call for another member reached member " + self});
+    attempt();
+  }
+
+ protected:
+  routed_call(call_target target, call_kind kind) : target_(std::move(target)), kind_(kind) {}
+
   /// Looks up the key, and sends the call to its owner. If the key has moved to this member, the
   /// call goes through this member's own port, since the method has returned by now.
   virtual void attempt() {
@@ -82,10 +150,8 @@ class routed_call {
     forward_to(target_.pool.owner_of(target_.key));
   }
 
- protected:
-  routed_call(call_target target, bool is_stream)
-      : target_(std::move(target)), is_stream_(is_stream) {}
-
+  /// Calls check_signature() with the types of the call's messages.
+  virtual grpc::Status check_method(call_kind kind) const = 0;
   /// Starts the outgoing call, which must end in on_forwarded().
   virtual void send(const outgoing_call& call) = 0;
   /// Responds to the client.
@@ -103,15 +169,27 @@ class routed_call {
   }
 
   void forward_to(const std::string& member) {
-    const auto [call, error_message, is_permanent] = target_.pool.begin_call(
-        member, target_.incoming, is_stream_ ? target_.key : std::string_view());
-    if (!call)
-      return is_permanent ? fail({grpc::UNAVAILABLE, error_message}) : retry(error_message);
-    outgoing_ = call;
+    if (const grpc::Status checked = check_method(kind_); !checked.ok()) return fail(checked);
+    // This is not UNAVAILABLE, which each of the earlier hops would retry.
+    if (target_.incoming.client_metadata().count(grpc_forwarded_header) >= max_total_hops)
+      return fail(
+          {grpc::RESOURCE_EXHAUSTED, "the call was forwarded too many times; the limit is " +
+                                         std::to_string(max_total_hops)});
+    // A stream of responses may never end, so it can't stay with a former owner.
+    const channel_pool::route route = target_.pool.begin_call(
+        member, target_.incoming, kind_.streams_responses ? target_.key : std::string_view());
+    if (!route.call) {
+      const std::string_view unreachable = route.is_unreachable ? member : std::string_view();
+      if (route.is_permanent) return fail({grpc::UNAVAILABLE, route.error_message}, unreachable);
+      return route.is_connecting ? attempt_later(route.error_message)
+                                 : retry(route.error_message, unreachable);
+    }
+    outgoing_ = route.call;
     copy_metadata(target_.incoming.client_metadata(),
-                  std::bind_front(&grpc::ClientContext::AddMetadata, call->context.get()));
-    call->context->AddMetadata(grpc_forwarded_header, "1");
-    send(*call);
+                  std::bind_front(&grpc::ClientContext::AddMetadata, &outgoing_context()));
+    outgoing_context().AddMetadata(grpc_forwarded_header,
+                                   marker_of(target_.method, target_.key, member));
+    send(*route.call);
   }
 
   void on_forwarded(const grpc::Status& status) {
@@ -119,17 +197,13 @@ class routed_call {
     const auto& trailers = outgoing_context().GetServerTrailingMetadata();
     const grpc::StatusCode code = status.error_code();
     const bool was_served = trailers.contains(served_trailer);
-    if (!was_served && !is_stream_ && trailers.contains(grpc_not_executed_trailer))
-      return code == grpc::UNAVAILABLE ? retry(status.error_message()) : fail(status);
+    if (!was_served && trailers.contains(grpc_not_executed_trailer)) return on_not_executed(status);
     // These are the codes with which gRPC reports a broken connection or a canceled call.
     if (!was_served &&
-        (code == grpc::UNAVAILABLE || code == grpc::CANCELLED || code == grpc::UNKNOWN)) {
-      const char* const reason = outgoing_->cancel_reason;
-      return on_no_response(outgoing_->member, outgoing_->epoch,
-                            "the call to member " + outgoing_->member + " was interrupted: " +
-                                (reason != nullptr ? reason : status.error_message()));
-    }
-    if (!is_stream_) copy_initial_metadata();
+        (code == grpc::UNAVAILABLE || code == grpc::CANCELLED || code == grpc::UNKNOWN))
+      return on_interrupted(status);
+    was_served || status.ok() ? on_response() : report(call_outcome::failed);
+    if (is_unary()) copy_initial_metadata();
     copy_metadata(trailers, [this](const std::string& name, const std::string& value) {
       if (name != served_trailer || hops_ > 0) target_.incoming.AddTrailingMetadata(name, value);
     });
@@ -143,6 +217,19 @@ class routed_call {
                   std::bind_front(&grpc::ServerContextBase::AddInitialMetadata, &target_.incoming));
   }
 
+  /// Records that the member of the latest attempt has served the call.
+  void on_response() {
+    if (is_reported_) return;
+    target_.pool.on_response(*outgoing_);
+    report_served_by(outgoing_->member);
+  }
+
+  void report_served_by(const std::string& member) {
+    if (was_retried_) return report(call_outcome::retried, member);
+    const bool is_local = member == target_.pool.members().name();
+    report(is_local ? call_outcome::local : call_outcome::forwarded, member);
+  }
+
   /// Ends an attempt that this run of a member may have executed, but whose result is lost.
   void on_no_response(const std::string& member, std::uint64_t epoch, const std::string& reason) {
     // We count members instead of attempts. A sidecar proxy accepts calls for a dead member, so
@@ -153,29 +240,74 @@ class routed_call {
     fail({grpc::UNAVAILABLE, reason});
   }
 
-  /// Makes another attempt after a delay, or fails the call if there is no time left. Only the
-  /// member that the client has called retries, or else the attempts would multiply.
-  void retry(const std::string& reason) {
-    constexpr std::chrono::milliseconds max_delay{50};
-    const auto delay = std::exchange(next_delay_, std::min(2 * next_delay_, max_delay));
-    if (hops_ > 0 || time_left() <= delay || target_.incoming.IsCancelled())
-      return fail({grpc::UNAVAILABLE, reason});
-    run_after(delay, [this] { attempt(); });
+  /// Ends a failed attempt that may be repeated.
+  void retry(const std::string& reason, std::string_view unreachable_member = {}) {
+    was_retried_ = true;
+    attempt_later(reason, unreachable_member);
   }
 
   /// Responds with an error of the router.
-  void fail(const grpc::Status& status) {
+  void fail(const grpc::Status& status, std::string_view unreachable_member = {}) {
+    report(call_outcome::failed, unreachable_member, status.error_message());
     if (unresponsive_.empty()) target_.incoming.AddTrailingMetadata(grpc_not_executed_trailer, "1");
     finish(status);
   }
 
  private:
+  /// The router uses this code for no other error.
+  static constexpr grpc::StatusCode wrong_recipient = grpc::FAILED_PRECONDITION;
+
+  bool is_unary() const noexcept { return kind_ == call_kind{}; }
+  std::string recipient() const {
+    return "member " + outgoing_->member + " at " + outgoing_->address;
+  }
+
+  /// Ends an attempt that the recipient's router has rejected.
+  void on_not_executed(const grpc::Status& status) {
+    if (status.error_code() == wrong_recipient)
+      return fail({wrong_recipient,
+                   "wrong service address for " + recipient() + ": " + status.error_message()},
+                  outgoing_->member);
+    if (status.error_code() == grpc::UNAVAILABLE && is_unary())
+      return retry(status.error_message());
+    fail(status);
+  }
+
+  /// Ends an attempt that was canceled, or that the network or a proxy has failed.
+  void on_interrupted(const grpc::Status& status) {
+    const char* const cancel_reason = outgoing_->cancel_reason;
+    const std::string reason = "the call to " + recipient() + " was interrupted: " +
+                               (cancel_reason != nullptr ? cancel_reason : status.error_message());
+    if (status.error_code() != grpc::UNAVAILABLE || !target_.pool.on_interruption(*outgoing_))
+      return on_no_response(outgoing_->member, outgoing_->epoch, reason);
+    unresponsive_.emplace(outgoing_->member, outgoing_->epoch);
+    fail({grpc::UNAVAILABLE, reason}, outgoing_->member);
+  }
+
+  /// Makes another attempt after a delay, or fails the call if there is no time left. Only the
+  /// member that the client has called retries, or else the attempts would multiply.
+  void attempt_later(const std::string& reason, std::string_view unreachable_member = {}) {
+    constexpr std::chrono::milliseconds max_delay{50};
+    const auto delay = std::exchange(next_delay_, std::min(2 * next_delay_, max_delay));
+    if (hops_ > 0 || time_left() <= delay || target_.incoming.IsCancelled())
+      return fail({grpc::UNAVAILABLE, reason}, unreachable_member);
+    run_after(delay, [this] { attempt(); });
+  }
+
+  /// A call is counted once, by the member that the client has called.
+  void report(call_outcome outcome, std::string_view peer = {}, std::string_view error = {}) {
+    if (!std::exchange(is_reported_, true) && hops_ == 0)
+      monitor(target_.pool.members()).report_call(outcome, peer, error);
+  }
+
   const call_target target_;
-  const bool is_stream_;
-  const std::size_t hops_ = hops_of(target_.incoming);
+  const call_kind kind_;
+  const std::size_t hops_ = count_hops(target_.incoming, target_.method, target_.key);
   const std::chrono::steady_clock::time_point routing_deadline_ =
       std::chrono::steady_clock::now() + target_.pool.options().routing_timeout;
   std::chrono::milliseconds next_delay_{1};
+  bool was_retried_ = false;
+  bool is_reported_ = false;
   std::shared_ptr<outgoing_call> outgoing_;  ///< The latest attempt.
   /// The name and the epoch of each member that may have executed the call without responding.
   std::set<std::pair<std::string, std::uint64_t>> unresponsive_;
@@ -185,7 +317,7 @@ class routed_call {
 template <class Reactor, class... Arguments>
 Reactor* start(Arguments&&... arguments) {
   auto* const reactor = new Reactor(std::forward<Arguments>(arguments)...);
-  reactor->attempt();
+  reactor->begin();
   return reactor;
 }
 
@@ -193,12 +325,16 @@ template <class Request, class Response>
 class unary_call : public routed_call {
  public:
   unary_call(call_target target, const Request* request, Response* response)
-      : routed_call(std::move(target), false), request_(request), response_(response) {}
+      : routed_call(std::move(target), {}), request_(request), response_(response) {}
 
  protected:
   void clear_response() { *response_ = Response(); }
 
  private:
+  grpc::Status check_method(call_kind kind) const final {
+    return check_signature<Request, Response>(target().method, kind);
+  }
+
   void send(const outgoing_call& call) final {
     grpc::TemplatedGenericStub<Request, Response>(call.channel)
         .UnaryCall(call.context.get(), target().method, {}, request_, response_,
@@ -222,7 +358,7 @@ class blocking_call final : public unary_call<Request, Response> {
 
   grpc::Status run() {
     auto status = status_.get_future();
-    this->attempt();
+    this->begin();
     return status.get();
   }
 
@@ -287,12 +423,13 @@ class guarded_reactor final : public unary_reactor<Request, Response> {
   }
 
   void on_executed(const grpc::Status& status) {
+    const std::string& name = this->target().pool.members().name();
     if (!std::exchange(guard_, {})->valid()) {
       this->clear_response();
-      const std::string& name = this->target().pool.members().name();
       return this->on_no_response(name, 0, "member " + name + " lost ownership of the key");
     }
     if (this->hops() > 0) this->target().incoming.AddTrailingMetadata(served_trailer, "1");
+    this->report_served_by(name);
     this->finish(status);
   }
 
@@ -310,7 +447,7 @@ class stream_relay : public routed_call, public Reactor {
  public:
   /// Pass the call's only request or response, if its kind has one.
   stream_relay(call_target target, const Request* only_request, Response* only_response)
-      : routed_call(std::move(target), true),
+      : routed_call(std::move(target), {streams_requests, streams_responses}),
         only_request_(only_request),
         only_response_(only_response) {}
 
@@ -333,7 +470,10 @@ class stream_relay : public routed_call, public Reactor {
     }
     void OnReadDone(bool ok) override {
       if constexpr (streams_responses) {
-        if (ok) return relay.StartWrite(&relay.response_);
+        if (ok) {
+          relay.on_response();  // A subscription normally ends with a cancellation.
+          return relay.StartWrite(&relay.response_);
+        }
       }
       relay.close_upstream();
     }
@@ -346,6 +486,10 @@ class stream_relay : public routed_call, public Reactor {
 
     stream_relay& relay;
   };
+
+  grpc::Status check_method(call_kind kind) const final {
+    return check_signature<Request, Response>(target().method, kind);
+  }
 
   void send(const outgoing_call& call) final {
     grpc::TemplatedGenericStub<Request, Response>(call.channel)

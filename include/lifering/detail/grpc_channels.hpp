@@ -11,6 +11,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/grpc/options.hpp>
+#include <limits>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -37,13 +38,43 @@ struct outgoing_call {
 
   std::string member{};
   std::uint64_t epoch = 0;
-  std::string stream_key{};  ///< The key of a stream. Empty for a unary call.
+  std::string address{};
+  std::string stream_key{};  ///< Set if the call must end when this key moves.
   std::shared_ptr<grpc::Channel> channel{};
   std::unique_ptr<grpc::ClientContext> context{};
   std::atomic<const char*> cancel_reason{};
   // Once the call is running, only the thread of the cluster's listeners uses the timers.
   std::optional<grpc::Alarm> shutdown_timer{};   ///< Set when the call's member has left.
   std::optional<grpc::Alarm> isolation_timer{};  ///< Set while this member is isolated.
+};
+
+/// Measures for how long a peer has been unreachable. If only each call had a timeout, the calls
+/// for one dead port would occupy all threads of a synchronous server.
+class outage_timer {
+ public:
+  using clock = std::chrono::steady_clock;
+
+  /// Returns for how long the channel has been trying to connect.
+  clock::duration on_channel_state(grpc_connectivity_state state, clock::time_point now) {
+    // A channel is idle at first and after it has lost a connection, until we ask for its state.
+    if (state == GRPC_CHANNEL_IDLE || state == GRPC_CHANNEL_READY) connecting_since_ = now;
+    return now - connecting_since_;
+  }
+
+  /// Returns for how long all calls have been interrupted, as happens if a proxy accepts the
+  /// connections for a dead port. Interruptions that are more than `max_gap` apart are unrelated.
+  clock::duration on_interruption(clock::time_point now, clock::duration max_gap) {
+    if (now > related_until_) interrupted_since_ = now;
+    related_until_ = now + max_gap;
+    return now - interrupted_since_;
+  }
+
+  void on_response() { related_until_ = clock::time_point::min(); }
+
+ private:
+  clock::time_point connecting_since_{};
+  clock::time_point interrupted_since_{};
+  clock::time_point related_until_ = clock::time_point::min();
 };
 
 /// Keeps one channel for each run of a member, and cancels the calls that the cluster's events have
@@ -54,7 +85,9 @@ class channel_pool {
   struct route {
     std::shared_ptr<outgoing_call> call{};
     std::string error_message{};
-    bool is_permanent = false;  ///< Waiting would not resolve the error.
+    bool is_permanent = false;    ///< Waiting would not resolve the error.
+    bool is_connecting = false;   ///< The channel is connecting, and nothing has failed so far.
+    bool is_unreachable = false;  ///< The member's address is missing, or doesn't work.
   };
 
   channel_pool(cluster& members, std::shared_ptr<grpc::ChannelCredentials> credentials,
@@ -70,6 +103,14 @@ class channel_pool {
     arguments.SetMaxReceiveMessageSize(-1);  // The client enforces its own limit.
     arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
     arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
+    // Despite its name, this is the timeout for connecting.
+    arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 5000);
+    // By default, a server disconnects a client that pings more than once in five minutes. A dead
+    // connection is still noticed quickly, because gRPC also uses the timeout as TCP_USER_TIMEOUT.
+    arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 360'000);
+    arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 5000);
+    // A channel that can't connect gets no calls. If it became idle, its outage would begin anew.
+    arguments.SetInt(GRPC_ARG_CLIENT_IDLE_TIMEOUT_MS, std::numeric_limits<int>::max());
     // By default, all channels to an address share a connection. A new run of a member would then
     // inherit the reconnect backoff or the dead connection of the previous run.
     arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
@@ -119,22 +160,36 @@ class channel_pool {
     if (target == nullptr || (!stream_key.empty() && !is_owner(name, stream_key)))
       return {.error_message = "the key is moving away from member " + name};
     const std::string address = address_of(*target);
-    if (address.empty()) return {.error_message = "member " + name + " has no service address"};
 
-    peer& known = peers_[name];
-    if (!known.channel || known.epoch != target->epoch || known.address != address) {
-      known = {target->epoch, address,
-               grpc::CreateCustomChannel(address, credentials_, options_.channel_arguments)};
+    const auto now = outage_timer::clock::now();
+    const auto [entry, is_new] = peers_.try_emplace(name);
+    peer& known = entry->second;
+    if (is_new || known.epoch != target->epoch || known.address != address) {
+      known = {target->epoch, address};
+      known.outage.on_channel_state(GRPC_CHANNEL_IDLE, now);
+      if (!address.empty())
+        known.channel =
+            grpc::CreateCustomChannel(address, credentials_, options_.channel_arguments);
     }
-    if (known.channel->GetState(/*try_to_connect=*/true) != GRPC_CHANNEL_READY) {
+    const auto state = known.channel ? known.channel->GetState(/*try_to_connect=*/true)
+                                     : GRPC_CHANNEL_TRANSIENT_FAILURE;
+    const auto outage = known.outage.on_channel_state(state, now);
+    if (state != GRPC_CHANNEL_READY) {
       const char* const hint =
           is_isolated_ ? isolation_reason : "check that address and the channel credentials";
-      return {.error_message =
-                  "no gRPC connection to member " + name + " at " + address + "; " + hint};
+      // After a failed attempt, a channel stays in this state until it has connected.
+      const bool has_failed = state == GRPC_CHANNEL_TRANSIENT_FAILURE;
+      return {.error_message = address.empty() ? "member " + name + " has no service address"
+                                               : "no gRPC connection to member " + name + " at " +
+                                                     address + "; " + hint,
+              .is_permanent = outage >= options_.routing_timeout,
+              .is_connecting = !has_failed,
+              .is_unreachable = has_failed};
     }
     const auto call = std::make_shared<outgoing_call>();
     call->member = name;
     call->epoch = target->epoch;
+    call->address = address;
     call->stream_key = stream_key;
     call->channel = known.channel;
     call->context = grpc::ClientContext::FromServerContext(incoming);  // Deadline and cancellation.
@@ -148,14 +203,38 @@ class channel_pool {
     calls_.erase(call);
   }
 
+  /// Records that the call's member has responded.
+  void on_response(const outgoing_call& call) {
+    const std::lock_guard lock(mutex_);
+    if (peer* const known = peer_of(call)) known->outage.on_response();
+  }
+
+  /// Records that the network or a proxy has interrupted the call. Returns whether that has
+  /// happened to all calls to its member for the routing timeout.
+  bool on_interruption(const outgoing_call& call) {
+    const std::lock_guard lock(mutex_);
+    peer* const known = peer_of(call);
+    const auto timeout = options_.routing_timeout;
+    return known != nullptr &&
+           known->outage.on_interruption(outage_timer::clock::now(), timeout) >= timeout;
+  }
+
  private:
   static constexpr const char* isolation_reason = "this member has lost contact with its peers";
 
   struct peer {
     std::uint64_t epoch = 0;
     std::string address;
-    std::shared_ptr<grpc::Channel> channel;
+    std::shared_ptr<grpc::Channel> channel{};  ///< Null if the address is empty.
+    outage_timer outage{};
   };
+
+  /// Returns null if the call's channel has been dropped or replaced. Requires the lock.
+  peer* peer_of(const outgoing_call& call) {
+    const auto found = peers_.find(call.member);
+    return found != peers_.end() && found->second.channel == call.channel ? &found->second
+                                                                          : nullptr;
+  }
 
   std::string address_of(const member& target) const {
     if (options_.service.empty()) return target.service;

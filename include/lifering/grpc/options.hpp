@@ -11,7 +11,9 @@ namespace lifering {
 /// The settings of a grpc_router. Members may have different settings, except for `service`.
 struct grpc_options {
   /// The arguments of each channel to a member. Unless you set them, a channel accepts responses of
-  /// any size, and reconnects at least once a second.
+  /// any size, and retries a refused connection at least once a second. It gives up a connection
+  /// that takes 5 s to open, or whose data is unacknowledged for 5 s. While a call is waiting, it
+  /// sends a keepalive ping every six minutes, which a server's default ping policy permits.
   grpc::ChannelArguments channel_arguments{};
 
   /// If empty, keys are routed on the cluster ring, and member::service is the gRPC address. If
@@ -24,6 +26,8 @@ struct grpc_options {
   /// doesn't limit how long the owner may take to respond, unless this member is isolated and
   /// therefore can't detect the owner's failure. A forwarded call or stream fails with UNAVAILABLE
   /// after it has spent this time in such an isolation.
+  ///
+  /// Once a member has been unreachable for this time, calls for its keys fail without waiting.
   std::chrono::milliseconds routing_timeout{15000};
 
   /// How long a member that has left may take to complete its calls. After this time,
