@@ -6,6 +6,9 @@ function(guide_program name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_GUIDE_PROGRAMS ${name})
 endfunction()
 
+# tutorial.md and grpc.md
+guide_program(keep_state)
+
 # proxies.md
 if(LIFERING_CONTROL)
   guide_program(outside_client LINKS lifering::control)

@@ -11,6 +11,17 @@
 
 #include "hello.grpc.pb.h"
 
+// Stands in for your own check, for example of a client certificate. It must admit the members too.
+bool is_authorized(const grpc::ServerContextBase& context) {
+  return context.peer().starts_with("ipv4:127.") || context.peer().starts_with("ipv4:10.");
+}
+
+grpc::ServerUnaryReactor* finish(grpc::CallbackServerContext* context, const grpc::Status& status) {
+  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  reactor->Finish(status);
+  return reactor;
+}
+
 class greeter final : public hello::Greeter::CallbackService {
  public:
   greeter(std::string name, lifering::grpc_router& router)
@@ -19,14 +30,14 @@ class greeter final : public hello::Greeter::CallbackService {
   grpc::ServerUnaryReactor* Greet(grpc::CallbackServerContext* context,
                                   const hello::GreetRequest* request,
                                   hello::GreetResponse* response) override {
+    if (!is_authorized(*context))
+      return finish(context, {grpc::PERMISSION_DENIED, "only internal clients may call Greet"});
     if (auto* forwarded =
             router_.forward(context, "/hello.Greeter/Greet", request->user(), request, response))
       return forwarded;
 
     response->set_greeting("Hello " + request->user() + ", this is " + name_);
-    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
-    reactor->Finish(grpc::Status::OK);
-    return reactor;
+    return finish(context, grpc::Status::OK);
   }
 
  private:
@@ -65,8 +76,9 @@ int main(int argc, char** argv) try {
   const auto server = builder.RegisterService(&service).BuildAndStart();
   if (!server) throw std::runtime_error("failed to listen on " + grpc_address);
 
-  router.serve(*server).or_throw();  // Replaces server->Wait().
-  return 0;
+  const auto outcome = router.serve(*server);  // Replaces server->Wait().
+  if (!outcome) std::cerr << "grpc_greeter: " << outcome.message << '\n';
+  return outcome ? 0 : 1;
 } catch (const std::exception& error) {
   std::cerr << "grpc_greeter: " << error.what() << '\n';
   return 1;
