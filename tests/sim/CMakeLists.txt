@@ -76,6 +76,8 @@ lifering_test(sim
   LABELS unit long)
 target_compile_definitions(sim_test PRIVATE SIM_DIRECTORY="${CMAKE_CURRENT_SOURCE_DIR}")
 
+lifering_test(sim_owned_since SOURCES owned_since_test.cpp LAYERS base ring swim wire lifecycle sim LABELS unit long)
+
 # It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
 if(NOT LIFERING_SANITIZE)
   lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp

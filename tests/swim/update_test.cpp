@@ -71,7 +71,7 @@ TEST_CASE("a view that lists a present member as failed is verified, not trusted
   REQUIRE_FALSE(tested.datagrams.empty());
   for (const auto& sent : tested.datagrams)
     CHECK(tested.peer_at(sent.to) == 9);
-  CHECK(tested.mentions(9, update_kind::suspect) == 1);
+  CHECK(tested.mentions(9, update_kind::failed) == 1);
   tested.run_for(1500ms);
   CHECK(tested.state(9) == (is_gone ? member_state::suspect : member_state::alive));
 }

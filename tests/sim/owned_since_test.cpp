@@ -1,0 +1,157 @@
+// cluster::owned_since() in a simulated service, whose members keep a write-through copy of the
+// value of each key that they own.
+#include <array>
+#include <map>
+
+#include "cluster/lifecycle/owned_keys.hpp"
+#include "sim/simulation.hpp"
+#include "support/catch.hpp"
+
+namespace {
+
+using namespace lifering;
+using namespace lifering::sim;
+using namespace std::chrono_literals;
+
+constexpr std::uint64_t seed_count = 5;
+
+/// What the members use to detect stale copies. The first two are the controls.
+enum class detection { none, ring_only, owned_since };
+
+class stateful_service final : public observer {
+ public:
+  stateful_service(sim::cluster& all, detection used) : cluster_(all), detection_(used) {
+    all.watch(*this);
+  }
+
+  /// Each member writes the keys that it owns. In a partition, each side writes some keys last.
+  void write() {
+    for_each_owner([&](member_id at, std::size_t key, std::uint64_t token) {
+      processes_[at].copies[key] = {token, ++database_[key]};
+    });
+  }
+
+  struct reads {
+    std::size_t stale = 0;
+    std::size_t reloads_at_first_member = 0;
+  };
+  reads read() {
+    reads found;
+    for_each_owner([&](member_id at, std::size_t key, std::uint64_t token) {
+      const copy& kept = processes_[at].copies[key];
+      if (kept.token == token && kept.value != database_[key]) ++found.stale;
+      if (kept.token != token && at == 1) ++found.reloads_at_first_member;
+    });
+    return found;
+  }
+
+  void on_started(member_id which) override { on_published(which); }
+  void on_stopped(member_id which) override { processes_.erase(which); }
+  void on_published(member_id at) override {
+    std::vector<ring_node> nodes;
+    for (const swim::record_ptr& each : *cluster_.at(at).published().members)
+      if (share_of(*each) != 0) nodes.push_back(ring_node_of(*each));
+    process& own = processes_[at];
+    own.ring = own.ring->successor(std::move(nodes), 0);
+    own.keys = {own.keys, own.ring, cluster_.at(at).options().name};
+  }
+
+ private:
+  static constexpr std::size_t key_count = 64;
+
+  struct copy {
+    std::optional<std::uint64_t> token;
+    std::uint64_t value = 0;
+  };
+  struct process {
+    std::shared_ptr<const ring_detail::snapshot> ring =
+        ring_detail::snapshot::make_empty(placement_options::slots(10));
+    cluster_detail::owned_keys keys;
+    std::array<copy, key_count> copies;
+  };
+
+  void for_each_owner(auto visit) {
+    for (std::size_t key = 0; key < key_count; ++key) {
+      for (member_id i = 0; i < cluster_.size(); ++i) {
+        const auto at = static_cast<member_id>(1 + (key + i) % cluster_.size());
+        if (!cluster_.running(at) || cluster_.hosts.paused(at)) continue;
+        const auto interruptions =
+            detection_ == detection::owned_since ? cluster_.at(at).lifecycle().interruptions() : 0;
+        if (const auto token = processes_[at].keys.since(std::to_string(key), interruptions))
+          visit(at, key, detection_ == detection::none ? 0 : *token);
+      }
+    }
+  }
+
+  sim::cluster& cluster_;
+  const detection detection_;
+  std::map<member_id, process> processes_;
+  std::array<std::uint64_t, key_count> database_{};
+};
+
+/// Writes all keys at 9 s and just before 30 s, and reads them when the members agree again.
+stateful_service::reads run(const std::string& text, std::uint64_t seed, detection used) {
+  const scenario parsed = parse_scenario(text + "\nuntil 70s\n", "test");
+  simulation simulated(parsed, seed);
+  stateful_service service(simulated.of(), used);
+  for (const auto time : {9000ms, 29'999ms})
+    simulated.of().world.at(world_begin + time, [&] { service.write(); });
+  REQUIRE(simulated.run().converged);
+  return service.read();
+}
+
+/// Checks that no seed yields a stale value, and that the control does.
+void check_never_stale(const std::string& text, detection control) {
+  std::vector<std::uint64_t> stale_seeds;
+  for (std::uint64_t seed = 1; seed <= seed_count; ++seed)
+    if (run(text, seed, detection::owned_since).stale > 0) stale_seeds.push_back(seed);
+  INFO(text);
+  CHECK(stale_seeds == std::vector<std::uint64_t>{});
+  CHECK(run(text, 1, control).stale > 0);
+}
+
+TEST_CASE("a key that moves away and returns is reloaded") {
+  check_never_stale(GENERATE(as<std::string>{}, "nodes 4\nabsent 4\nat 10s start 4\nat 30s leave 4",
+                             "nodes 3 formed\nat 1s crash 3\nat 10s restart 3\nat 30s crash 3",
+                             "nodes 3 formed\nat 10s drain 2\nat 30s uncordon 2"),
+                    detection::none);
+}
+
+TEST_CASE("a member that never saw its keys move reloads them after a pause or a partition") {
+  const std::string nodes = "nodes " + std::to_string(GENERATE(2, 3, 5)) + " formed\n";
+  const int seconds = GENERATE(10, 20);
+  const std::string fault = GENERATE("pause 2", "block 2", "cut 2 | *", "cut 2 -> *", "cut * -> 2");
+  check_never_stale(nodes + "at " + std::to_string(30 - seconds) + "s " + fault + " for " +
+                        std::to_string(seconds) + 's',
+                    detection::none);
+}
+
+TEST_CASE("both sides of a healed partition reload their keys") {
+  const std::string start = GENERATE("10s", "22s");
+  for (const auto& [nodes, sides] :
+       {std::pair{"4", "1-2 | 3-4"}, {"5", "1-2 | 3-5"}, {"9", "1-4 | 5-9"}})
+    check_never_stale(
+        std::string("nodes ") + nodes + " formed\nat " + start + " cut " + sides + "\nat 30s heal",
+        detection::ring_only);
+}
+
+TEST_CASE("a member reloads its keys if its own link is the last one to heal") {
+  const std::string delay = GENERATE("100ms", "500ms", "3s");
+  check_never_stale(
+      "nodes 4 formed\nat 24s cut 1-2 | 3-4\nat 30s heal\nat 30s cut 1-2 -> 4 for " + delay,
+      detection::ring_only);
+}
+
+TEST_CASE("a member reloads nothing when only other keys move, or after a brief pause") {
+  const std::string steps = GENERATE("at 31s crash 3\nat 40s restart 3", "at 31s pause 3 for 15s",
+                                     "at 31s drain 2\nat 40s uncordon 2", "at 31s pause 1 for 1s");
+  for (std::uint64_t seed = 1; seed <= seed_count; ++seed) {
+    CAPTURE(steps, seed);
+    CHECK(run("nodes 4 formed\n" + steps, seed, detection::owned_since).reloads_at_first_member ==
+          0);
+  }
+  CHECK(run("nodes 4 formed\nat 31s pause 1 for 15s", 1, detection::owned_since)
+            .reloads_at_first_member > 0);
+}
+
+}  // namespace
