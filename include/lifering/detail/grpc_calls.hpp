@@ -258,16 +258,14 @@ class routed_call {
   static constexpr grpc::StatusCode wrong_recipient = grpc::FAILED_PRECONDITION;
 
   bool is_unary() const noexcept { return kind_ == call_kind{}; }
-  std::string recipient() const {
-    return "member " + outgoing_->member + " at " + outgoing_->address;
-  }
 
   /// Ends an attempt that the recipient's router has rejected.
   void on_not_executed(const grpc::Status& status) {
-    if (status.error_code() == wrong_recipient)
-      return fail({wrong_recipient,
-                   "wrong service address for " + recipient() + ": " + status.error_message()},
-                  outgoing_->member);
+    if (status.error_code() == wrong_recipient) {
+      const std::string reason = "wrong service address for member " + outgoing_->member + " at " +
+                                 outgoing_->address + ": " + status.error_message();
+      return fail({wrong_recipient, reason}, outgoing_->member);
+    }
     if (status.error_code() == grpc::UNAVAILABLE && is_unary())
       return retry(status.error_message());
     fail(status);
@@ -276,7 +274,7 @@ class routed_call {
   /// Ends an attempt that was canceled, or that the network or a proxy has failed.
   void on_interrupted(const grpc::Status& status) {
     const char* const cancel_reason = outgoing_->cancel_reason;
-    const std::string reason = "the call to " + recipient() + " was interrupted: " +
+    const std::string reason = "the call to member " + outgoing_->member + " was interrupted: " +
                                (cancel_reason != nullptr ? cancel_reason : status.error_message());
     if (status.error_code() != grpc::UNAVAILABLE || !target_.pool.on_interruption(*outgoing_))
       return on_no_response(outgoing_->member, outgoing_->epoch, reason);
