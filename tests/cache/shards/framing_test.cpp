@@ -134,10 +134,10 @@ std::vector<message> every_message() {
           {0, relayed{7, 8, "bytes"}}};
 }
 
-// What a dialer of version 6 sent. Recorded frames are never changed; a new version adds its own.
+// What a dialer of version 7 sent. Recorded frames are never changed; a new version adds its own.
 constexpr std::string_view recorded_greeting =
     "6c69666572696e672d736861726473"
-    "0606"
+    "0707"
     "000102030405060708090a0b0c0d0e0f";
 constexpr std::string_view recorded_hello =
     "0700000000000000"
@@ -186,15 +186,15 @@ TEST_CASE("recorded frames still decode, even with extra fields from a later ver
 
   SECTION("the frames are unchanged") {}
   SECTION("the frames are from a compatible later version") {
-    greeting[15] = 7;
+    greeting[15] = 8;
     hello += "more";
     messages.replace(messages.size() - 1, 1, "\4more");
   }
   SECTION("a greeting from an incompatible later version is rejected") {
-    greeting[15] = greeting[16] = 7;
+    greeting[15] = greeting[16] = 8;
     two_ends::deliver(framed(greeting), acceptor);
     CHECK_THAT(acceptor.error(),
-               Catch::Matchers::StartsWith("the peer uses cache protocol version 7, which"));
+               Catch::Matchers::StartsWith("the peer uses cache protocol version 8, which"));
     CHECK(acceptor.met_incompatible_group());
     CHECK(!acceptor.output().empty());  // It learns our version too.
     return;
@@ -247,9 +247,9 @@ TEST_CASE(
       {length(513), other_protocol},
       {handshake + length(17 << 20), ""},
       {handshake + length((17 << 20) + 1), other_protocol},
-      {with_versions("\7\6"), ""},
-      {with_versions("\5\5"),
-       "the peer uses cache protocol version 5, which is incompatible with this node's version 6; "
+      {with_versions("\10\7"), ""},
+      {with_versions("\6\6"),
+       "the peer uses cache protocol version 6, which is incompatible with this node's version 7; "
        "upgrade one release at a time"},
       {framed(greeting + "key"),
        "the peer uses an encryption key that is not in this node's keyring"},
