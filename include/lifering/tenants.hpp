@@ -281,7 +281,8 @@ struct tenants_status {
 ///   - errc::would_deadlock: the call was made from a tenant's function; see `tenant`.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, a response or a state.
 ///   - errc::busy: the request was unlikely to finish in time, or `max_queue_size` was reached.
-///     lifering does not retry it. If you do, back off first.
+///     lifering does not retry it. If you do, back off first, and keep the idempotency key: an
+///     earlier call that timed out may have been applied.
 ///
 /// After the following errors, the request may have been applied, so retry a change only with its
 /// idempotency key:

@@ -184,13 +184,23 @@ void add_self_reported_faults(health_report& health, const cluster& local,
       " are migrating data or cannot serve requests");
 }
 
-/// Quotes the first member that reports a warning. Others usually report the same problem.
-std::string first_warning(const health_report& health, const health_query_result& results) {
+/// Quotes a few of the members that report a warning, and no report twice. The longest reports come
+/// first, so that a warning which all members share doesn't hide one member's additional warning.
+std::string quote_warnings(const health_report& health, const health_query_result& results) {
+  constexpr std::size_t max_reports = 3;
+  std::multimap<std::size_t, std::string, std::greater<>> by_length;
+  std::set<std::string_view> seen;
   for (const auto& [name, condition] : results.conditions) {
-    if (condition.has_warning && health.members.find(name))
-      return base::quoted(name) + " reports " + base::in_one_line(condition.component_reports);
+    const std::string& report = condition.component_reports;
+    if (condition.has_warning && health.members.find(name) && seen.insert(report).second)
+      by_length.emplace(report.size(),
+                        base::quoted(name) + " reports " + base::in_one_line(report));
   }
-  return "";
+  std::string text;
+  std::size_t count = 0;
+  for (const auto& [length, quote] : by_length)
+    if (++count <= max_reports) text += (text.empty() ? "" : "; ") + quote;
+  return text;
 }
 
 /// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
@@ -307,7 +317,7 @@ health_report evaluate_health(cluster& local, const health_query_result& results
         !health.unhealthy.contains(each.name))
       health.unheard.push_back(each.name);
   }
-  health.warning = first_warning(health, results);
+  health.warning = quote_warnings(health, results);
   write_summary(health, results);
   return health;
 }

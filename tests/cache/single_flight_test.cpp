@@ -404,7 +404,7 @@ TEST_CASE("the error of a get names load_timeout if a longer timeout would not h
 }
 
 TEST_CASE("a get doesn't wait for peer_timeout if the port of the key's owner is closed") {
-  simulated_cache cache(GENERATE(1U, 2U, 3U), {.shard_bits = 5}, 4, {});
+  simulated_cache cache(GENERATE(1U, 2U, 3U), {{}, /*shard_bits=*/5}, 4, {});
   const std::string key = key_of(cache.world, 3);
   cache.world.gossip_works = false;  // Real gossip takes longer than the model to notice a crash.
   cache.crash(3);
