@@ -40,8 +40,8 @@
 //
 // Members do not use consensus, so two members can both believe that they own a key. This can
 // happen for a few hundred milliseconds after a membership change or a pause, and throughout a
-// network partition. In addition, a member that starts in the phase `serving` owns all keys until
-// it has joined the cluster. If a key must be on one member at a time, use
+// network partition. In addition, a member without `options::seeds` owns all keys until it has
+// joined, unless it starts as `joining`. If a key must be on one member at a time, use
 // <lifering/ownership.hpp>.
 //
 // See also <lifering/callback.hpp> for calls that don't block, <lifering/testing.hpp> for tests,

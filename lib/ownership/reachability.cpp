@@ -205,6 +205,13 @@ const peer* reachability::peer_of(const session& other) const {
   return is_match ? &*found : nullptr;
 }
 
+bool reachability::awaits_name(const session& other) const {
+  const session_record& record = other.record;
+  const auto has_name = [&](const peer& each) { return each.contact->name == record.member; };
+  return record.offered.weight.owns_nothing() && record.requested.empty() &&
+         (record.member == member_ || std::ranges::any_of(view_.peers, has_name));
+}
+
 std::shared_ptr<const member> reachability::any_peer(std::size_t choice) const {
   return serving_peers_.empty() ? nullptr : serving_peers_[choice % serving_peers_.size()];
 }

@@ -89,6 +89,9 @@ class reachability {
 
   /// The peer that has written this session, or null if gossip doesn't know it.
   const peer* peer_of(const session& other) const;
+  /// Whether the session's process is absent from gossip only because another process has its name.
+  /// Such a process holds nothing, and waits until the name is free.
+  bool awaits_name(const session& other) const;
   /// Some peer that has a lease in the group's store, or null. Each `choice` picks another peer.
   std::shared_ptr<const member> any_peer(std::size_t choice) const;
 

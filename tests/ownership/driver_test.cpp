@@ -435,6 +435,25 @@ TEST_CASE("ownership threads wake promptly for a timeout or a drain, and sleep w
   }));
 }
 
+TEST_CASE(
+    "a process that waits for its name holds nothing, degrades nobody, and takes over later") {
+  world here;
+  test_member a(here, "a", {});
+  test_member b(here, "b", {});
+  REQUIRE(eventually([&] { return b.keys->status().shards > 0; }, long_timeout));
+  auto options = here.network.options("duplicate");
+  options.name = "b";
+  options.placement = here.placement;
+  lifering::cluster duplicate(options);
+  lifering::ownership waiting(duplicate.start(), here.store, {}, {.lease = 500ms});
+  // This takes several lease durations, after which its peers would report it as unreachable.
+  REQUIRE(eventually([&] { return waiting.status().store_requests > 40; }, long_timeout));
+  CHECK(waiting.status().shards == 0);
+  CHECK(eventually([&] { return !a.report().degraded && !b.report().degraded; }));
+  CHECK(b.member.leave(long_timeout));
+  CHECK(eventually([&] { return waiting.status().shards > 0; }, long_timeout));
+}
+
 TEST_CASE("the metrics match the counters in the status") {
   world here;
   const auto acquire = [](const tenure& held) {

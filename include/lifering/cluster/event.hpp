@@ -60,8 +60,8 @@ struct member_event {
   std::uint32_t merged = 0;
   member subject;  ///< The member after the change.
 
-  /// The member has restarted (its epoch has changed) without having been seen to fail or leave.
-  /// Assume that it has lost what it held in memory.
+  /// The member has restarted without having been seen to fail or leave. Assume that it has lost
+  /// what it held in memory.
   bool restarted = false;
 };
 

@@ -101,7 +101,9 @@ std::optional<event> event_queue::pop() {
     return std::visit([](auto& change) -> event { return std::move(change); }, *own);
   }
   const auto& [kind, time, before, after, merged] = std::get<member_change>(first);
-  const bool restarted = before && after->present() && before->epoch != after->epoch;
+  // A process keeps its salt when it raises its epoch, as the winner of a name conflict may.
+  const bool restarted =
+      before && after->present() && swim::salt_of(before->epoch) != swim::salt_of(after->epoch);
   return member_event{kind, number, time, merged, swim::to_member(*after), restarted};
 }
 

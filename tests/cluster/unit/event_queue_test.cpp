@@ -123,6 +123,14 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
     CHECK(all.back().subject.epoch == 2);
     CHECK(all.back().restarted);
   }
+  SECTION("a process that has only raised its epoch has not restarted") {
+    queue.push(failed("known"));
+    member_change back = joined("known");
+    back.after =
+        make("known", member_state::alive, lifering::swim::make_epoch(7, back.after->epoch));
+    queue.push(back);
+    CHECK_FALSE(drain_members(queue).back().restarted);
+  }
   SECTION("rings are merged and their moved shares added up") {
     queue.push(ring(1, 0.5));
     queue.push(ring(2, 0.3));
