@@ -109,6 +109,8 @@ class channel_pool {
     // connection is still noticed quickly, because gRPC also uses the timeout as TCP_USER_TIMEOUT.
     arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 360'000);
     arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 5000);
+    // Otherwise the pings stop on a stream that only receives.
+    arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
     // A channel that can't connect gets no calls. If it became idle, its outage would begin anew.
     arguments.SetInt(GRPC_ARG_CLIENT_IDLE_TIMEOUT_MS, std::numeric_limits<int>::max());
     // By default, all channels to an address share a connection. A new run of a member would then

@@ -31,7 +31,7 @@ void routed_calls::advance(const record_list& members, base::time_point now,
   }
   std::erase_if(logged_peers_, [&](const std::string& peer) LIFERING_REQUIRES(mutex_) {
     if (faults_.contains(peer)) return false;
-    log(log_level::info, "Calls to member " + base::quoted(peer) + " are no longer failing.");
+    log(log_level::info, "Calls to member " + base::quoted(peer) + " have not failed recently.");
     return true;
   });
 }

@@ -42,7 +42,7 @@ TEST_CASE("an unreachable peer is logged once, and reported until its fault ends
   CHECK(calls.describe_faults().empty());
   CHECK(lines ==
         std::vector<std::string>{R"(Failed to forward calls to member "b": connection refused.)",
-                                 R"(Calls to member "b" are no longer failing.)"});
+                                 R"(Calls to member "b" have not failed recently.)"});
 }
 
 }  // namespace
