@@ -1,5 +1,5 @@
 # Finds all that lifering is built from. It stops with one message if the core lacks anything, and leaves out the other
-# components whose libraries are missing or too old.
+# components whose libraries are missing or too old, unless they were requested explicitly.
 include(${CMAKE_CURRENT_LIST_DIR}/find.cmake)
 
 # lifering_find_headers(<name> <header> <target>...)
@@ -26,11 +26,21 @@ function(lifering_find_headers name header)
   endif()
 endfunction()
 
-# lifering_require(<option> <sentence> <target>...): turns the option off and prints the sentence, unless all targets exist.
-function(lifering_require option sentence)
+# lifering_skip(<option> <component> <requirements>): reports that a component can't be built, which is an error unless its option is AUTO.
+function(lifering_skip option component requirements)
+  string(TOUPPER "${${option}}" choice)
+  if(NOT choice STREQUAL "AUTO")
+    message(FATAL_ERROR "${option} is ${${option}}, but building ${component} requires ${requirements}. "
+      "Provide what is missing, or set ${option} to AUTO or OFF.")
+  endif()
+  message(STATUS "Skipping ${component}: requires ${requirements}")
+endfunction()
+
+# lifering_require(<option> <component> <requirements> <target>...): skips the component and turns its option off, unless all targets exist.
+function(lifering_require option component requirements)
   foreach(target IN LISTS ARGN)
     if(${option} AND NOT TARGET ${target})
-      message(STATUS "${sentence}")
+      lifering_skip(${option} "${component}" "${requirements}")
       set(${option} OFF PARENT_SCOPE)
       return()
     endif()
@@ -88,18 +98,28 @@ target_compile_definitions(lifering_asio_headers INTERFACE ASIO_STANDALONE ASIO_
 
 # --- What the other components need ---
 
+set(dependents tenants postgres etcd kubernetes sqlite)
+set(prerequisites OWNERSHIP OWNERSHIP OWNERSHIP OWNERSHIP TENANTS)
+foreach(component prerequisite IN ZIP_LISTS dependents prerequisites)
+  string(TOUPPER LIFERING_${component} option)
+  if(${option} AND NOT LIFERING_${prerequisite})
+    lifering_skip(${option} lifering::${component} LIFERING_${prerequisite})
+    set(${option} OFF)
+  endif()
+endforeach()
+
 lifering_find_headers(xxhash xxhash.h xxHash::xxhash xxhash::xxhash xxhash)
-lifering_require(LIFERING_COMPAT "Skipping lifering::compat: requires xxHash" lifering::xxhash)
+lifering_require(LIFERING_COMPAT lifering::compat "xxHash" lifering::xxhash)
 
 lifering_find_package(nlohmann_json::nlohmann_json nlohmann_json 3.10)
-lifering_require(LIFERING_CONTROL "Skipping lifering::control: requires libmicrohttpd, and nlohmann-json 3.10 or later"
+lifering_require(LIFERING_CONTROL lifering::control "libmicrohttpd, and nlohmann-json 3.10 or later"
   lifering::microhttpd nlohmann_json::nlohmann_json)
 
 if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_SIMULATOR OR LIFERING_BUILD_TESTS OR LIFERING_BUILD_BENCHMARKS)
   lifering_find_package(CLI11::CLI11 CLI11 2.1)
 endif()
 lifering_require(LIFERING_BUILD_PROGRAMS
-  "Skipping the command-line tools: requires CLI11 2.1 or later and nlohmann-json 3.10 or later"
+  "the command-line tools" "CLI11 2.1 or later and nlohmann-json 3.10 or later"
   CLI11::CLI11 nlohmann_json::nlohmann_json)
 
 if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_EXAMPLES)

@@ -10,7 +10,7 @@ lifering_companion(ownership)
 target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine>)
 
 # A store that has a dependency is a separate library, and is built where that is found.
-lifering_require(LIFERING_POSTGRES "Skipping lifering::postgres: requires libpq 14 or later" PostgreSQL::PostgreSQL)
+lifering_require(LIFERING_POSTGRES lifering::postgres "libpq 14 or later" PostgreSQL::PostgreSQL)
 if(LIFERING_POSTGRES)
   lifering_layer(postgres SOURCES stores/postgres.cpp ../tenants/stores/postgres.cpp LINKS PostgreSQL::PostgreSQL)
   lifering_companion(postgres LINKS PostgreSQL::PostgreSQL)
@@ -19,7 +19,7 @@ endif()
 
 foreach(store etcd kubernetes)
   string(TOUPPER LIFERING_${store} option)
-  lifering_require(${option} "Skipping lifering::${store}: requires libcurl 7.66 or later and nlohmann-json 3.10 or later"
+  lifering_require(${option} lifering::${store} "libcurl 7.66 or later and nlohmann-json 3.10 or later"
     CURL::libcurl nlohmann_json::nlohmann_json)
   if(${option})
     lifering_layer(${store} SOURCES stores/${store}.cpp LINKS CURL::libcurl nlohmann_json::nlohmann_json)

@@ -17,7 +17,7 @@ target_link_libraries(lifering-tenants PUBLIC lifering-ownership)
 # The state store for PostgreSQL is part of lifering::postgres; see ../ownership.
 
 # SQLite gives a single host crash-safe conditional writes without a server.
-lifering_require(LIFERING_SQLITE "Skipping lifering::sqlite: requires SQLite" SQLite::SQLite3)
+lifering_require(LIFERING_SQLITE lifering::sqlite "SQLite" SQLite::SQLite3)
 if(LIFERING_SQLITE)
   lifering_layer(sqlite SOURCES stores/sqlite.cpp LINKS SQLite::SQLite3)
   lifering_companion(sqlite LINKS SQLite::SQLite3)

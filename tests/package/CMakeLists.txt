@@ -85,6 +85,9 @@ consumer_test(fetch_content
 lifering_add_test(package.parent_project_libraries_are_used LABELS release
   COMMAND bash ${here}/parents_libraries.sh ${PROJECT_SOURCE_DIR} ${scratch}/parents_libraries)
 
+lifering_add_test(package.requested_component_is_never_skipped LABELS long
+  COMMAND bash ${here}/requested_component.sh ${PROJECT_SOURCE_DIR} ${scratch}/requested_component)
+
 lifering_add_test(package.cross_build_runs_the_specified_protoc LABELS release
   COMMAND bash ${here}/cross_protoc.sh ${PROJECT_SOURCE_DIR} ${scratch}/cross_protoc)
 
