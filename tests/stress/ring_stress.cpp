@@ -1,11 +1,18 @@
 // The whole ring under threads: a hundred readers beside a hundred writers.
+#include <linux/filter.h>
+#include <linux/membarrier.h>
+#include <linux/seccomp.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
+#include <cerrno>
 #include <chrono>
 #include <csignal>
+#include <cstddef>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string>
@@ -228,4 +235,40 @@ TEST_CASE("destroying a ring while a view of it exists aborts", "[ring][stress]"
   int status = -1;
   REQUIRE(waitpid(child, &status, 0) == child);
   CHECK(WEXITSTATUS(status) == 42);
+}
+
+TEST_CASE("denying membarrier after startup aborts with the remedy", "[ring][stress]") {
+  constexpr int aborted = 42, unsupported = 43;
+  int errors[2];
+  REQUIRE(pipe(errors) == 0);
+  const pid_t child = fork();
+  REQUIRE(child >= 0);
+  if (child == 0) {
+    std::signal(SIGABRT, [](int) { _exit(aborted); });
+    dup2(errors[1], STDERR_FILENO);
+    hash_ring ring(small_slots());
+    sock_filter rules[]{BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+                        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_membarrier, 0, 1),
+                        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
+                        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+    const sock_fprog filter{std::size(rules), rules};
+    if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0U, 0) != 0 ||
+        prctl(PR_SET_NO_NEW_PRIVS, 1UL, 0UL, 0UL, 0UL) != 0 ||
+        prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0)
+      _exit(unsupported);
+    ring.add({"a"});
+    _exit(0);
+  }
+  close(errors[1]);
+  int status = -1;
+  REQUIRE(waitpid(child, &status, 0) == child);
+  char printed[1024]{};
+  CHECK(read(errors[0], printed, sizeof printed - 1) >= 0);
+  close(errors[0]);
+  if (WEXITSTATUS(status) == unsupported) {
+    WARN("this system lacks membarrier or seccomp");
+    return;
+  }
+  CHECK(WEXITSTATUS(status) == aborted);
+  CHECK_THAT(printed, Catch::Matchers::ContainsSubstring("Allow membarrier in the seccomp filter"));
 }

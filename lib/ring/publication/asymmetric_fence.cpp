@@ -7,8 +7,9 @@
 #include <unistd.h>
 
 #include <cerrno>
-
-#include "base/check.hpp"
+#include <cstdio>
+#include <cstdlib>
+#include <system_error>
 
 namespace lifering::ring_detail {
 
@@ -39,10 +40,15 @@ void asymmetric_fence::prepare() noexcept {
 
 void asymmetric_fence::heavy() noexcept {
   full();
-  if (membarrier_works_.load(std::memory_order_relaxed)) {
+  if (membarrier_works_.load(std::memory_order_relaxed) && !fence_all_threads()) {
     // Readers rely on this barrier and omit their own fence. If it fails, we could free a state
     // that is in use, so we end the process instead.
-    LIFERING_CHECK(fence_all_threads());
+    std::fprintf(stderr,
+                 "lifering: aborting, because the membarrier system call worked at startup but now "
+                 "fails: %s. Allow membarrier in the seccomp filter, or install the filter before "
+                 "creating the first lifering object.\n",
+                 std::generic_category().message(errno).c_str());
+    std::abort();
   }
 }
 
