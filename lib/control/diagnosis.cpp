@@ -193,26 +193,45 @@ finding explain_no_response(const process_evidence& evidence) {
   return {"host_gone", "there", text + ", check for a network partition first."};
 }
 
+/// The directions in which a protocol is known to be blocked between this member and the target.
+struct blockage {
+  bool outbound = false;
+  bool inbound = false;
+};
+
+blockage tcp_blockage(const process_evidence& evidence) {
+  return {.outbound = !reachability_of(evidence.inspected).tcp,
+          .inbound = evidence.target_to_us && !evidence.target_to_us->tcp};
+}
+
+blockage udp_blockage(const process_evidence& evidence) {
+  // Each side tests UDP with a ping and an ack. If our datagrams don't arrive, both tests fail, so
+  // they reveal nothing about the inbound direction.
+  if (!evidence.inspected.udp_arrived) return {.outbound = true};
+  const bool our_ping_failed = !reachability_of(evidence.inspected).udp;
+  const bool their_ping_failed = evidence.target_to_us && !evidence.target_to_us->udp;
+  return {.inbound = our_ping_failed || their_ping_failed};
+}
+
+/// The peers that can't reach the target. A single peer that can't reach us either is left out,
+/// because the fault is then on that peer's host.
+member_names blocked_peers(const process_evidence& evidence, protocol_field protocol) {
+  auto peers = names_without_response(evidence.peers_to_target, protocol);
+  if (peers.size() == 1 && peers == names_without_response(evidence.peers_to_us, protocol))
+    return {};
+  return peers;
+}
+
 /// Describes in which directions UDP or TCP fails, such as "from X to Y". Returns an empty
 /// string if that protocol works in all directions.
 std::string blocked_directions(const process_evidence& evidence, protocol_field protocol) {
-  const auto& inspected = evidence.inspected;
   const auto target = describe_target(evidence);
-  const bool is_udp = protocol == &reachability::udp;
-  const bool outward = is_udp ? !inspected.udp_arrived : !reachability_of(inspected).tcp;
-  bool inward = evidence.target_to_us && !(*evidence.target_to_us.*protocol);
-  // For UDP, we can assess the direction from the target to us only if the direction from us to the
-  // target works. The target tests its path by waiting for our ack, so it reports a failure
-  // whenever our datagrams are blocked, even if its own get through.
-  if (is_udp) inward = !outward && (inward || inspected.udp);
-  if (outward && inward) return "in both directions between this member and " + target;
-  if (outward) return "from this member to " + target;
-  if (inward) return "from " + target + " to this member";
-  // Finally, report the peers that can't reach the target. The exception is a single such peer that
-  // can't reach us either: the fault is then on that peer's host, and not on the target's.
-  auto peers = names_without_response(evidence.peers_to_target, protocol);
-  if (peers.size() == 1 && peers == names_without_response(evidence.peers_to_us, protocol))
-    peers.clear();
+  const auto [outbound, inbound] =
+      protocol == &reachability::udp ? udp_blockage(evidence) : tcp_blockage(evidence);
+  if (outbound && inbound) return "in both directions between this member and " + target;
+  if (outbound) return "from this member to " + target;
+  if (inbound) return "from " + target + " to this member";
+  const auto peers = blocked_peers(evidence, protocol);
   return peers.empty() ? "" : "from " + base::name_list(peers) + " to " + target;
 }
 

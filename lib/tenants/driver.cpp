@@ -241,7 +241,16 @@ void tenants_driver::start(std::shared_ptr<lease_store> leases) {
   }
 }
 
+// This also cleans up after a failed start(), so `connections_` and the threads may not exist.
 void tenants_driver::stop() {
+  stop_accepting_requests();
+  stop_ownership();
+  finish_running_requests();
+  close_port();  // The running requests needed the connections for their responses.
+  callbacks_->flush();
+}
+
+void tenants_driver::stop_accepting_requests() {
   drive([this](time_point now) LIFERING_REQUIRES(mutex_) {
     is_stopped_ = true;
     timer_wakeup_.notify_one();
@@ -249,31 +258,40 @@ void tenants_driver::stop() {
       caller_.end(number, {{errc::stopped, stopped_text}, {}}, now);
     scheduler_.stop(now);
   });
-  timer_thread_ = {};
+  if (timer_thread_.joinable()) timer_thread_.join();
   if (connections_) connections_->flush();
+}
+
+void tenants_driver::stop_ownership() {
+  // The users of `keys_` must finish first: the store watch, callbacks that call status(), and the
+  // cluster's requests for metrics.
   watch_.stop();
-  // Wait for running callbacks, since one may call status(), which uses `keys_`.
   callbacks_->flush();
   extension(cluster_).detach(*this);
   keys_.reset();
-  admissions_.finish(0, std::chrono::years{1});
+  // That has failed the requests that were waiting for ownership. Let them send their responses.
+  admissions_.finish(/*hung_tasks=*/0, std::chrono::years{1});
+}
 
+void tenants_driver::finish_running_requests() {
   base::unique_lock lock(mutex_);
   while (!scheduler_.is_drained(boot_time()))
     became_drained_.wait_for(lock, 100ms);  // No event reports that a function counts as hung.
   is_drained_ = true;
-  const std::size_t hung_tasks = task_threads_.size();
+  const std::size_t hung_tasks = task_threads_.size();  // All other tasks have finished.
   lock.unlock();
   store_wakeup_.notify_all();
-  store_threads_.clear();
+  store_threads_.clear();  // Joins them.
   workers_.finish(hung_tasks, std::chrono::years{1});
-  if (connections_) {
-    connections_->stop();
-    static_cast<void>(base::run_catching([&] {
-      cluster_.update({.services = {{port_service_, ""}}});
-    }));
-  }
-  callbacks_->flush();
+}
+
+void tenants_driver::close_port() {
+  if (!connections_) return;
+  connections_->stop();
+  // Withdraw the port's address. This runs in a destructor, so it must not throw.
+  static_cast<void>(base::run_catching([&] {
+    cluster_.update({.services = {{port_service_, ""}}});
+  }));
 }
 
 // --- Our own requests ---

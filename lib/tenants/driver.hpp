@@ -64,6 +64,14 @@ class tenants_driver final : public std::enable_shared_from_this<tenants_driver>
   /// When the timer thread must next run the state machines.
   time_point next_deadline() const LIFERING_REQUIRES(mutex_);
 
+  // The steps of stop(), in order.
+  /// Also fails this member's own pending requests with errc::stopped.
+  void stop_accepting_requests();
+  void stop_ownership();
+  /// Waits for the store calls, and for the tenants' functions that don't hang.
+  void finish_running_requests();
+  void close_port();
+
   // The loops of our threads.
   void run_timers();
   void run_tasks();
