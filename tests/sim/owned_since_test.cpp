@@ -142,6 +142,12 @@ TEST_CASE("a member reloads its keys if its own link is the last one to heal") {
       detection::ring_only);
 }
 
+TEST_CASE(
+    "a member that learns of its failure while it can't send reloads its keys when it returns") {
+  check_never_stale("nodes 20 formed\nat 10s loss 10%\nat 10s cut 2 -> * for 20s\nat 29s loss 0%",
+                    detection::ring_only);
+}
+
 TEST_CASE("a member reloads nothing when only other keys move, or after a brief pause") {
   const std::string steps = GENERATE("at 31s crash 3\nat 40s restart 3", "at 31s pause 3 for 15s",
                                      "at 31s drain 2\nat 40s uncordon 2", "at 31s pause 1 for 1s");

@@ -141,8 +141,8 @@ TEST_CASE("decoding distinguishes another protocol, another cluster and another 
   CHECK(ours.explain(decode_error::wrong_version, bytes) ==
         "incompatible protocol version: the peer uses version 3 (minimum supported: 3), but this "
         "member uses version 2 (minimum supported: 2)");
-bytes[2] = bytes[3] = wire::oldest_version - 1;
-CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
+  bytes[2] = bytes[3] = wire::oldest_version - 1;
+  CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
   bytes[0] = 'x';
   CHECK(ours.decode(bytes, received) == decode_error::not_ours);
   CHECK(ours.explain(decode_error::not_ours, bytes).empty());
