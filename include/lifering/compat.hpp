@@ -174,8 +174,8 @@ struct LIFERING_API ketama {
     md5,
 
     /// libmemcached's `crc` and twemproxy's `crc32`, which keep only 15 bits. With weighted ketama,
-    /// such small hashes send all keys to one server, so this is rejected unless `allow_crc` is
-    /// set.
+    /// such small hashes send all keys to one server, so this is rejected unless
+    /// `allow_crc` is set.
     crc,
     crc16,
     crc32a,  ///< The whole CRC-32.
@@ -219,8 +219,8 @@ struct LIFERING_API ketama {
   placement_options placement() const;
 };
 
-/// The ring_hash load balancer of Envoy and of gRPC, for requests whose only hash policy is the
-/// key.
+/// The ring_hash load balancer of Envoy and of gRPC, for requests whose only hash policy
+/// is the key.
 ///
 /// Name each node "IP:PORT", or by the `hash_key` in its endpoint's metadata. Where the ring's
 /// points can't be divided evenly, `order` decides which servers get one more. gRPC-Go sorts by

@@ -43,8 +43,8 @@ struct request {
   std::map<std::string, std::string, std::less<>> query{};
   std::string body{};
 
-  /// The caller's identity, such as the client's address or user name. Every POST is logged with
-  /// it.
+  /// The caller's identity, such as the client's address or user name.
+  /// Every POST is logged with it.
   std::string caller{};
 };
 

@@ -86,8 +86,8 @@ struct LIFERING_API cache_options {
   std::chrono::milliseconds refresh_ahead{0};
 
   /// How long after its expiry a value is still returned if the loader fails or is too slow, like
-  /// HTTP's stale-if-error. The loader is retried about once a second. Up to ten years; 0 disables
-  /// it.
+  /// HTTP's stale-if-error. The loader is retried about once a second.
+  /// Up to ten years; 0 disables it.
   std::chrono::milliseconds stale_if_error{0};
 
   /// How long a member reuses its *near cache* entry, a local copy of a value that another member
@@ -99,8 +99,8 @@ struct LIFERING_API cache_options {
   /// this long after its `expiry`.
   std::chrono::milliseconds near_time{100};
 
-  /// After this time a load is abandoned, and restarted for the callers that are still waiting. 10
-  /// ms to 1 h.
+  /// After this time a load is abandoned, and restarted for the callers that are still waiting.
+  /// 10 ms to 1 h.
   std::chrono::milliseconds load_timeout{10000};
 
   /// How many calls of the loader may run concurrently on this member, 1 to 1024. Up to 1024 calls

@@ -31,8 +31,7 @@ namespace lifering {
 ///     `unanswered` (a joining process did not respond at its advertised address), `unknown_icmp`;
 ///   - invalid content: `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`,
 ///     `unexpected_frame`;
-///   - full tables or queues: `member_limit`, `stream_limit`, `query_limit`,
-///     `no_room`.
+///   - full tables or queues: `member_limit`, `stream_limit`, `query_limit`, `no_room`.
 struct metric {
   /// Prometheus' name without the prefix `lifering_` and the suffix `_total`, such as "cache_hits".
   std::string name;
