@@ -144,7 +144,7 @@ TEST_CASE("a member reloads its keys if its own link is the last one to heal") {
 
 TEST_CASE(
     "a member that learns of its failure while it can't send reloads its keys when it returns") {
-  check_never_stale("nodes 20 formed\nat 10s loss 10%\nat 10s cut 2 -> * for 20s\nat 29s loss 0%",
+  check_never_stale("nodes 20 formed\nat 10s loss 2 in 0.2 for 19s\nat 10s cut 2 -> * for 20s",
                     detection::ring_only);
 }
 
