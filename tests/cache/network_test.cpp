@@ -18,7 +18,7 @@ using asio::ip::tcp;
 using lines = std::vector<std::string>;
 
 credentials identity_of(node_id id, std::chrono::milliseconds lease = 1min) {
-  return {"test", {.lease = lease}, nullptr, id, 1000 + id, true};
+  return {"test", {{.lease = lease}}, nullptr, id, 1000 + id, true};
 }
 
 std::string name_of(const message& sent) {

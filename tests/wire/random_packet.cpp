@@ -136,9 +136,7 @@ class maker {
       case 1:
         return swim::ping_request{number(), text(swim::max_name), number(), address(), number32()};
       case 2:
-        return swim::ack{number(),
-                         random_.chance(1, 2),
-                         {number(), number(), random_.chance(1, 2), random_.chance(1, 2)}};
+        return swim::ack{number(), random_.chance(1, 2), number()};
       case 3:
         return swim::nack{number()};
       case 4:

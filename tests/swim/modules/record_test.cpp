@@ -135,7 +135,7 @@ TEST_CASE("same_for_application() detects a change to any text field, and ignore
   changed.unknown_fields = "x";
   CHECK(same_for_application(*before, *make_record(changed)));
   for_each_text<member>(changed, [&](const text_description& about, auto& value) {
-    value.clear();
+    value = std::remove_reference_t<decltype(value)>();
     CHECK(make_record(changed)->text(about.field).empty());
     CHECK_FALSE(same_for_application(*before, *make_record(changed)));
     changed = original;
