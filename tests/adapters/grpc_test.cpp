@@ -773,6 +773,25 @@ TEST_CASE("the channel to a member is closed when the member is gone") {
   CHECK(eventually([&] { return connections_at(all.b) == 0; }));
 }
 
+TEST_CASE("a process that has lost its name forwards no calls by its outdated ring") {
+  const settings given{.router = {.routing_timeout = 200ms}};
+  three_members all(given);
+  const std::string key = all.key_of({"c"});
+  all.network.partition({"b"});
+  REQUIRE(eventually([&] { return all.a.cluster.members().size() == 2; }));
+  lifering::options options = all.options("replacement");
+  options.name = "b";
+  const node replacement(options, given);
+  REQUIRE(eventually([&] { return all.a.cluster.ring().size() == 3; }));
+  all.network.heal();
+  REQUIRE(eventually([&] {
+    return lifering::monitor(all.b.cluster).connectivity() == lifering::connectivity::refused;
+  }));
+  const reply got = all.b.call("Write", key);
+  CHECK_THAT(got.status.error_message(), ContainsSubstring("rejected by the cluster"));
+  CHECK(got.is_marked_not_executed);
+}
+
 TEST_CASE("a restarted member does not inherit the reconnect backoff of its previous run") {
   settings given{.router = {.routing_timeout = 20s}};
   for (const char* name :

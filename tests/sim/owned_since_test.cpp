@@ -148,6 +148,12 @@ TEST_CASE(
                     detection::ring_only);
 }
 
+TEST_CASE("a member reloads its keys if another process has served them under its name") {
+  check_never_stale(
+      "nodes 4\nseeds 1\nabsent 4\nat 10s pause 2 for 30s\nat 20s start 4 as 2\nat 31s leave 4",
+      detection::ring_only);
+}
+
 TEST_CASE("a member reloads nothing when only other keys move, or after a brief pause") {
   const std::string steps = GENERATE("at 31s crash 3\nat 40s restart 3", "at 31s pause 3 for 15s",
                                      "at 31s drain 2\nat 40s uncordon 2", "at 31s pause 1 for 1s");
