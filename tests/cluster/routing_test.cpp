@@ -70,7 +70,7 @@ member_names pinned_members(cluster& viewer, const std::string& key) {
 /// Gives `target` a pin of that generation, as a member with another clock would.
 void pin_with_generation(cluster& requester, const std::string& key, const std::string& target,
                          std::uint64_t generation) {
-  const std::string request = std::string{'p', '\0'} + std::to_string(generation) + ' ' + key;
+  const std::string request = 'p' + std::to_string(generation) + ' ' + key;
   REQUIRE(messenger(requester)
               .query({"lifering.pin", request, {target}}, long_enough)
               .value.responses.size() == 1);
@@ -402,11 +402,11 @@ TEST_CASE(
     "pin() fails if the target is unresponsive, or if the request doesn't fit into a datagram",
     "[routing]") {
   test_cluster all;
-  const std::string long_name(200, 's');
-  auto config = all.options_of("a", {{long_name, "a:1"}});
+  const std::string long_name(130, 'a');
+  auto config = all.options_of(long_name);
   config.limits.datagram = 512;
   cluster& a = all.add(config);
-  CHECK(routing(a, long_name).pin(std::string(255, 'k'), "a").error == errc::invalid_claim);
+  CHECK(routing(a).pin(std::string(255, 'k'), long_name).error == errc::invalid_claim);
   config = all.options_of("b");
   config.limits.datagram = 512;
   all.add(config);

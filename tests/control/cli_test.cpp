@@ -150,7 +150,7 @@ TEST_CASE("the agent and its control address print a member in the same form") {
 TEST_CASE(
     "`lifering ring diff` prints the share of keys that would move, without a running cluster") {
   CHECK(run_to_end({LIFERING_CLI, "ring", "diff", "--from", "a,b", "--to", "a,b,c"}).out ==
-        "0.166512\ta\tc\n0.166969\tb\tc\n0.333481\ttotal\n");
+        "0.171570\ta\tc\n0.166870\tb\tc\n0.338440\ttotal\n");
 }
 
 TEST_CASE("the CLI can read with the read-only token, but changes require the control token") {

@@ -117,7 +117,7 @@ TEST_CASE_METHOD(
   for (lifering::cluster* each : {&a, &b})
     each->start().update({.services = {{"lifering.leases.tenants", "p=1"}}});
   REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));
-  CHECK(fails_with_output(R"("problems":\["no member holds the keys of ."tenants.""])",
+  CHECK(fails_with_output(R"("problems":\["no member holds the keys of ?"tenants?""])",
                           {"status", "--json"}));
   a.update({.services = {{"tenants", lifering::component_ring_marker}}});
   CHECK(becomes_healthy());

@@ -361,8 +361,8 @@ TEST_CASE("pins and dedications are created, listed and removed") {
   all.call_route("POST", "/pin", {{"key", "ø"}, {"member", "c"}});
   all.call_route("POST", "/dedicate", {{"member", "b"}});
   const json listed = all.call_route("GET", "/pins");
-  CHECK(column(listed["pins"], "key") == texts{"\\xff", "ø"});
-  CHECK(column(listed["pins"], "owner") == texts{"a", "c"});
+  CHECK(column(listed["pins"], "key") == texts{"ø", "\\xff"});
+  CHECK(column(listed["pins"], "owner") == texts{"c", "a"});
   CHECK(listed["dedicated"][0].text() == "b");
   CHECK(stat(all.a, "routing_dedicated") == 1);
   CHECK(all.call_route("GET", "/owner", {{"key", "ø"}, {"ring", "db"}})["owner"].text() == "c");

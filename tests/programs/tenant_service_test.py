@@ -210,11 +210,14 @@ class TenantService(unittest.TestCase):
         member.process.terminate()
         self.assertEqual(member.process.wait(PATIENCE), 0)
 
-    def test_member_with_a_duplicate_name_exits(self):
+    def test_member_with_a_duplicate_name_waits_for_that_name(self):
         first = self.start("a")
         first.wait_until_ready()
-        self.start("a", first.gossip).process.wait(PATIENCE)
-        self.assertIsNone(first.process.poll())
+        second = self.start("a", first.gossip)
+        self.assertRaises(queue.Empty, second.lines.get, timeout=2)
+        self.assertEqual((first.is_healthy(), second.is_healthy()), (True, False))
+        self.stop(first)
+        second.wait_until_ready()
 
     def test_rolling_restart_fails_no_call_and_loses_no_update(self):
         members = self.start_three()

@@ -180,8 +180,8 @@ expect_report() {
   values=$("$program" ring report "$@" | sed -E 's/,"build_ms.*//; s/^\{|"[a-z_]+"://g; s/(\.[0-9]{4})[0-9]+/\1/g')
   [[ $values == "$expected" ]] || fail "report $*: $values, expected $expected"
 }
-expect_report '"slots",50,1.0192,0.9830,0.0076,0.0097,0.0193,0.0200,0.0,0.0196,0.0247' --nodes 50 --set 3
-expect_report '"slots",1,1.0,1.0,0.0,0.0,0.5000,1.0,0.0,0.5,0.0' --nodes 1
+expect_report '"slots",50,1.0192,0.9830,0.0076,0.0097,0.0193,0.0200,0.0,0.0196,0.0247' --nodes 50 --set 3 --segment-bits 18
+expect_report '"slots",1,1.0,1.0,0.0,0.0,0.5000,1.0,0.0,0.5,0.0' --nodes 1 --segment-bits 18
 expect_report '"mixed",7,1.1617,0.9123,0.0999,0.0755,0.1198,0.1428,0.0,0.125,0.2429' --nodes 7 --names pod --placement mixed
 expect_report '"classic",9,1.5227,0.2298,0.4105,0.2102,0.1273,0.1111,0.0,0.1,0.5301' --nodes 9 --names padded --placement classic --vnodes 20
 expect_report '"nginx",5,1.0958,0.9017,0.0653,0.0706,0.1619,0.2,0.0,0.1666,0.3331' --nodes 5 --names uuid --placement nginx

@@ -155,8 +155,8 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
     queue.push({event_kind::declared_failed, {}, {}, make("me", member_state::alive, 2)});
     const auto all = drain_members(queue);
     REQUIRE(all.size() == 7);
-    CHECK(all[4].kind == event_kind::isolated);
-    CHECK(all[6].kind == event_kind::declared_failed);
+    CHECK(all[5].kind == event_kind::isolated);
+    CHECK(all[0].kind == event_kind::declared_failed);  // This notice overtakes the others.
   }
 }
 

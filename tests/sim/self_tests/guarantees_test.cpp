@@ -189,8 +189,10 @@ TEST_CASE("a new member that serves before its seeds admit it violates Safe join
                  "it is ready, although node-1 rejects it", drop_seeds);
   check_detected(encrypted + "nodes 3\nuntil 2s", "its seeds have not admitted it yet", drop_seeds);
   check_detected(encrypted + "nodes 3\nset serve_alone off\nuntil 2s",
-                 "it owns keys before it has joined",
-                 [](sim::cluster& all) { all.initial(3).serve_alone = true; });
+                 "it owns keys before it has joined", [](sim::cluster& all) {
+                   all.initial(3).serve_alone = true;
+                   all.initial(3).seeds.clear();
+                 });
 }
 
 TEST_CASE("a member that becomes unready after a misconfigured peer starts violates Safe joins",
