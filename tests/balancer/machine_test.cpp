@@ -42,7 +42,7 @@ struct measured_member {
   }
   std::uint32_t segment_of(const std::string& name, std::uint32_t first = 0) const {
     const auto view = ring.view();
-    while (view.owner_at(first << 14)->name != name)
+    while (view.owner_at(first << (32 - view.placement().segment_bits))->name != name)
       ++first;
     return first;
   }
@@ -307,7 +307,7 @@ TEST_CASE("a balancer's memory use stays bounded under random replies and consta
   for (std::uint32_t round = 0; round < 60; ++round) {
     std::vector<segment_load> loads{{a.segment_of("a"), 100}};
     for (std::uint32_t i = 0; i < 800; ++i)
-      loads.push_back({1000 + round * 800 + i, 10});
+      loads.push_back({1000 + (round * 800 + i) % 15000, 10});
     int queries = 0;
     for (auto req = a.balancer.begin_round(a.ring.view(), loads); req; ++queries) {
       REQUIRE(queries <= 32);

@@ -21,7 +21,7 @@ def same(what, recipe, tree):
     assert recipe == tree, f"{what}: only the recipe has {sorted(recipe - tree)}, and only the tree {sorted(tree - recipe)}"
 
 
-options = {name.lower() for name in found(r'^option\(LIFERING_(?!BUILD_)(\w+) ".*" ON\)', "CMakeLists.txt")}
+options = {name.lower() for name in found(r'^\w*option\(LIFERING_(?!BUILD_)(\w+) ".*" (?:ON|AUTO)\)', "CMakeLists.txt")}
 same("Conan's options", found(r'^    "(\w+)": \[', "cmake/recipes/conanfile.py"), options)
 same("vcpkg's features", json.loads((ROOT / "cmake/recipes/vcpkg/vcpkg.json").read_text())["features"], options)
 same("vcpkg's options", found(r"(\w+) (LIFERING_\w+)", "cmake/recipes/vcpkg/portfile.cmake"), {(o, "LIFERING_" + o.upper()) for o in options})

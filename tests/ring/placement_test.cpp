@@ -156,7 +156,7 @@ TEST_CASE("an option that applies only to another kind of placement is rejected"
   auto options = placement_options::slots();
   options.vnodes = 200;
   CHECK(problem_text(options) ==
-        "the slots placement does not support the vnodes option (set to 200); use segments "
+        "the slots placement does not support the vnodes option (set to 200); use segment_bits "
         "instead, or switch to the classic or mixed placement");
   options.vnodes = 0;
   options.label = "{node}-{i}";

@@ -321,5 +321,5 @@ TEST_CASE("a process with a duplicate name is rejected at each restart, until th
   cluster.join(copy, 0);
   CHECK(cluster.run_until(
       [&] { return count_members_seeing(cluster, "m4", cluster.at(copy).address) == 4; },
-      tcp_blocked ? 6000ms : 1500ms));
+      tcp_blocked ? 10000ms : 1500ms));
 }

@@ -30,7 +30,7 @@ struct lease_record {
   /// sufficient.
   std::string version;
 
-  /// 1 to 65,536 printable ASCII characters, usually about 400. Every write changes it.
+  /// 1 to 65,536 printable ASCII characters, usually below 4,500. Every write changes it.
   std::string value;
 
   /// Compares all fields.
