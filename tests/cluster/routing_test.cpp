@@ -398,15 +398,13 @@ TEST_CASE(
   CHECK(routing(a).pins().size() == count);
 }
 
-TEST_CASE(
-    "pin() fails if the target is unresponsive, or if the request doesn't fit into a datagram",
-    "[routing]") {
+TEST_CASE("pin() fails if the target is unresponsive, or if the pin doesn't fit into a datagram",
+          "[routing]") {
   test_cluster all;
-  const std::string long_name(130, 'a');
-  auto config = all.options_of(long_name);
+  auto config = all.options_of("a");
   config.limits.datagram = 512;
   cluster& a = all.add(config);
-  CHECK(routing(a).pin(std::string(255, 'k'), long_name).error == errc::invalid_claim);
+  CHECK(routing(a).pin(std::string(255, 'k'), "a", long_enough).error == errc::too_many_claims);
   config = all.options_of("b");
   config.limits.datagram = 512;
   all.add(config);
