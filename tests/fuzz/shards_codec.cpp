@@ -12,8 +12,8 @@ namespace lifering::fuzz {
 
 void run(bytes_view input) {
   using namespace cache_detail;
-  const credentials first{"fuzz", {.name = "shards"}, nullptr, 1};
-  const credentials second{"fuzz", {.name = "shards"}, nullptr, 2};
+  const credentials first{"fuzz", {{.name = "shards"}}, nullptr, 1};
+  const credentials second{"fuzz", {{.name = "shards"}}, nullptr, 2};
   std::vector<message> messages;
   const auto deliver = [&](std::string bytes, framing& to) { to.consume(bytes, messages); };
 
