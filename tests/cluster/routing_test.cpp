@@ -398,13 +398,15 @@ TEST_CASE(
   CHECK(routing(a).pins().size() == count);
 }
 
-TEST_CASE("pin() fails if the target is unresponsive, or if the pin doesn't fit into a datagram",
-          "[routing]") {
+TEST_CASE(
+    "pin() fits the longest key into the smallest datagram, and fails if the target is "
+    "unresponsive",
+    "[routing]") {
   test_cluster all;
   auto config = all.options_of("a");
   config.limits.datagram = 512;
   cluster& a = all.add(config);
-  CHECK(routing(a).pin(std::string(255, 'k'), "a", long_enough).error == errc::too_many_claims);
+  CHECK(routing(a).pin(std::string(255, 'k'), "a", long_enough));
   config = all.options_of("b");
   config.limits.datagram = 512;
   all.add(config);
